@@ -8,6 +8,7 @@ use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult};
 pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::ObjectStores;
+use sql::plan::OutputColumn;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
     Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, Step, TxnStatus,
@@ -206,6 +207,15 @@ impl PgSession for NodeSession {
         })
     }
 
+    fn bind_at_once(&mut self, bind: &Bind, is_last: bool) -> Option<SqlResult<()>> {
+        bind.portal.is_empty().then_some(())?;
+        self.0.bind_at_once(&bind.statement, &values(bind), is_last)
+    }
+
+    fn portal_columns(&self, name: &str) -> Option<&[OutputColumn]> {
+        self.0.portal_columns(name)
+    }
+
     fn describe(&mut self, kind: Kind, name: &str) -> SqlResult<Description> {
         match kind {
             Kind::Statement => self.0.describe_statement(name),
@@ -231,6 +241,10 @@ impl PgSession for NodeSession {
             Kind::Statement => self.0.close_statement(name),
             Kind::Portal => self.0.close_portal(name),
         }
+    }
+
+    fn needs_sync(&self) -> bool {
+        self.0.needs_sync()
     }
 
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {

@@ -9,6 +9,7 @@ use kv::mutant::Mutant;
 use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
+use sql::plan::OutputColumn;
 use sql::session::{Description, Keepalive, Notification, Remote, ResultSink, Step, TxnStatus};
 use sql::types::tid::aliases::RowAliases;
 use tokio::sync::{Notify, watch};
@@ -117,6 +118,15 @@ pub trait PgSession: Send + 'static {
     ) -> BoxFuture<'a, SqlResult<()>>;
     /// Makes a portal.
     fn bind<'a>(&'a mut self, bind: &'a Bind) -> BoxFuture<'a, SqlResult<()>>;
+    /// Makes a portal if that needs no wait, and otherwise does nothing and returns `None`. `is_last`
+    /// means that the portal's Execute and a Sync follow.
+    fn bind_at_once(&mut self, _bind: &Bind, _is_last: bool) -> Option<SqlResult<()>> {
+        None
+    }
+    /// Lends the columns of a portal. After `None`, the caller uses [`PgSession::describe`].
+    fn portal_columns(&self, _name: &str) -> Option<&[OutputColumn]> {
+        None
+    }
     /// Describes a prepared statement, or a portal, which has no parameters.
     fn describe(&mut self, kind: Kind, name: &str) -> SqlResult<Description>;
     /// Runs a portal for up to `max_rows` rows (zero: all). `last` means that Sync follows, so an
@@ -130,6 +140,10 @@ pub trait PgSession: Send + 'static {
     ) -> BoxFuture<'a, SqlResult<Step>>;
     /// Closes a statement or portal, if there is one of this name.
     fn close(&mut self, kind: Kind, name: &str);
+    /// False if [`PgSession::sync`] has nothing to do.
+    fn needs_sync(&self) -> bool {
+        true
+    }
     /// The end of a batch: commits the implicit transaction, or rolls it back after an error.
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>>;
     /// Begins a retry scope. Returns false if an open transaction prevents that.

@@ -217,9 +217,12 @@ pub(super) fn row_description(
     formats: &[Format],
     encoding: Encoding,
 ) -> SqlResult<()> {
-    let mut fields = Vec::with_capacity(columns.len());
-    for (index, column) in columns.iter().enumerate() {
-        let format = format_of(formats, index, columns.len())?;
+    if !columns.is_empty() {
+        // Whether the formats fit does not depend on the column.
+        format_of(formats, 0, columns.len())?;
+    }
+    let fields = columns.iter().enumerate().map(|(index, column)| {
+        let format = format_of(formats, index, columns.len()).unwrap_or(Format::Text);
         let (table, attnum) = match column.source {
             // Report zero if the attribute number exceeds PostgreSQL's range.
             Some((table, attnum)) => (table.0, i16::try_from(attnum.0).unwrap_or(0)),
@@ -227,7 +230,7 @@ pub(super) fn row_description(
         };
         // Report a domain's base type, as PostgreSQL does.
         let ty = column.ty.underlying();
-        fields.push(Field {
+        Field {
             name: &column.name,
             table,
             attnum,
@@ -235,9 +238,9 @@ pub(super) fn row_description(
             typlen: ty.typlen(),
             typmod: ty.typmod(),
             format,
-        });
-    }
-    recoded(out, encoding, |out| backend::row_description(out, fields.into_iter()));
+        }
+    });
+    recoded(out, encoding, |out| backend::row_description(out, fields));
     Ok(())
 }
 

@@ -173,6 +173,14 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         self.input.first() == Some(&tag)
     }
 
+    /// True if the next messages execute the unnamed portal, perhaps after describing it, and end the
+    /// batch.
+    pub(super) fn ends_with_execute(&self) -> bool {
+        let input = self.input.strip_prefix(b"D\0\0\0\x06P\0").unwrap_or(&self.input[..]);
+        // The row limit lies between the portal's name and the Sync.
+        matches!(input.strip_prefix(b"E\0\0\0\x09\0"), Some([_, _, _, _, b'S', ..]))
+    }
+
     /// Waits for the next message's tag without consuming it; `None` at the end of the stream.
     pub(super) async fn next_tag(&mut self) -> io::Result<Option<u8>> {
         if self.input.is_empty() {

@@ -7,18 +7,32 @@ use std::sync::{Arc, OnceLock};
 /// Holds a program from the plan's first execution on, after which the plan must not change. A
 /// clone is empty, so a copy of the plan may.
 #[derive(Default)]
-pub struct Compiled(OnceLock<Arc<dyn Any + Send + Sync>>);
+pub struct Compiled {
+    program: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// What the statement layer derives from a plan that has been cached.
+    summary: OnceLock<Box<dyn Any + Send + Sync>>,
+}
 
 impl Compiled {
     /// Returns the program, after calling `compile` if there is none yet.
     pub fn get_or_init<T: Any + Send + Sync>(&self, compile: impl FnOnce() -> T) -> &T {
-        let program = self.0.get_or_init(|| Arc::new(compile()));
+        let program = self.program.get_or_init(|| Arc::new(compile()));
         program.downcast_ref().expect("the executor has one type of program")
     }
 
     /// Returns the program's allocation, which identifies a plan that has been compiled.
     pub fn identity(&self) -> Option<&Arc<dyn Any + Send + Sync>> {
-        self.0.get()
+        self.program.get()
+    }
+
+    /// Returns the summary, if there is one.
+    pub fn summary<T: Any>(&self) -> Option<&T> {
+        self.summary.get()?.downcast_ref()
+    }
+
+    /// Adds a summary unless there is one. The plan must not change afterwards.
+    pub fn summarize<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
+        self.summary.get_or_init(|| Box::new(make()));
     }
 }
 

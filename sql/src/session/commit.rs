@@ -27,7 +27,7 @@ impl Session {
             self.engine.forget_typed_plans(&|_| true);
         }
         self.audit.failed(&error);
-        self.running.procedure = None;
+        (self.running.procedure, self.running.wants_permit) = (None, false);
         nested_ddl::adopt_temporary(self);
         plpgsql::take_back_cursors(self);
         self.running.commits_apart = false;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use sql_parse::{QueryKind, Statement};
 use sql_plan::OutputColumn;
+use sql_statement::boxed::pin_in_place;
 use sql_statement::context::transaction::State;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::buffer::Buffer;
-use super::portal::{Description, Portal, parameters};
-use super::reply::{unknown_cursor, unknown_statement};
+use super::portal::{Description, Portal, Prepared, parameters};
+use super::reply::{statement_timeout, unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::RowBuffer;
 use super::{Mode, ResultSink, Session, Step, TxnStatus, admission, as_of, procedure};
@@ -62,10 +63,59 @@ impl Session {
         result.map_err(|error| self.failed(error))
     }
 
-    async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
-        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
+    /// Like [`Session::bind`] for the unnamed portal. Returns `None`, without effect, if that may have
+    /// to wait. `is_last` promises that the portal's Execute and a Sync follow.
+    pub fn bind_at_once(
+        &mut self,
+        statement: &str,
+        values: &[Value],
+        is_last: bool,
+    ) -> Option<SqlResult<()>> {
+        self.follow_cluster_defaults();
+        let prepared = self.statements.get(statement)?;
+        if !prepared.binds_at_once(self.settings.present()) {
+            return None;
+        }
+        let result = self.try_bind_at_once(statement, prepared, values, is_last);
+        Some(result.map_err(|error| self.failed(error)))
+    }
+
+    fn try_bind_at_once(
+        &mut self,
+        name: &str,
+        prepared: Arc<Prepared>,
+        values: &[Value],
+        is_last: bool,
+    ) -> SqlResult<()> {
+        let is_query = matches!(prepared.statement(),
+            Some(Statement::Query(query)) if query.kind != QueryKind::Call);
+        let is_unopened = is_last && is_query && matches!(self.state, State::Idle);
+        self.begin_bind(("", name), &prepared, values, !is_unopened)?;
+        let format = parameters::text_format(self, &prepared);
+        let held = parameters::reserve(self, values, &prepared)?;
+        let mut params = Vec::with_capacity(values.len());
+        for (value, ty) in values.iter().zip(&prepared.types) {
+            params.push(parameters::decode(value, *ty, &format, self.encoding())?);
+        }
+        let time = (!prepared.ignores_time).then_some(self.running.started);
+        let mut bound = Portal::new(prepared, params);
+        (bound._reserved, bound.unopened) = (held, is_unopened.then_some(time));
+        if !is_unopened {
+            self.ensure_open_unless_failed();
+        }
+        self.keep_portal("", bound)
+    }
+
+    /// Checks a Bind message. With `opens`, the message begins a transaction if none is open.
+    fn begin_bind(
+        &mut self,
+        (portal, name): (&str, &str),
+        prepared: &Prepared,
+        values: &[Value],
+        opens: bool,
+    ) -> SqlResult<()> {
         // Neither a new transaction's `now()` nor a value's 'now' may be the last statement's time.
-        if matches!(self.state, State::Idle) || !parameters::ignore_time(&prepared.types) {
+        if opens && matches!(self.state, State::Idle) || !prepared.ignores_time {
             self.running.started = self.engine.now();
         }
         if let Some(statement) = prepared.statement() {
@@ -83,12 +133,18 @@ impl Session {
             let text = format!("cursor \"{portal}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
+        Ok(())
+    }
+
+    async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
+        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
+        self.begin_bind((portal, name), &prepared, values, true)?;
         let mut prepared = parameters::refreshed(self, name, prepared).await?;
         if let Some(fixed) = prepared.with_fixed_clock(&self.state) {
             prepared = self.statements.keep(name, fixed)?;
         }
-        let format = parameters::text_format(self, &prepared.types);
-        let held = parameters::reserve(self, values, &prepared.types)?;
+        let format = parameters::text_format(self, &prepared);
+        let held = parameters::reserve(self, values, &prepared)?;
         let mut params = Vec::with_capacity(values.len());
         for (value, ty) in values.iter().zip(&prepared.types) {
             let value = parameters::decode(value, *ty, &format, self.encoding())?;
@@ -126,6 +182,11 @@ impl Session {
         }
     }
 
+    /// Returns a portal's columns without copying them, if it exists and returns rows.
+    pub fn portal_columns(&self, name: &str) -> Option<&[OutputColumn]> {
+        self.portals.get(name)?.prepared.columns.as_deref()
+    }
+
     /// Runs a portal for up to `max_rows` rows (zero means all). If it is `last` in its pipeline,
     /// the implicit commit is part of the statement and is retried with it.
     #[txn::boxed]
@@ -149,14 +210,15 @@ impl Session {
         last: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
-        let portal = self.portals.get(name).ok_or_else(|| unknown_cursor(name))?;
-        let prepared = portal.prepared.clone();
+        let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
+        let (prepared, unopened) = (portal.prepared.clone(), portal.unopened.take());
         let Some(parsed) = &prepared.parsed else {
             sink.empty()?;
             return Ok(Step::Done);
         };
         let statement = &parsed.statement;
         if !matches!(statement, Statement::Query(_)) || procedure::may_commit(self, statement) {
+            let portal = self.portals.get(name).ok_or_else(|| unknown_cursor(name))?;
             let in_batches = max_rows > 0 && prepared.columns.is_some();
             if in_batches || portal.tag.is_some() {
                 return Box::pin(self.execute_in_batches(name, max_rows, last, sink)).await;
@@ -170,13 +232,46 @@ impl Session {
         self.configure(sink);
         self.record_start(parsed);
         admission::begin_statement(self, statement);
-        as_of::find_time(self, parsed).await?;
+        let max = (max_rows > 0).then_some(max_rows as usize);
+        let is_alone = unopened.is_some() && last && max.is_none() && parsed.as_of.is_none();
+        if !is_alone {
+            self.open_for(unopened);
+            as_of::find_time(self, parsed).await?;
+        }
         self.record_side_effects(statement);
         self.update_was_alone();
-        let max = (max_rows > 0).then_some(max_rows as usize);
         if let Some(columns) = &prepared.columns {
             sink.columns(columns)?;
         }
+        if is_alone && let Some(count) = self.read_alone(&prepared, sink).await? {
+            self.recorder.note_rows(count);
+            self.recorder.succeed(true);
+            if self.resources.advisory.is_used() {
+                self.settle_locks().await;
+            }
+            sink.complete(&sql_exec::counted_tag("SELECT ", count))?;
+            return Ok(Step::Done);
+        }
+        self.open_for(unopened);
+        self.running.wants_permit = is_alone;
+        pin_in_place(|| self.execute_query((name, &prepared, statement), max, last, sink)).await
+    }
+
+    /// Opens the transaction that Bind has left to Execute, if it has.
+    fn open_for(&mut self, unopened: Option<Option<i64>>) {
+        if let Some(time) = unopened {
+            self.ensure_open_since(time.unwrap_or(self.running.started));
+        }
+    }
+
+    /// Runs and retries a portal's query in the session's transaction.
+    async fn execute_query(
+        &mut self,
+        (name, prepared, statement): (&str, &Arc<Prepared>, &Statement),
+        max: Option<usize>,
+        last: bool,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<Step> {
         let mut attempts = Attempts::for_statement(self, statement);
         // A portal that has returned rows cannot be retried.
         let was_begun = self.portals.get(name).is_some_and(|portal| portal.is_begun());
@@ -309,7 +404,9 @@ impl Session {
         max: Option<usize>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<(u64, bool)> {
-        self.retry.portal_params = self.portals.get(name).map(|portal| portal.params.clone());
+        // A portal that runs at once hands its parameters over itself.
+        let portal = self.portals.get(name).filter(|portal| !portal.runs_at_once(max));
+        self.retry.portal_params = portal.map(|portal| portal.params.clone());
         let Some(limit) = self.start_timer() else {
             return self.take_rows(name, max, sink).await;
         };
@@ -317,10 +414,7 @@ impl Session {
         let run = Box::pin(self.take_rows(name, max, sink));
         let taken = clock.timeout(limit, run).await;
         self.interrupt.set_timeout(None);
-        taken.unwrap_or_else(|| {
-            let text = "canceling statement due to statement timeout";
-            Err(SqlError::new(SqlState::QUERY_CANCELED, text))
-        })
+        taken.unwrap_or_else(|| Err(statement_timeout()))
     }
 
     /// Forgets a statement, if there is one of this name.
@@ -331,6 +425,16 @@ impl Session {
     /// Forgets a portal, if there is one of this name.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
+    }
+
+    /// False if [`Session::sync`] would do nothing.
+    pub fn needs_sync(&self) -> bool {
+        self.copy.is_some()
+            || match &self.state {
+                State::Open(open) => !open.explicit,
+                State::Failed(_) => false,
+                State::Idle => self.resources.advisory.is_used(),
+            }
     }
 
     /// The end of a batch: commits the implicit transaction.

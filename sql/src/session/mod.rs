@@ -21,9 +21,11 @@
 mod admission;
 pub mod as_of;
 mod audit;
+mod autocommit;
 mod buffer;
 mod client;
 mod commit;
+mod context;
 mod control;
 mod copy_binary;
 mod copy_in;
@@ -63,6 +65,7 @@ use sql_statement::admission::SessionScheduler;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::context::SessionResources;
 use sql_statement::context::authority::LoginIdentity;
+use sql_statement::context::autocommit::BlankState;
 use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
 use sql_system::settings::Settings;
@@ -141,6 +144,8 @@ struct RunningStatement {
     /// When it began, in microseconds since 2000.
     started: i64,
     changes_schema: bool,
+    /// It is a whole transaction that Bind has left to Execute, and so may earn a permit.
+    wants_permit: bool,
     /// It is committing a transaction other than the session's.
     commits_apart: bool,
     /// It is its own transaction despite being in a block. Its failure fails the block.
@@ -165,6 +170,7 @@ pub struct Session {
     /// The temporary schema, created on first use.
     temporary: Option<TemporarySchema>,
     state: State,
+    blank: BlankState,
     schema_locks: SchemaLocks,
     /// The transaction has made or dropped schemas.
     has_changed_schemas: bool,
@@ -224,6 +230,7 @@ impl Session {
             audit: audit::SessionAudit::new(audit_log.clone()),
             temporary: None,
             state: State::Idle,
+            blank: BlankState::default(),
             schema_locks: SchemaLocks::default(),
             has_changed_schemas: false,
             transaction_timer: transaction_timeout::TransactionTimer::default(),
@@ -419,10 +426,7 @@ impl Session {
                 Ok(Step::Done)
             }
             None if self.is_committing() => Err(unknown_outcome()),
-            None => Err(SqlError::new(
-                SqlState::QUERY_CANCELED,
-                "canceling statement due to statement timeout",
-            )),
+            None => Err(reply::statement_timeout()),
         }
     }
 

@@ -17,9 +17,11 @@ use sql_exec::Execution;
 use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{CursorSource, OutputColumn, Plan};
 use sql_rows::Row;
+use sql_statement::boxed::pin_in_place;
 use sql_statement::clock_literals;
+use sql_statement::context::autocommit::Permit;
+use sql_statement::context::footprint::has_leaves;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
-use sql_statement::context::reached::has_leaves;
 use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, paused, snapshots};
 use sql_statement::cursors::Rest;
@@ -58,6 +60,10 @@ pub(super) struct Prepared {
     /// Parameter types, as resolved by the binder.
     pub(super) types: Vec<SqlType>,
     pub(super) columns: Option<Vec<OutputColumn>>,
+    /// Reading the parameters depends on neither the time nor the time zone.
+    pub(super) ignores_time: bool,
+    /// Bind must consult the catalog about a type.
+    has_user_types: bool,
     /// Rows include their primary keys, for cursors.
     pub(super) returns_keys: bool,
     /// The plan of a cursor over tables with row security. It keeps the declaring role's policies.
@@ -99,6 +105,7 @@ struct OwnPlan {
     shadows: u64,
     version: PostgresVersion,
     without: Option<sql_planner::DisabledOptimization>,
+    permit: Option<Arc<Permit>>,
 }
 
 impl Prepared {
@@ -110,8 +117,10 @@ impl Prepared {
         let plan = Mutex::default();
         let shown = columns.iter().flatten().map(|column| column.ty);
         let owned = sql_values::types::Held::of(types.iter().copied().chain(shown));
-        Prepared {
+        let mut prepared = Prepared {
             parsed,
+            ignores_time: parameters::ignore_time(&types),
+            has_user_types: types.iter().any(|ty| parameters::contains_domain(*ty)),
             types,
             columns,
             returns_keys: false,
@@ -123,6 +132,34 @@ impl Prepared {
             plan,
             held: None,
             _types: owned,
+        };
+        prepared.has_user_types |= !prepared.user_types().is_empty();
+        prepared
+    }
+
+    /// True if Bind can use the statement as it is, without the catalog.
+    pub(super) fn binds_at_once(&self, present: &ParsedSettings) -> bool {
+        !self.has_user_types
+            && self.clock.is_none()
+            && !parameters::is_keeping_literals(present, self)
+    }
+
+    fn own_plan(&self) -> MutexGuard<'_, Option<OwnPlan>> {
+        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the cached plan if it has a permit, which covers the settings too.
+    pub(super) fn permitted_plan(&self) -> Option<(Arc<Plan>, Arc<Permit>)> {
+        let own = self.own_plan();
+        let OwnPlan { plan, permit: Some(permit), .. } = own.as_ref()? else { return None };
+        Some((plan.upgrade()?, Arc::clone(permit)))
+    }
+
+    /// Replaces the permit, if `plan` is the cached one.
+    pub(super) fn keep_permit(&self, plan: &Plan, permit: Option<Permit>) {
+        let mut own = self.own_plan();
+        if let Some(own) = own.as_mut().filter(|own| std::ptr::eq(own.plan.as_ptr(), plan)) {
+            own.permit = permit.map(Arc::new);
         }
     }
 
@@ -167,7 +204,7 @@ impl Prepared {
 
     /// Returns the cached plan if the settings match. The caller must check its table versions.
     pub(super) fn plan(&self, present: &ParsedSettings) -> Option<Arc<Plan>> {
-        let own = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = self.own_plan();
         let own = own.as_ref()?;
         let search_path = &present.search_path;
         let is_same = Arc::ptr_eq(&own.search_path, search_path) || own.search_path == *search_path;
@@ -187,8 +224,9 @@ impl Prepared {
             shadows: present.shadows,
             version: present.version,
             without: present.without,
+            permit: None,
         });
-        *self.plan.lock().unwrap_or_else(PoisonError::into_inner) = own;
+        *self.own_plan() = own;
     }
 
     pub(super) fn statement(&self) -> Option<&Statement> {
@@ -233,6 +271,9 @@ impl Prepared {
 pub(super) struct Portal {
     pub(super) prepared: Arc<Prepared>,
     pub(super) params: Vec<Datum>,
+    /// Set if Bind has left the transaction to Execute. It holds the time of Bind, if a parameter may
+    /// have read that as `'now'`.
+    pub(super) unopened: Option<Option<i64>>,
     /// Memory reserved for large parameters.
     pub(super) _reserved: Option<Reservation>,
     /// The memory of a named portal, apart from its rows.
@@ -273,6 +314,7 @@ impl Portal {
         Portal {
             prepared,
             params,
+            unopened: None,
             _reserved: None,
             own_held: None,
             rows_held: None,
@@ -313,6 +355,12 @@ impl Portal {
         let is_new = self.run.is_none() && self.end.is_none() && self.tag.is_none();
         let is_plain = matches!(self.scroll, Scroll::Never) && !self.hold;
         is_new && is_plain && !self.broken && !self.prepared.returns_keys
+    }
+
+    /// True if a fetch of `max` rows runs the whole statement, unbuffered.
+    pub(super) fn runs_at_once(&self, max: Option<usize>) -> bool {
+        // JDBC sets a limit of one row for statements that return none.
+        self.is_untouched() && (max.is_none() || self.prepared.columns.is_none())
     }
 
     /// True iff rows were asked for.
@@ -554,7 +602,10 @@ impl Session {
             portal.own_held.insert(self.memory.reserve()).grow(bytes)?;
             portal._reserved = None;
         }
-        self.portals.insert(name.to_owned(), Box::new(portal));
+        match self.portals.get_mut(name) {
+            Some(replaced) => **replaced = portal,
+            None => drop(self.portals.insert(name.to_owned(), Box::new(portal))),
+        }
         Ok(())
     }
 
@@ -582,10 +633,8 @@ impl Session {
         max: Option<usize>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<(u64, bool)> {
-        // JDBC sets a limit of one row for statements that return none.
-        let is_whole = |portal: &Portal| max.is_none() || portal.prepared.columns.is_none();
-        if self.portals.get(name).is_some_and(|portal| portal.is_untouched() && is_whole(portal)) {
-            return Ok((Box::pin(self.run_at_once(name, sink)).await?, false));
+        if self.portals.get(name).is_some_and(|portal| portal.runs_at_once(max)) {
+            return Ok((pin_in_place(|| self.run_at_once(name, sink)).await?, false));
         }
         let mut portal = self.portals.take(name)?;
         let max = max.map(|max| max as u64);
@@ -600,18 +649,35 @@ impl Session {
         let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
         // The portal stays broken if this future is dropped (S1).
         portal.broken = true;
-        let (prepared, mut params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
+        let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
+        let count = self.run_with(name, &prepared, &params, sink).await;
+        self.retry.portal_params = Some(params);
+        count
+    }
+
+    async fn run_with(
+        &mut self,
+        name: &str,
+        prepared: &Prepared,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<u64> {
         let Some(Statement::Query(query)) = prepared.statement() else {
             return Err(SqlError::internal("a portal without a query"));
         };
-        let plan = self.plan_for(&prepared, query, &mut params).await?;
+        let wants_permit = std::mem::take(&mut self.running.wants_permit);
+        let (plan, positioned) = self.plan_for(prepared, query, params).await?;
+        let params = positioned.as_deref().unwrap_or(params);
         if self.may_call_row(&plan, sink)
-            && let Some(count) = Box::pin(self.call_row(&plan, &params, sink)).await?
+            && let Some(count) = Box::pin(self.call_row(&plan, params, sink)).await?
         {
             return Ok(count);
         }
-        let count = self.statement_context()?.run(&plan, &params, sink).await?;
+        let count = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
+        if wants_permit && !plan.writes {
+            self.issue_permit(prepared, &plan).await?;
+        }
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;
             (portal.at, portal.end, portal.ran) = (1, Some(Ok(())), Some((plan, count)));
@@ -619,13 +685,14 @@ impl Session {
         Ok(count)
     }
 
-    /// Plans a statement and prepares the session to run it.
+    /// Plans a statement and prepares the session to run it. For WHERE CURRENT OF, also returns the
+    /// parameters to use.
     async fn plan_for(
         &mut self,
         prepared: &Prepared,
         query: &Query,
-        params: &mut Vec<Datum>,
-    ) -> SqlResult<Arc<Plan>> {
+        params: &[Datum],
+    ) -> SqlResult<(Arc<Plan>, Option<Vec<Datum>>)> {
         let plan = plan_for_values(self, prepared, query, params).await?;
         check_same(prepared, query, &plan)?;
         listing::capture(self, &plan);
@@ -633,10 +700,8 @@ impl Session {
         if plan.writes {
             self.read_ahead().await?;
         }
-        if let Some(positioned) = current_of::with_position(&self.portals, query, &plan, params)? {
-            *params = positioned;
-        }
-        Ok(plan)
+        let positioned = current_of::with_position(&self.portals, query, &plan, params)?;
+        Ok((plan, positioned))
     }
 
     /// Sends the next `max` rows, or all remaining ones, to the sink. Returns the count.
@@ -726,7 +791,10 @@ impl Session {
             return Err(SqlError::internal("a portal without a query"));
         };
         if portal.run.is_none() {
-            let plan = self.plan_for(&prepared, query, &mut portal.params).await?;
+            let (plan, positioned) = self.plan_for(&prepared, query, &portal.params).await?;
+            if let Some(params) = positioned {
+                portal.params = params;
+            }
             if let State::Open(open) = &mut self.state
                 && portal.depth < open.depth()
             {

@@ -14,6 +14,10 @@ pub(super) fn unknown_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
+pub(super) fn statement_timeout() -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
+}
+
 pub(super) fn text_column(name: &str) -> OutputColumn {
     OutputColumn::new(name, SqlType::Text)
 }

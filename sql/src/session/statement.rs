@@ -5,11 +5,12 @@ use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
 use sql_schema::store::{self, schema_exists};
-use sql_statement::context::reached::has_leaves;
+use sql_statement::context::footprint::has_leaves;
 use sql_statement::context::transaction::{OpenTxn, State};
-use sql_statement::context::{SessionContext, StatementContext, loads, nested, paused, prepared};
+use sql_statement::context::{StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::context::session_context;
 use super::cursor::plpgsql;
 use super::portal::{self, check_same, current_of, listing, returns_rows};
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
@@ -189,10 +190,14 @@ impl Session {
 
     /// Opens an implicit transaction if none is open.
     pub(super) fn ensure_open(&mut self) {
+        self.ensure_open_since(self.running.started);
+    }
+
+    /// As [`Session::ensure_open`], with `time` as the transaction's `now()`.
+    pub(super) fn ensure_open_since(&mut self, time: i64) {
         if matches!(self.state, State::Idle) {
             let modes = self.settings.present().modes;
-            let open = OpenTxn::begin(&self.engine, false, modes, self.running.started);
-            self.state = State::Open(open);
+            self.state = State::Open(OpenTxn::begin(&self.engine, false, modes, time));
         }
     }
 
@@ -228,21 +233,7 @@ impl Session {
         if self.resources.advisory.bind(&mut open.txn, false) {
             open.catalog.session_waits().set_owner(self.resources.advisory.owner());
         }
-        let session = SessionContext {
-            engine: &self.engine,
-            settings: &self.settings,
-            system_rows: sql_tables::rows,
-            identity: self.client.identity(),
-            database: &self.client.database,
-            connection_id: self.client.connection_id,
-            statement_time: self.running.started,
-            interrupt: &self.interrupt,
-            resources: &self.resources,
-            temporary: self.temporary.as_ref(),
-            ddl: &self.nested_ddl,
-            statements: &self.statements,
-        };
-        Ok(StatementContext::new(session, open, &mut self.schema_locks))
+        Ok(StatementContext::new(session_context!(self), open, &mut self.schema_locks))
     }
 
     async fn attempt(

@@ -1,5 +1,7 @@
 //! Prepared statements run as compiled programs, and repeat their checks when anything has changed.
 
+mod permits;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,9 +33,16 @@ async fn send(
     value: &Value,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
-    client.bind("", name, std::slice::from_ref(value)).await?;
+    // These are the calls of a connection.
+    let values = std::slice::from_ref(value);
+    match client.bind_at_once(name, values, true) {
+        Some(bound) => bound?,
+        None => client.bind("", name, values).await?,
+    }
     client.execute("", 0, true, sink).await?;
-    client.sync().await?;
+    if client.needs_sync() {
+        client.sync().await?;
+    }
     client.set_idle();
     Ok(())
 }
@@ -84,14 +93,14 @@ async fn an_execution_allocates_little_and_sends_no_request() {
     {
         ok(client, setting).await;
         for (statement, most) in [
-            ("select $1::int", 35),
-            ("select k from t where id = $1", 60),
-            ("select id, k from t where id between $1 and $1 + 99", 132),
-            ("select sum(k) from t where id between $1 and $1 + 99", 140),
-            ("select id, g from t where k > $1 order by k limit 20", 260),
+            ("select $1::int", 11),
+            ("select k from t where id = $1", 28),
+            ("select id, k from t where id between $1 and $1 + 99", 96),
+            ("select sum(k) from t where id between $1 and $1 + 99", 102),
+            ("select id, g from t where k > $1 order by k limit 20", 215),
             (
                 "select b.g, label from t a join t b on b.id = a.k join kinds on kinds.g = b.g where a.id = $1",
-                120,
+                78,
             ),
         ] {
             let count = allocations(client, statement).await;
@@ -101,14 +110,26 @@ async fn an_execution_allocates_little_and_sends_no_request() {
             assert_eq!(cluster.sent().len(), sent, "{statement}");
         }
     }
-    ok(client, "reset role; begin").await;
-    for (statement, most) in [
-        ("select k from t where id = $1", 36),
-        ("update t set g = g + 1 where id = $1", 78),
-        ("insert into kinds values ($1, 'new')", 80),
-    ] {
-        let count = allocations(client, statement).await;
-        excess.extend((count > most).then(|| format!("in a block: {statement}: {count}")));
+    let function = "reset role; create function deposit(key int) returns int language plpgsql as $$
+        declare found int; begin update t set g = g + 1 where id = key;
+        select g into found from t where id = key; insert into kinds values (-key, 'new');
+        return found; end $$";
+    ok(client, function).await;
+    for level in ["serializable", "read committed"] {
+        ok(client, &format!("begin isolation level {level}")).await;
+        for (statement, most) in [
+            ("select k from t where id = $1", 30),
+            ("select k from t where id = $1 for update", 48),
+            ("update t set g = g + 1 where id = $1", 54),
+            ("update t set k = k + 1 where id = $1 returning s", 48),
+            ("insert into kinds values ($1, 'new')", 60),
+            ("delete from kinds where g = $1", 34),
+            ("select deposit($1)", 165),
+        ] {
+            let count = allocations(client, statement).await;
+            excess.extend((count > most).then(|| format!("{level}: {statement}: {count}")));
+        }
+        ok(client, "rollback").await;
     }
     assert!(excess.is_empty(), "{excess:#?}");
 }

@@ -16,19 +16,24 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// Handles one extended-protocol message.
-    pub(super) async fn extended(&mut self, message: Message) -> Result<(), End> {
+    /// Executes a message from the input if that needs no wait. Otherwise returns `None`.
+    pub(super) fn step_at_once(&mut self, message: &Message) -> Option<SqlResult<()>> {
         match message {
-            Message::Flush => {
-                self.flush().await;
-                return Ok(());
+            Message::Bind(bind) => {
+                // Ignore cancel requests that arrived while idle.
+                self.registration.signals.cancel.clear();
+                let result =
+                    self.session.bind_at_once(bind, self.wire.reader.ends_with_execute())?;
+                Some(result.map(|()| self.bound(bind)))
             }
-            Message::Sync => return self.sync().await,
-            _ => {}
+            Message::Describe(kind, name) => Some(self.describe(*kind, name)),
+            _ => None,
         }
-        self.begin_pipeline();
-        let result = self.step(&message, true).await?;
-        match self.note_done(message, result).await? {
+    }
+
+    /// Retries the pipeline after a message's error if it can, and otherwise fails the batch.
+    pub(super) async fn recover(&mut self, error: SqlError) -> Result<(), End> {
+        match self.repeat_after(error).await? {
             Ok(()) => Ok(()),
             Err(error) => self.batch_failed(&error).await,
         }
@@ -83,16 +88,25 @@ where
             Some(result) => result?,
             None => return Err(self.cancelled()),
         }
+        self.bound(bind);
+        Ok(())
+    }
+
+    fn bound(&mut self, bind: &Bind) {
         self.formats.set(&bind.portal, &bind.result_formats);
         backend::bind_complete(&mut self.wire.writer.out);
-        Ok(())
     }
 
     fn describe(&mut self, kind: Kind, name: &str) -> SqlResult<()> {
         // Ignore cancel requests that arrived while idle.
         self.registration.signals.cancel.clear();
-        let description = self.session.describe(kind, name)?;
         let out = &mut self.wire.writer.out;
+        if kind == Kind::Portal
+            && let Some(columns) = self.session.portal_columns(name)
+        {
+            return row_description(out, columns, self.formats.get(name), self.values.encoding);
+        }
+        let description = self.session.describe(kind, name)?;
         let formats = match kind {
             Kind::Statement => {
                 let oids = description.parameters.iter().map(|ty| ty.oid());
@@ -116,12 +130,12 @@ where
         max_rows: u32,
         is_newest: bool,
     ) -> Result<SqlResult<()>, End> {
-        let formats = self.formats.get(portal).to_vec();
         // Most batches are one statement plus Sync. Commit with the statement, so that a
         // serialization failure at commit is retried like one in the statement.
         let last = is_newest && self.wire.reader.next_is(b'S');
         let mut step = {
-            let mut sink = WireSink::portal(&mut self.wire.writer, &mut self.values, &formats);
+            let formats = self.formats.get(portal);
+            let mut sink = WireSink::portal(&mut self.wire.writer, &mut self.values, formats);
             let call = self.session.execute(portal, max_rows, last, &mut sink);
             let (cancel, reader) = (&self.registration.signals.cancel, &mut self.wire.reader);
             unless_gone(cancel, reader, &self.clock, call).await?
@@ -132,7 +146,8 @@ where
                 Some(Ok(Step::Done)) => return Ok(Ok(())),
                 Some(Err(error)) => return Ok(Err(error)),
                 Some(Ok(Step::CopyIn { format, columns })) => {
-                    step = self.copy_in(format, columns, Some(&formats)).await?;
+                    let formats = self.formats.get(portal).to_vec();
+                    step = Box::pin(self.copy_in(format, columns, Some(&formats))).await?;
                 }
             }
         }
@@ -146,18 +161,20 @@ where
         backend::close_complete(&mut self.wire.writer.out);
     }
 
-    async fn sync(&mut self) -> Result<(), End> {
+    pub(super) async fn sync(&mut self) -> Result<(), End> {
         self.skipping = false;
         if self.session.mutation(Mutant::ReadyBeforeCommit) {
             self.pipeline.end();
-            self.ready_for_query().await;
+            Box::pin(self.ready_for_query()).await;
             // The client already has ReadyForQuery and cannot receive the error.
             let _ = self.session.sync().await;
             return Ok(());
         }
         // Not to be cancelled: it commits, and commits are short.
-        let result = self.session.sync().await;
-        if let Err(error) = self.sync_again(result).await? {
+        if self.session.needs_sync()
+            && let Err(error) = self.session.sync().await
+            && let Err(error) = Box::pin(self.sync_again(Err(error))).await?
+        {
             self.report(&error)?;
         }
         self.pipeline.end();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::pg::codec::frontend::Format;
 
 /// Result formats by portal. An empty list means text, so most portals need no entry.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct PortalFormats {
     unnamed: Vec<Format>,
     named: BTreeMap<String, Vec<Format>>,
@@ -27,6 +27,14 @@ impl PortalFormats {
             self.named.remove(portal);
         } else {
             self.named.insert(portal.to_owned(), formats.to_vec());
+        }
+    }
+
+    /// Copies the formats into the memory that it has.
+    pub(super) fn copy_from(&mut self, other: &PortalFormats) {
+        self.unnamed.clone_from(&other.unnamed);
+        if !(self.named.is_empty() && other.named.is_empty()) {
+            self.named.clone_from(&other.named);
         }
     }
 

@@ -18,6 +18,7 @@ mod simple;
 mod startup;
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -270,7 +271,7 @@ where
             ready: true,
             clock,
         };
-        let end = connection.run().await;
+        let end = connection.run().await.err().unwrap_or(End::Gone);
         if connection.session.mutation(Mutant::EndTakenForSync) {
             // No client is left to receive an error.
             let _ = connection.session.sync().await;
@@ -342,54 +343,58 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    async fn run(&mut self) -> End {
+    /// Handles messages until the client is done. A message enters asynchronous code only if it may
+    /// have to wait, and rare waits are boxed, because futures are copied whole.
+    async fn run(&mut self) -> Result<(), End> {
         loop {
-            match self.turn().await {
-                Ok(true) => {}
-                Ok(false) => return End::Gone,
-                Err(end) => return end,
+            if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
+                self.flush().await;
+            }
+            // The later messages of a batch have usually arrived with its first.
+            let mut frame = None;
+            if !self.ready && !self.registration.signals.end.is_raised() {
+                frame = self.wire.reader.buffered_frame()?;
+            }
+            if frame.is_none() {
+                frame = self.read_or_notify().await?;
+            }
+            let Some(frame) = frame else { return Ok(()) };
+            if let Some(error) = self.session.fatal_error() {
+                return Err(End::Fatal(error));
+            }
+            let tag = frame.tag;
+            match (self.skipping, tag) {
+                (_, b'X') => return Ok(()),
+                (_, b'p') => return Err(End::Fatal(violation("unexpected password message"))),
+                // Leftover messages of a failed COPY.
+                (_, b'd' | b'c' | b'f') => continue,
+                (true, b'S') | (false, _) => {}
+                (true, _) => continue,
+            }
+            self.ready = false;
+            match (Message::decode_from(frame, self.values.encoding), tag) {
+                (Ok(Message::Query(text)), _) => self.query(&text).await?,
+                (Ok(Message::FunctionCall(oid, arguments)), _) => {
+                    Box::pin(self.function_call(oid, arguments)).await?;
+                }
+                (Ok(Message::Flush), _) => self.flush().await,
+                (Ok(Message::Sync), _) => self.sync().await?,
+                (Ok(message), _) => {
+                    self.begin_pipeline();
+                    let result = match self.step_at_once(&message) {
+                        Some(result) => result,
+                        None => self.step(&message, true).await?,
+                    };
+                    self.pipeline.add(message);
+                    if let Err(error) = result {
+                        Box::pin(self.recover(error)).await?;
+                    }
+                }
+                (Err(error), b'Q' | b'F') => Box::pin(self.refuse(error)).await?,
+                (Err(error), b'S') => return Err(End::Fatal(error)),
+                (Err(error), _) => Box::pin(self.batch_failed(&error)).await?,
             }
         }
-    }
-
-    /// Handles one message. Returns false when the client is done.
-    async fn turn(&mut self) -> Result<bool, End> {
-        if self.wire.writer.out.len() > MAX_OUTPUT_BYTES {
-            self.flush().await;
-        }
-        // The later messages of a batch have usually arrived with its first.
-        let mut frame = None;
-        if !self.ready && !self.registration.signals.end.is_raised() {
-            frame = self.wire.reader.buffered_frame()?;
-        }
-        if frame.is_none() {
-            frame = self.read_or_notify().await?;
-        }
-        let Some(frame) = frame else { return Ok(false) };
-        if let Some(error) = self.session.fatal_error() {
-            return Err(End::Fatal(error));
-        }
-        let tag = frame.tag;
-        match (self.skipping, tag) {
-            (_, b'X') => return Ok(false),
-            (_, b'p') => return Err(End::Fatal(violation("unexpected password message"))),
-            // Leftover messages of a failed COPY.
-            (_, b'd' | b'c' | b'f') => return Ok(true),
-            (true, b'S') | (false, _) => {}
-            (true, _) => return Ok(true),
-        }
-        self.ready = false;
-        match (Message::decode_from(frame, self.values.encoding), tag) {
-            (Ok(Message::Query(text)), _) => self.query(&text).await?,
-            (Ok(Message::FunctionCall(oid, arguments)), _) => {
-                Box::pin(self.function_call(oid, arguments)).await?;
-            }
-            (Ok(message), _) => self.extended(message).await?,
-            (Err(error), b'Q' | b'F') => self.refuse(error).await?,
-            (Err(error), b'S') => return Err(End::Fatal(error)),
-            (Err(error), _) => self.batch_failed(&error).await?,
-        }
-        Ok(true)
     }
 
     /// Fails a statement that never reached the session, aborting its transaction block as usual.
@@ -501,17 +506,17 @@ async fn until_cancelled<R>(
 
 /// Like [`unless_cancelled`], but also abandons the call shortly after the client disconnects. A
 /// commit in progress always finishes, because the client requested it.
-async fn unless_gone<T, R>(
+fn unless_gone<T, R>(
     cancel: &Signal,
     reader: &mut Reader<T>,
     clock: &Clock,
     call: impl Future<Output = SqlResult<R>>,
-) -> Result<Option<SqlResult<R>>, End>
+) -> impl Future<Output = Result<Option<SqlResult<R>>, End>>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send,
 {
     cancel.clear();
-    until_gone(cancel, reader, clock, call).await
+    until_gone(cancel, reader, clock, call)
 }
 
 /// Like `unless_gone`, but continues a statement, so pending cancel requests apply.
@@ -524,20 +529,29 @@ async fn until_gone<T, R>(
 where
     T: AsyncRead + AsyncWrite + Unpin + Send,
 {
-    let gone = async {
-        reader.hung_up().await;
-        clock.sleep(DISCONNECT_GRACE).await;
-        // No waker is needed: only `call` changes the flag, and it is polled just before this.
-        poll_fn(|_| if cancel.is_committing() { Poll::Pending } else { Poll::Ready(()) }).await;
-    };
-    tokio::select! {
-        biased;
-        result = until_cancelled(cancel, call) => Ok(result),
-        () = gone => {
-            tracing::debug!("client disconnected during a statement");
-            Err(End::Gone)
+    let mut call = pin!(call);
+    // Most calls complete immediately, and this never starts.
+    let mut stop = pin!(async {
+        let gone = async {
+            reader.hung_up().await;
+            clock.sleep(DISCONNECT_GRACE).await;
+            // No waker is needed: only `call` changes the flag, and it is polled just before this.
+            poll_fn(|_| if cancel.is_committing() { Poll::Pending } else { Poll::Ready(()) }).await;
+        };
+        tokio::select! {
+            biased;
+            () = cancel.wait() => Ok(None),
+            () = gone => {
+                tracing::debug!("client disconnected during a statement");
+                Err(End::Gone)
+            }
         }
-    }
+    });
+    poll_fn(|context| match call.as_mut().poll(context) {
+        Poll::Ready(result) => Poll::Ready(Ok(Some(result))),
+        Poll::Pending => stop.as_mut().poll(context),
+    })
+    .await
 }
 
 fn violation(what: &str) -> SqlError {

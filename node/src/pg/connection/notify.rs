@@ -18,7 +18,7 @@ where
     pub(super) async fn ready_for_query(&mut self) {
         if self.session.notification_signal().is_some() {
             self.session.wait_for_own_notifications().await;
-            self.write_notifications().await;
+            Box::pin(self.write_notifications()).await;
         }
         self.session.set_idle();
         // The rollback after an error may have restored an earlier encoding.

@@ -37,7 +37,8 @@ impl Pipeline {
         (self.bytes, self.is_whole) = (0, false);
     }
 
-    fn add(&mut self, message: Message) {
+    /// Records an executed message.
+    pub(super) fn add(&mut self, message: Message) {
         if !self.is_whole {
             return;
         }
@@ -86,20 +87,15 @@ where
             // A nonzero size marks the pipeline as started, even if it cannot be retried.
             self.pipeline.bytes = 1;
             if self.pipeline.is_whole {
-                self.pipeline.formats.clone_from(&self.formats);
+                self.pipeline.formats.copy_from(&self.formats);
                 self.wire.writer.mark();
             }
         }
     }
 
-    /// Records an executed message and replays the pipeline on a retryable error. Returns the final
-    /// result.
-    pub(super) async fn note_done(
-        &mut self,
-        message: Message,
-        mut result: SqlResult<()>,
-    ) -> Result<SqlResult<()>, End> {
-        self.pipeline.add(message);
+    /// Replays the pipeline while its error is retryable. Returns the final result.
+    pub(super) async fn repeat_after(&mut self, error: SqlError) -> Result<SqlResult<()>, End> {
+        let mut result = Err(error);
         for attempt in 1..MAX_SCOPE_ATTEMPTS {
             match &result {
                 Err(error) if self.can_retry(error) => result = self.run_again(attempt).await?,
@@ -134,7 +130,7 @@ where
 
     async fn run_again(&mut self, attempt: u32) -> Result<SqlResult<()>, End> {
         self.wire.writer.take_back();
-        self.formats.clone_from(&self.pipeline.formats);
+        self.formats.copy_from(&self.pipeline.formats);
         let messages = std::mem::take(&mut self.pipeline.messages);
         for message in &messages {
             if let Message::Parse { name, .. } = message {

@@ -30,7 +30,7 @@ where
                 Some(Ok(Step::Done)) => break Ok(()),
                 Some(Err(error)) => break Err(error),
                 Some(Ok(Step::CopyIn { format, columns })) => {
-                    step = self.copy_in(format, columns, None).await?;
+                    step = Box::pin(self.copy_in(format, columns, None)).await?;
                 }
             }
         };

@@ -79,7 +79,7 @@ pub(in crate::session) async fn refreshed(
 }
 
 /// True if the statement's literals may have other values than they would get now.
-fn is_keeping_literals(present: &ParsedSettings, prepared: &Prepared) -> bool {
+pub(super) fn is_keeping_literals(present: &ParsedSettings, prepared: &Prepared) -> bool {
     let Some(Statement::Query(query)) = prepared.statement() else { return false };
     let map = &query.source_map;
     map.literal_time.is_some() || map.earlier_format(&present.time_zone, present.style).is_some()
@@ -201,10 +201,13 @@ pub(super) async fn type_with_oid(
 pub(in crate::session) fn reserve(
     session: &Session,
     values: &[Value],
-    types: &[SqlType],
+    prepared: &Prepared,
 ) -> SqlResult<Option<Reservation>> {
-    let bytes = values.iter().zip(types).map(|(value, ty)| match value {
+    let is_as_sent = prepared.ignores_time && session.encoding().is_native();
+    let bytes = values.iter().zip(&prepared.types).map(|(value, ty)| match value {
         Value::Null => 0,
+        // Such types are scalars.
+        Value::Text(bytes) | Value::Binary(bytes) if is_as_sent => bytes.len(),
         // Invalid text is refused before it is parsed.
         Value::Text(text) => {
             let text = session.encoding().decode(text).unwrap_or_default();
@@ -235,17 +238,21 @@ fn binary_elements(array: &[u8]) -> usize {
 }
 
 /// True if reading values of `types` depends on neither the time nor the time zone.
-pub(in crate::session) fn ignore_time(types: &[SqlType]) -> bool {
+pub(super) fn ignore_time(types: &[SqlType]) -> bool {
     let is_plain = |form| {
         matches!(form, Form::Bool | Form::Int2 | Form::Int4 | Form::Int8 | Form::Text | Form::Uuid)
+            || matches!(
+                form,
+                Form::Float4 | Form::Float8 | Form::Numeric | Form::Padded | Form::Bytea
+            )
     };
     // A domain's constraints may read the time.
     types.iter().all(|ty| is_plain(ty.form()) && !matches!(ty.uncollated(), SqlType::Domain(_)))
 }
 
-/// Returns the format for parsing values of `types`. Looks up the time zone only if it can matter.
-pub(in crate::session) fn text_format(session: &Session, types: &[SqlType]) -> TextFormat {
-    match ignore_time(types) {
+/// Returns the format for parsing the parameters. Looks up the time zone only if it can matter.
+pub(in crate::session) fn text_format(session: &Session, prepared: &Prepared) -> TextFormat {
+    match prepared.ignores_time {
         true => TextFormat::UTC.with_style(session.settings.present().style),
         false => session.text_format(),
     }

@@ -14,6 +14,7 @@
 //!   it loses them it is terminated, because its client still believes it holds them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -52,7 +53,12 @@ struct Counts {
 pub(super) type SessionCounts = BTreeMap<Name, u32>;
 
 /// A session's advisory locks.
-pub struct SessionAdvisory(Mutex<State>);
+pub struct SessionAdvisory {
+    state: Mutex<State>,
+    /// The state may differ from a new one. Every statement asks about it several times, and most
+    /// sessions never use it.
+    is_used: AtomicBool,
+}
 
 struct State {
     /// Advisory locks are per database.
@@ -99,7 +105,7 @@ impl State {
 impl SessionAdvisory {
     /// Creates an empty lock set. Notices are charged to `memory`.
     pub fn new(database: DatabaseId, memory: &Pool) -> Self {
-        SessionAdvisory(Mutex::new(State {
+        let state = Mutex::new(State {
             database,
             cluster: None,
             held: BTreeMap::new(),
@@ -107,17 +113,28 @@ impl SessionAdvisory {
             is_changed: false,
             notices: NoticeQueue::new(memory),
             is_victim: false,
-        }))
+        });
+        SessionAdvisory { state, is_used: AtomicBool::new(false) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
+        self.is_used.store(true, Ordering::Relaxed);
         // Nothing panics while it is held.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// False if the session has never had a lock or a notice.
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
+    fn used_state(&self) -> Option<MutexGuard<'_, State>> {
+        self.is_used().then(|| self.state())
     }
 
     /// Undoes the statement's changes before a retry.
     pub fn undo(&self) {
-        let mut state = self.state();
+        let Some(mut state) = self.used_state() else { return };
         state.notices.clear();
         state.is_changed = false;
         while let Some((name, counts)) = state.undo.pop_first() {
@@ -129,16 +146,15 @@ impl SessionAdvisory {
 
     /// Starts releasing unreferenced locks when a statement succeeds or fails.
     pub fn settle(&self) {
-        drop(self.state().release_all());
+        drop(self.used_state().map(|mut state| state.release_all()));
     }
 
     /// Like [`SessionAdvisory::settle`], but waits for the releases.
     pub async fn settled(&self, clock: &txn::Clock) {
         let released = {
-            let mut state = self.state();
-            if state.cluster.is_none() {
+            let Some(mut state) = self.used_state().filter(|state| state.cluster.is_some()) else {
                 return;
-            }
+            };
             state.release_all()
         };
         // A timeout needs no handling.
@@ -157,39 +173,41 @@ impl SessionAdvisory {
 
     /// Releases the memory of the notices that were taken. Call between statements.
     pub fn release_notices(&self) {
-        self.state().notices.release_taken();
+        self.used_state().iter_mut().for_each(|state| state.notices.release_taken());
     }
 
     /// Returns true if the session holds no advisory lock.
     pub fn is_empty(&self) -> bool {
-        self.state().held.is_empty()
+        self.used_state().is_none_or(|state| state.held.is_empty())
     }
 
     /// Returns and clears whether the last statement changed a session-level lock.
     pub fn has_changed_session(&self) -> bool {
-        std::mem::take(&mut self.state().is_changed)
+        self.used_state().is_some_and(|mut state| std::mem::take(&mut state.is_changed))
     }
 
     /// Takes the queued notices.
     pub fn notices(&self) -> Vec<SqlError> {
-        self.state().notices.take()
+        self.used_state().map(|mut state| state.notices.take()).unwrap_or_default()
     }
 
     /// Returns and clears whether the statement was a deadlock victim, which must not be retried.
     pub fn was_victim(&self) -> bool {
-        std::mem::take(&mut self.state().is_victim)
+        self.used_state().is_some_and(|mut state| std::mem::take(&mut state.is_victim))
     }
 
     /// Drops the transaction-level locks taken since `savepoint`, or all given `None`.
     pub fn roll_back(&self, savepoint: Option<usize>) {
-        for (_, counts) in self.state().held.values_mut() {
+        let Some(mut state) = self.used_state() else { return };
+        for (_, counts) in state.held.values_mut() {
             counts.txn = counts.txn.filter(|depth| savepoint.is_some_and(|at| *depth <= at));
         }
     }
 
     /// Moves the locks of released savepoints to the enclosing level.
     pub fn release(&self, savepoint: usize) {
-        for (_, counts) in self.state().held.values_mut() {
+        let Some(mut state) = self.used_state() else { return };
+        for (_, counts) in state.held.values_mut() {
             counts.txn = counts.txn.map(|depth| depth.min(savepoint));
         }
     }
@@ -218,7 +236,7 @@ impl SessionAdvisory {
     /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline (A4).
     /// Returns whether the session has ever asked for a lock.
     pub fn bind(&self, txn: &mut Txn, commits: bool) -> bool {
-        let state = self.state();
+        let Some(state) = self.used_state() else { return false };
         txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
         if let Some(lasts) = state.cluster.as_ref().filter(|_| commits).and_then(|c| c.lasts()) {
             txn.commit_before(lasts);
@@ -233,7 +251,7 @@ impl SessionAdvisory {
 
     /// Returns a termination error if the session lost its locks.
     pub fn lost(&self) -> Option<SqlError> {
-        let state = self.state();
+        let state = self.used_state()?;
         state.cluster.as_ref().filter(|cluster| cluster.is_lost())?;
         let text = "terminating connection because its advisory locks were lost";
         let detail = "The locks expired while the node was partitioned from the cluster.";

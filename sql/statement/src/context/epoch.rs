@@ -143,7 +143,7 @@ fn note(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch, change: impl FnOnc
 
 /// True if the plan has a version for every descriptor that its checks read (E3). Who may use a
 /// temporary table depends on the session as well.
-fn lists_inputs(cx: &StatementContext<'_>, plan: &Plan) -> bool {
+pub(super) fn lists_inputs(cx: &StatementContext<'_>, plan: &Plan) -> bool {
     let is_listed = |id: TableId| {
         id.0 < FIRST_USER_OID
             || plan.tables.iter().any(|(listed, _)| *listed == id)

@@ -22,14 +22,16 @@ use sql_values::types::Datum;
 use txn::db::{StatementSnapshot, Txn};
 
 use super::exemption::Exemption;
+use super::footprint::Footprint;
 use super::plan_writes::{inserted, needing_children, verb, writes_itself};
+use super::reached::{self, Reached};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
 use super::{
-    RunMode, RunResult, StatementContext, descriptors, loads, reached, requirements, restricted,
-    short, system_tables,
+    RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted, short,
+    system_tables,
 };
 use crate::boxed::pin_in_place;
 use crate::sinks::{Named, append_current_names};
@@ -87,7 +89,9 @@ impl StatementContext<'_> {
             Some(authorized) => (authorized, self.current_role().await?.bound),
             None => requirements::authorize(self, plan).await?,
         };
-        self.check_writable(plan, verb(plan))?;
+        if self.open.read_only {
+            self.check_writable(plan, verb(plan))?;
+        }
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
             let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
@@ -137,9 +141,16 @@ impl StatementContext<'_> {
             open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
         }
         if plan.writes {
-            // Each row of a COPY has its own parameters.
-            let known = if is_copy { &[][..] } else { params };
-            reached::begin_writes(&mut open.catalog, &mut open.txn, plan, known).await?;
+            let found;
+            let written = match Footprint::of(plan) {
+                Some(footprint) => &footprint.written,
+                None => {
+                    // Each row of a COPY has its own parameters.
+                    found = Reached::by(plan, if is_copy { &[] } else { params });
+                    &found
+                }
+            };
+            reached::begin_writes(&mut open.catalog, &mut open.txn, plan, written).await?;
             open.record_on_commit(plan.tables.iter().map(|(id, _)| *id));
         }
         let snapshot = match &mut mode {
@@ -147,7 +158,7 @@ impl StatementContext<'_> {
                 Some(execution.snapshot.take())
             }
             _ if !open.is_read_committed() => Some(None),
-            _ => Box::pin(snapshots::choose(open, source, plan)).await?,
+            _ => snapshots::choose(open, source, plan).await?,
         };
         let locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
         // The client cannot resend COPY rows.

@@ -5,6 +5,7 @@
 
 pub mod advisory;
 pub mod authority;
+pub mod autocommit;
 mod change_lock;
 pub mod conflict;
 mod constraints;
@@ -14,6 +15,7 @@ mod execute;
 pub mod exemption;
 pub mod explain;
 pub mod fill;
+pub mod footprint;
 mod history;
 mod internal_queries;
 pub mod large_objects;
@@ -28,7 +30,7 @@ mod plan_writes;
 mod planning;
 pub mod prepared;
 mod pruned;
-pub mod reached;
+mod reached;
 mod redact;
 mod requirements;
 pub mod restricted;

@@ -13,6 +13,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
+use super::footprint::Footprint;
 use super::names::has_names;
 use super::pruned::{Acquisition, Selection};
 use super::reached::Reached;
@@ -120,6 +121,7 @@ impl StatementContext<'_> {
     /// Like [`Self::may_reuse`]. The instances of a template must pass [`Self::is_current`] if it
     /// has partitions or children.
     pub(super) async fn may_reuse_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
+        Footprint::record(plan);
         Ok(self.is_current_as(plan, is_template).await?
             && self.open.catalog.statistics.are_current(&plan.statistics)
             && self.resolves_alike(plan).await?)
@@ -133,23 +135,30 @@ impl StatementContext<'_> {
     async fn is_current_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
         plan.types.hold();
         for (schema, name) in &plan.absent_names {
-            if Box::pin(self.open.catalog.descriptor(&mut self.open.txn, schema, name))
-                .await?
-                .is_some()
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            if !catalog.lacks_overloads(schema, name)
+                && catalog.descriptor(txn, schema, name).await?.is_some()
             {
                 return Ok(false);
             }
+        }
+        // A session with `debug_plan_without` is the reference of a test.
+        if let Some(footprint) = Footprint::of(plan)
+            && self.session.settings.present().without.is_none()
+            && self.open.catalog.acquire_shared(&mut self.open.txn, &footprint.tables)
+        {
+            return Ok(true);
         }
         let (written, selection) = match (is_template, self.defers_leaves) {
             (true, _) => (Reached::targets(plan), Selection::Template),
             (false, true) => (Reached::targets(plan), Selection::Fixed),
             (false, false) => (Reached::by(plan, &[]), Selection::By(&[])),
         };
-        self.acquire_tables(plan, &written, selection).await
+        pin_in_place(|| self.acquire_tables(plan, &written, selection)).await
     }
 
     /// Makes planning in this context acquire none of the partitions that the parameters decide
-    /// about. [`Self::acquire_leaves`] must precede the execution if [`super::reached::has_leaves`] is true.
+    /// about. [`Self::acquire_leaves`] must precede the execution if [`super::footprint::has_leaves`] is true.
     pub fn defer_leaves(&mut self) {
         self.defers_leaves = true;
     }

@@ -180,14 +180,14 @@ fn add_scanned(node: &Node, params: Option<&[Datum]>, found: &mut BTreeSet<Table
 
 /// The tables whose rows a plan locks.
 #[derive(Default)]
-struct Locked {
-    tables: Vec<TableId>,
+pub(super) struct Locked {
+    pub(super) tables: Vec<TableId>,
     has_parent: bool,
     has_child: bool,
 }
 
 impl Locked {
-    fn by(plan: &Plan) -> Self {
+    pub(super) fn by(plan: &Plan) -> Self {
         let found = RefCell::new(Locked::default());
         let add = |table: &TableDescriptor| {
             let mut found = found.borrow_mut();

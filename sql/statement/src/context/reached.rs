@@ -165,15 +165,14 @@ impl Reached {
     }
 }
 
-/// Makes the transaction a writer of what a run of the plan reaches. Fails with 40001 if the plan
+/// Makes the transaction a writer of what a run of the plan has `reached`. Fails with 40001 if the plan
 /// is outdated.
 pub(super) async fn begin_writes(
     catalog: &mut TxnCatalog,
     txn: &mut Txn,
     plan: &Plan,
-    params: &[Datum],
+    reached: &Reached,
 ) -> SqlResult<()> {
-    let reached = Reached::by(plan, params);
     catalog.rely_on(txn, &plan.tables, &reached.tables).await?;
     if reached.keeps_defaults(catalog, txn).await? { Ok(()) } else { Err(concurrent_change()) }
 }
@@ -195,8 +194,8 @@ fn each_write(plan: &Plan, visit: &mut dyn FnMut(&Node, TableId, Option<&Leaves>
     }
 }
 
-/// Returns whether `StatementContext::acquire_leaves` has anything to do for the plan.
-pub fn has_leaves(plan: &Plan) -> bool {
+/// Returns whether the parameters may decide which partitions the plan uses.
+pub(super) fn has_leaves(plan: &Plan) -> bool {
     let mut found = false;
     each_write(plan, &mut |node, _, leaves| {
         found |= leaves.is_some()

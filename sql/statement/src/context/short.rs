@@ -8,14 +8,34 @@ use sql_catalog::function::EvalContext;
 use sql_exec::changes::ChangeLog;
 use sql_exec::{ExecContext, Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
 use sql_plan::Plan;
+use sql_system::settings::ParsedSettings;
 use sql_system::view::StatementCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
-use txn::db::StatementSnapshot;
+use txn::db::Txn;
 
 use super::session_view::SessionView;
 use super::snapshots::{self, SnapshotSource};
-use super::{RunMode, RunResult, StatementContext};
+use super::transaction::Outer;
+use super::{RunMode, RunResult, SessionContext, StatementContext};
+use crate::boxed::pin_in_place;
+use crate::notify::NotifyActions;
+
+/// What built-in functions see of the statement that calls them.
+pub(super) struct Caller<'a> {
+    pub(super) outer: Outer<'a>,
+    pub(super) notes: &'a mut NotifyActions,
+    /// The current role's privileges; `None` for a superuser.
+    pub(super) bound: Option<&'a Authority>,
+    pub(super) trigger_depth: i32,
+    /// Receives the messages of their notices.
+    pub(super) raised: &'a mut Vec<String>,
+}
+
+/// A program neither spills nor pushes scans down, which some settings ask for.
+pub(super) fn is_allowed(query: &ShortQuery<'_>, present: &ParsedSettings) -> bool {
+    query.is_point() || present.work_mem >= MAX_SHORT_BYTES && !present.always_pushes_down
+}
 
 /// Returns `None`, without output, if the plan must run on operators. `raised` then has the messages
 /// of the notices that its functions have raised.
@@ -31,10 +51,7 @@ pub(super) async fn run(
         RunMode::Fetch(execution, max) => execution.accepts_short(&query, *max),
         _ => None,
     };
-    let present = cx.session.settings.present();
-    // A program neither spills nor pushes scans down, which these settings ask for.
-    let needs_operators = present.work_mem < MAX_SHORT_BYTES || present.always_pushes_down;
-    let Some(wanted) = wanted.filter(|_| query.is_point() || !needs_operators) else {
+    let Some(wanted) = wanted.filter(|_| is_allowed(&query, cx.session.settings.present())) else {
         return Ok(None);
     };
     if cx.session.temporary.is_some() {
@@ -45,17 +62,19 @@ pub(super) async fn run(
     let mut snapshot = Some(None);
     if cx.open.is_read_committed() && !is_alone {
         let source = cx.snapshot_source();
-        snapshot = Box::pin(snapshots::choose(cx.open, source, plan)).await?;
+        snapshot = snapshots::choose(cx.open, source, plan).await?;
     }
-    let (engine, pid, interrupt) =
-        (cx.session.engine, cx.session.connection_id, cx.session.interrupt);
-    let rows = if query.calls_functions() {
-        Box::pin(run_in_context(cx, query, (params, wanted), (bound, raised), snapshot.as_mut()))
-            .await?
-    } else {
-        let scope = cx.open.txn.enter_snapshot(snapshot.as_mut());
-        let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
-        query.run(scope.txn, Inputs { params, interrupt, context: None }, wanted, &count).await?
+    let rows = {
+        let (session, trigger_depth) = (&cx.session, cx.calls.triggers);
+        let (txn, notes, outer) = cx.open.lend();
+        let scope = txn.enter_snapshot(snapshot.as_mut());
+        let (txn, inputs) = (&mut *scope.txn, (params, wanted));
+        if query.calls_functions() {
+            let caller = Caller { outer, notes, bound, trigger_depth, raised };
+            pin_in_place(|| run_in_context(session, txn, query, inputs, caller)).await?
+        } else {
+            run_plainly(session, txn, query, inputs).await?
+        }
     };
     let Some(rows) = rows else { return Ok(None) };
     match mode {
@@ -75,26 +94,36 @@ pub(super) async fn run(
     Ok(Some(RunResult::Count(rows.len() as u64)))
 }
 
-/// Runs a query that calls built-in functions. None of them is volatile, so it needs no sequences,
-/// advisory locks or routines.
-async fn run_in_context(
-    cx: &mut StatementContext<'_>,
+/// Runs a query that only copies and compares values.
+pub(super) async fn run_plainly(
+    session: &SessionContext<'_>,
+    txn: &mut Txn,
     query: ShortQuery<'_>,
     (params, wanted): (&[Datum], Option<usize>),
-    (bound, raised): (Option<&Authority>, &mut Vec<String>),
-    snapshot: Option<&mut Option<StatementSnapshot>>,
 ) -> SqlResult<Option<RowList>> {
-    let session = &cx.session;
+    let (engine, pid, interrupt) = (session.engine, session.connection_id, session.interrupt);
+    let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
+    query.run(txn, Inputs { params, interrupt, context: None }, wanted, &count).await
+}
+
+/// Runs a query that calls built-in functions. None of them is volatile, so it needs no sequences,
+/// advisory locks or routines.
+pub(super) async fn run_in_context(
+    session: &SessionContext<'_>,
+    txn: &mut Txn,
+    query: ShortQuery<'_>,
+    (params, wanted): (&[Datum], Option<usize>),
+    Caller { outer, notes, bound, trigger_depth, raised }: Caller<'_>,
+) -> SqlResult<Option<RowList>> {
     let (engine, pid, present) =
         (session.engine, session.connection_id, session.settings.present());
-    let (txn, notes, outer) = cx.open.lend();
     let (absent, memory) = (BTreeSet::new(), engine.memory.statement(present.work_mem));
     let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
     let state = SessionView {
         session,
         outer: &outer,
         bound,
-        trigger_depth: cx.calls.triggers,
+        trigger_depth,
         notices: Mutex::default(),
         locks: OnceLock::new(),
         notes: Mutex::new(notes),
@@ -118,8 +147,7 @@ async fn run_in_context(
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };
     let inputs = Inputs { params, interrupt: session.interrupt, context: Some(&context) };
     let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
-    let scope = txn.enter_snapshot(snapshot);
-    let rows = query.run(scope.txn, inputs, wanted, &count).await;
+    let rows = query.run(txn, inputs, wanted, &count).await;
     raised.append(&mut state.notices.lock().unwrap_or_else(PoisonError::into_inner));
     rows
 }

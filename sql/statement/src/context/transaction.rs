@@ -37,7 +37,7 @@ use crate::engine::SqlEngine;
 use crate::notify::NotifyActions;
 
 /// Maps an isolation level. As in PostgreSQL, READ UNCOMMITTED acts as READ COMMITTED.
-fn of_txn(level: IsolationLevel) -> Isolation {
+pub(super) fn of_txn(level: IsolationLevel) -> Isolation {
     match level {
         IsolationLevel::Serializable => Isolation::Serializable,
         IsolationLevel::RepeatableRead => Isolation::Snapshot,
@@ -219,6 +219,17 @@ impl OpenTxn {
         time: i64,
         restarts: u32,
     ) -> Box<OpenTxn> {
+        let catalog = TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone());
+        Self::with_catalog(engine, explicit, modes, (time, restarts), catalog)
+    }
+
+    fn with_catalog(
+        engine: &Arc<SqlEngine>,
+        explicit: bool,
+        modes: Modes,
+        (time, restarts): (i64, u32),
+        catalog: TxnCatalog,
+    ) -> Box<OpenTxn> {
         let Modes { read_only, isolation, deferrable } = modes;
         let options = TxnOptions {
             priority: restarts,
@@ -231,7 +242,7 @@ impl OpenTxn {
         }
         Box::new(OpenTxn {
             txn,
-            catalog: TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone()),
+            catalog,
             explicit,
             read_only,
             isolation,
@@ -298,8 +309,8 @@ impl OpenTxn {
 
     /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
-        let mut open = Self::begin(engine, true, outer.modes, outer.started);
-        open.catalog = outer.catalog.fork();
+        let catalog = outer.catalog.fork();
+        let mut open = Self::with_catalog(engine, true, outer.modes, (outer.started, 0), catalog);
         open.constraints = outer.constraints.fork();
         open.assignments = outer.assignments.clone();
         open.call_state = outer.call_state.clone();

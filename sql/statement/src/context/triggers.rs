@@ -28,6 +28,7 @@ use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Suspended, WriteView};
 
+use super::footprint::Footprint;
 use super::plan_writes::may_cascade;
 use super::restricted::Restriction;
 use super::set_config::Clauses;
@@ -150,7 +151,8 @@ impl StatementContext<'_> {
                 && routine.is_none_or(|routine| routine.volatility != Volatility::Volatile)
         });
         // The triggers that a referential action will reach are not known yet.
-        let is_needed = may_be_stable || may_cascade(&plan.root);
+        let is_needed = may_be_stable
+            || Footprint::of(plan).map_or_else(|| may_cascade(&plan.root), |it| it.may_cascade);
         if is_needed && self.open.constraints.triggers.view.is_none() {
             self.open.constraints.triggers.view = Some(self.open.txn.view_writes());
         }

@@ -1,0 +1,49 @@
+//! What a cached plan does to its tables, which each execution would otherwise find by walking it.
+
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_plan::Plan;
+use sql_schema::level::Level;
+use sql_schema::store::TableUse;
+
+use super::plan_writes::may_cascade;
+use super::pruned::Locked;
+use super::reached::{self, Reached};
+
+/// The summary of a plan without partitions to choose from.
+pub(super) struct Footprint {
+    /// The user's tables, in the order of [`Plan::tables`].
+    pub(super) tables: Vec<TableUse>,
+    pub(super) written: Reached,
+    pub(super) may_cascade: bool,
+}
+
+impl Footprint {
+    /// Summarizes a plan that can no longer change.
+    pub(super) fn record(plan: &Plan) {
+        plan.compiled.summarize(|| (!reached::has_leaves(plan)).then(|| Footprint::new(plan)));
+    }
+
+    /// Returns the recorded summary.
+    pub(super) fn of(plan: &Plan) -> Option<&Footprint> {
+        plan.compiled.summary::<Option<Footprint>>()?.as_ref()
+    }
+
+    fn new(plan: &Plan) -> Footprint {
+        let (written, locked) = (Reached::by(plan, &[]), Locked::by(plan));
+        let tables = plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID);
+        let tables = tables.map(|&(id, version)| {
+            let level = match (written.tables.contains(&id), locked.tables.contains(&id)) {
+                (true, _) => Level::Writes,
+                (false, true) => Level::RowLocks,
+                (false, false) => Level::Structure,
+            };
+            TableUse { id, version, level }
+        });
+        Footprint { tables: tables.collect(), written, may_cascade: may_cascade(&plan.root) }
+    }
+}
+
+/// Returns whether `StatementContext::acquire_leaves` has anything to do for the plan.
+pub fn has_leaves(plan: &Plan) -> bool {
+    Footprint::of(plan).is_none() && reached::has_leaves(plan)
+}

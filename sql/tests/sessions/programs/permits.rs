@@ -1,0 +1,152 @@
+//! A prepared query that is a whole transaction runs under a permit, until anything changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql::session::{Session, SqlEngine, TxnStatus};
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
+
+use super::execute;
+use crate::{engine, ok, outcome, pause, rows, session};
+
+const TABLES: &str = "create role reader; create role keeper; create role team;
+    create table t (id int primary key, n int); insert into t values (1, 10);
+    grant select on t to reader, team; grant team to keeper;
+    create view v as select * from t; alter view v owner to keeper";
+const QUERY: &str = "select n from t where id = $1";
+const REPLACE: &str = "drop table t cascade; create table t (id int primary key, n int);
+    insert into t values (1, 11)";
+
+/// Returns a node whose reads are requests, and a session on a second one.
+async fn two_nodes() -> (Arc<LocalCluster>, Arc<SqlEngine>, Session) {
+    let cluster = LocalCluster::new();
+    let (here, mut other) = (engine(&cluster), session(&engine(&cluster)));
+    ok(&mut other, TABLES).await;
+    (cluster, here, other)
+}
+
+/// Prepares a query as `q`, and repeats it until it has a permit.
+async fn warm_up(client: &mut Session, query: &str) {
+    client.close_statement("q");
+    client.parse("q", query, &[]).await.unwrap();
+    client.sync().await.unwrap();
+    for _ in 0..4 {
+        pause(10).await;
+        assert_eq!(execute(client, "q", 1).await[1], "SELECT 1", "{query}");
+    }
+}
+
+fn delay_read(cluster: &LocalCluster, millis: u64) {
+    cluster.meet(FaultTrigger { request: "get".into(), fate: SendFault::Late(millis), times: 1 });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_on_another_node_ends_a_permit() {
+    for (role, query, change, expected) in [
+        ("reader", QUERY, "revoke select on t from reader", "42501"),
+        ("keeper", QUERY, "revoke team from keeper", "42501"),
+        ("reader", QUERY, "alter table t enable row level security", "SELECT 0"),
+        ("none", QUERY, REPLACE, "11"),
+        ("none", QUERY, "alter table t rename to u", "42P01"),
+        // A superuser reads a view with the privileges of its owner.
+        ("none", "select n from v where id = $1", "revoke team from keeper", "42501"),
+        (
+            "none",
+            "select n from t where id = $1 order by n desc limit 1",
+            "create table child () inherits (t); insert into child values (1, 12)",
+            "12",
+        ),
+        (
+            "none",
+            "select upper(n::text::varchar) from t where id = $1",
+            "create function upper(varchar) returns text language sql as $$select 'own'$$",
+            "own",
+        ),
+    ] {
+        let (_cluster, here, mut other) = two_nodes().await;
+        let client = &mut session(&here);
+        ok(client, &format!("set role {role}")).await;
+        warm_up(client, query).await;
+        ok(&mut other, change).await;
+        assert_eq!(execute(client, "q", 1).await[0], expected, "{change}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_permit_ends_with_its_leases() {
+    let (_cluster, here, mut other) = two_nodes().await;
+    let client = &mut session(&here);
+    ok(client, "set role reader").await;
+    warm_up(client, QUERY).await;
+    // The node's leases expire, so the change has nothing to withdraw.
+    pause(60_000).await;
+    ok(&mut other, "revoke select on t from reader").await;
+    assert_eq!(execute(client, "q", 1).await, ["42501"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_a_change_overtakes_runs_again() {
+    let (cluster, here, mut other) = two_nodes().await;
+    let client = &mut session(&here);
+    warm_up(client, QUERY).await;
+    delay_read(&cluster, 3_000);
+    let (read, ()) = futures::join!(execute(client, "q", 1), async {
+        pause(1).await;
+        // The read holds no lease for which this would wait.
+        assert_eq!(outcome(&mut other, REPLACE, 2_000).await, "00000");
+    });
+    assert_eq!(read, ["11", "SELECT 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_under_a_permit_is_shown_counted_and_stopped_like_any_other() {
+    let (cluster, here, _other) = two_nodes().await;
+    let (client, admin) = (&mut session(&here).with_connection_id(1), &mut session(&here));
+    ok(admin, "create extension pg_stat_statements").await;
+    ok(client, "set statement_timeout = '1s'").await;
+    warm_up(client, QUERY).await;
+    let counts = "select calls, rows, (select xact_commit from pg_stat_database
+            where datname = current_database()), (select idx_tup_fetch from pg_stat_user_tables)
+        from pg_stat_statements where query ilike 'select n from t%'";
+    let numbers = |rows: Vec<String>| -> Vec<u64> {
+        rows[0].split(',').map(|count| count.parse().unwrap()).collect()
+    };
+    let before = numbers(rows(admin, counts).await);
+    assert_eq!(execute(client, "q", 1).await, ["10", "SELECT 1"]);
+    let expected: Vec<u64> = before.iter().map(|count| count + 1).collect();
+    assert_eq!(numbers(rows(admin, counts).await), expected);
+
+    delay_read(&cluster, 1_500);
+    let (read, shown) = futures::join!(execute(client, "q", 1), async {
+        pause(1).await;
+        rows(admin, "select state, query from pg_stat_activity where pid = 1").await
+    });
+    assert_eq!((read, shown), (vec!["57014".to_owned()], vec![format!("active,{QUERY}")]));
+
+    assert_eq!(execute(client, "q", 1).await, ["10", "SELECT 1"]);
+    delay_read(&cluster, 500);
+    let read = tokio::time::timeout(Duration::from_millis(100), execute(client, "q", 1)).await;
+    assert!(read.is_err());
+    assert_eq!((client.cancelled().state.as_str(), client.status()), ("57014", TxnStatus::Idle));
+    assert_eq!(execute(client, "q", 1).await, ["10", "SELECT 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn functions_see_the_session_under_a_permit() {
+    let (_cluster, here, _other) = two_nodes().await;
+    let client = &mut session(&here);
+    ok(client, "set role reader; set app.tenant = 7; set timezone = 'Asia/Tokyo'").await;
+    let query = "select current_user, current_setting('app.tenant'), extract(timezone from now()),
+        current_setting('transaction_isolation'), now() = statement_timestamp(), now()
+        from t where id = $1";
+    warm_up(client, query).await;
+    let first = execute(client, "q", 1).await.remove(0);
+    assert!(first.starts_with("reader,7,32400,serializable,t,"), "{first}");
+    pause(10).await;
+    assert_ne!(execute(client, "q", 1).await[0], first, "the time advances");
+    ok(client, "set app.tenant = 8; set default_transaction_isolation = 'read committed'").await;
+    for _ in 0..3 {
+        let row = execute(client, "q", 1).await.remove(0);
+        assert!(row.starts_with("reader,8,32400,read committed,t,"), "{row}");
+    }
+}
