@@ -7,6 +7,7 @@ mod chunks;
 mod commits;
 mod delete_span;
 mod leases;
+mod lock_rounds;
 mod locks;
 mod prefetch;
 mod reads;

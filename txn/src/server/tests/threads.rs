@@ -46,7 +46,7 @@ impl TimeSource for FrozenClock {
 }
 
 /// Each task has a thread of its own.
-struct Threads;
+pub(super) struct Threads;
 
 impl TaskScope for Threads {
     fn spawn(&self, _: &'static str, task: BoxFuture<'static, ()>) {
