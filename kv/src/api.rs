@@ -27,6 +27,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 
+use crate::apply_signal::ApplySignal;
 use crate::clock::Timestamp;
 use crate::engine::{EngineError, EngineSnapshot, FoundValue, Visit};
 use crate::failure::Failure;
@@ -330,6 +331,16 @@ pub trait ProposalCallbacks: Send {
     fn required_term(&self) -> Option<u64> {
         None
     }
+    /// After [`Self::appended`], returns whether other transactions can use the time of the batch's
+    /// sync, which then must not block their thread (W3 of `store::writer`).
+    fn has_successors(&self) -> bool {
+        false
+    }
+    /// Returns whether only latches depend on [`Self::settled`] once the batch is acknowledged. A
+    /// request that meets them must then use [`Ranges::apply_signal`].
+    fn may_defer_apply(&self) -> bool {
+        false
+    }
     /// Signals that the batch will apply but is not yet visible. Called at most once, before the
     /// proposer is notified.
     fn certain(&mut self);
@@ -411,6 +422,10 @@ pub trait Ranges: Send + Sync {
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false
+    }
+    /// Returns the signal that ends the [deferral](ProposalCallbacks::may_defer_apply) of commits.
+    fn apply_signal(&self) -> Arc<ApplySignal> {
+        Arc::default()
     }
 
     /// Returns the range of the local replica that holds `key`.

@@ -10,7 +10,8 @@
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
-//! - The injected environment ([`env`](mod@env)), and operations that callers share (`rounds`).
+//! - The injected environment ([`env`](mod@env)), operations that callers share (`rounds`), and the
+//!   wakeup of the apply loop ([`apply_signal`]).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
 //! - Diagnostics from every node ([`report`]).
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
@@ -47,6 +48,7 @@ pub mod rpc;
 pub mod inspect;
 pub mod node_status;
 
+pub mod apply_signal;
 pub mod env;
 mod rounds;
 

@@ -198,6 +198,10 @@ pub fn store_config(seed: u64) -> StoreConfig {
     if append_batcher.below(2) == 0 {
         config.append_batch_period = Duration::from_millis(append_batcher.between(10, 80));
     }
+    // In half of the seeds, commits are applied late even just after a conflict.
+    if SeedRng::stream(seed, "prompt applies", 0).below(2) == 0 {
+        config.prompt_applies = 0;
+    }
     // In most seeds, ranges quiesce between writes.
     if rng.below(4) > 0 {
         config.quiesce_after = Duration::from_millis(100 + rng.below(1_000));

@@ -62,11 +62,12 @@ pub struct ApplyTask {
 }
 
 impl ApplyTask {
-    /// Returns false if the task has only batches without local waiters.
+    /// Returns false if the task has only batches whose application may wait.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.entries
-            .iter()
-            .any(|(entry, waiter)| waiter.is_some() || !Command::is_batch(&entry.data))
+        self.entries.iter().any(|(entry, waiter)| match waiter {
+            Some(waiter) => !waiter.may_defer_apply(),
+            None => !Command::is_batch(&entry.data),
+        })
     }
 }
 
@@ -163,18 +164,21 @@ impl Applier {
                 return Next::Portion;
             }
         }
-        if self.has_batches() {
-            return match self.tasks.try_recv() {
-                Ok(work) => Next::Work(work),
-                Err(TryRecvError::Empty) => Next::Portion,
-                Err(TryRecvError::Disconnected) => Next::Over,
-            };
-        }
-        match select(pin!(self.tasks.recv()), pin!(self.stages.recv())).await {
-            Either::Left((Some(work), _)) => Next::Work(work),
-            Either::Right((Some(stage), _)) => Next::Stage(stage),
-            // All handles were dropped, or the consensus loop ended.
-            Either::Left((None, _)) | Either::Right((None, _)) => Next::Over,
+        loop {
+            match self.tasks.try_recv() {
+                Ok(work) => return Next::Work(work),
+                // The consensus loop has ended.
+                Err(TryRecvError::Disconnected) => return Next::Over,
+                Err(TryRecvError::Empty) if self.has_batches() => return Next::Portion,
+                Err(TryRecvError::Empty) => {}
+            }
+            // Queuing work does not wake this loop (`store::apply_queue`).
+            match select(pin!(self.shared.apply_signal.woken()), pin!(self.stages.recv())).await {
+                Either::Left(_) => {}
+                Either::Right((Some(stage), _)) => return Next::Stage(stage),
+                // All handles were dropped.
+                Either::Right((None, _)) => return Next::Over,
+            }
         }
     }
 

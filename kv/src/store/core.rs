@@ -148,7 +148,7 @@ struct Replica {
     /// A term, and the index after which its log has only batches. Batches do not affect apply-time
     /// checks.
     last_rule: (u64, u64),
-    /// The next turn writes a dependent batch ([`certain`]).
+    /// The next turn writes a dependent batch, or one that others may follow ([`certain`]).
     has_dependents: bool,
     lease_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     truncation_in_flight: Option<oneshot::Receiver<ProposalResult>>,

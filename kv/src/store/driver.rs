@@ -16,8 +16,7 @@
 //! - D4. The loop runs all turns if recent ones had more than [`CROWD`] inputs, so that they share
 //!   fsyncs. It also does so after an fsync slower than [`BRIEF`], so that session threads do not
 //!   block on the disk.
-//! - D5. Writes without waiters, as on a follower, are buffered until the next tick, other apply
-//!   work or a size limit. They share one wakeup and one engine batch.
+//! - D5. Entries that nobody awaits share a wakeup of the apply loop ([`super::apply_queue`]).
 //! - D6. When many proposals are pending, a proposer yields before waking the loop, so that other
 //!   ready tasks' proposals share its turn, messages and fsync. With no ready tasks, this adds no
 //!   delay.
@@ -32,7 +31,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, pending, select};
 use prost::Message;
-use tokio::sync::mpsc::error::{TryRecvError, TrySendError};
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::env::Env;
@@ -43,6 +42,7 @@ use crate::mutant::Mutant;
 use crate::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
 use crate::store::append_batching::AppendBatcher;
 use crate::store::apply::Work;
+use crate::store::apply_queue::ApplyQueue;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::shared::{Shared, SharedRef, StopOnPanic};
 use crate::store::writer::{Write, Writes, bytes_in};
@@ -57,10 +57,6 @@ const CALM_TURNS: u32 = 8;
 const BRIEF: Duration = Duration::from_millis(1);
 /// How long a background proposal waits before it starts a turn (D7).
 pub(super) const BACKGROUND_DELAY: Duration = Duration::from_millis(3);
-/// Maximum buffered apply tasks (D5).
-const GATHERED_MAX: usize = 64;
-/// Maximum bytes of buffered apply tasks.
-const GATHERED_BYTES_MAX: usize = 256 << 10;
 
 /// The state needed to run turns.
 pub(crate) struct Driver {
@@ -70,9 +66,7 @@ pub(crate) struct Driver {
     writes: Writes,
     shared: SharedRef,
     inputs: mpsc::Receiver<Input>,
-    apply: mpsc::Sender<Work>,
-    /// Buffered apply work in order, and its size in bytes (D5).
-    gathered: (Vec<Work>, usize),
+    apply: ApplyQueue,
     append_batcher: AppendBatcher,
     /// When the loop wakes to send the appends buffered in `append_batcher`.
     alarm: Option<Duration>,
@@ -110,6 +104,7 @@ impl DriverLock {
     ) -> Self {
         DriverLock(Mutex::new(Driver {
             append_batcher: AppendBatcher::new(core.config().append_batch_period),
+            apply: ApplyQueue::new(apply, shared.apply_signal.clone(), core.config().prompt_applies),
             alarm: None,
             env,
             core,
@@ -117,8 +112,6 @@ impl DriverLock {
             writes,
             shared,
             inputs,
-            apply,
-            gathered: (Vec::new(), 0),
             due: None,
             calm: 0,
             is_brief: true,
@@ -245,7 +238,7 @@ impl Driver {
             self.core.step(self.env.clock.now(), input)?;
         }
         if is_tick {
-            self.send_buffered_work();
+            self.apply.flush();
             self.core.step(self.env.clock.now(), Input::Tick)?;
         }
         if self.shared.disk.is_suspected() {
@@ -276,7 +269,7 @@ impl Driver {
         // write.
         let (entries, orders): (Vec<_>, Vec<_>) =
             effects.apply.into_iter().partition(|work| matches!(work, Work::Apply(_)));
-        self.send_work(entries);
+        self.apply.send(entries);
         let write = Write {
             must_sync: effects.must_sync,
             persisting: effects.persisting,
@@ -337,7 +330,7 @@ impl Driver {
         }
         if is_alone {
             self.core.logs_are_reset()?;
-            self.send_work(orders);
+            self.apply.send(orders);
         }
         Ok(())
     }
@@ -349,32 +342,6 @@ impl Driver {
             self.core.persisted(written.persisting);
         }
         Ok(())
-    }
-
-    /// Sends work to the apply loop, buffering it if it has no waiters (D5).
-    fn send_work(&mut self, work: Vec<Work>) {
-        let (gathered, bytes) = &mut self.gathered;
-        let mut is_awaited = false;
-        for work in work {
-            match &work {
-                Work::Apply(task) if !task.is_awaited() => *bytes += task.bytes,
-                _ => is_awaited = true,
-            }
-            gathered.push(work);
-        }
-        if is_awaited || gathered.len() >= GATHERED_MAX || *bytes >= GATHERED_BYTES_MAX {
-            self.send_buffered_work();
-        }
-    }
-
-    /// Sends buffered work. A stopped apply loop has recorded a failure, which the next turn sees.
-    fn send_buffered_work(&mut self) {
-        self.gathered.1 = 0;
-        for work in self.gathered.0.drain(..) {
-            if let Err(TrySendError::Full(_)) = self.apply.try_send(work) {
-                unreachable!("the core counts the tasks");
-            }
-        }
     }
 }
 

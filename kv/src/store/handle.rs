@@ -16,6 +16,7 @@ use crate::api::{
     Access, DiskShortage, DiskStatus, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
     RangeSnapshot, Ranges, Urgency, WriteBatch,
 };
+use crate::apply_signal::ApplySignal;
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
 use crate::env::{Admission, Env, Event, WriteId};
@@ -932,6 +933,10 @@ impl Ranges for StoreHandle {
 
     fn is_congested(&self) -> bool {
         self.engine.is_congested()
+    }
+
+    fn apply_signal(&self) -> Arc<ApplySignal> {
+        self.shared.apply_signal.clone()
     }
 
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {

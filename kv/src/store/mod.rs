@@ -14,7 +14,8 @@
 //!   never waits for the engine: excess entries stay in the log ([`backpressure`]). A leader does
 //!   not wait for its own log either ([`writer`]). Appends that the quorum does not need are
 //!   batched ([`append_batching`]).
-//! - The *apply loop* ([`apply`]) owns the range states and the engine.
+//! - The *apply loop* ([`apply`]) owns the range states and the engine. Entries that nobody awaits
+//!   share its wakeups ([`apply_queue`]).
 //! - The *sync loop* ([`sync`]) syncs the engine periodically and reports durable indexes to the
 //!   log.
 //! - Leases are transferred when draining ([`lease_transfer`]) or to follow the workload
@@ -47,6 +48,7 @@
 
 mod append_batching;
 pub(crate) mod apply;
+mod apply_queue;
 mod backpressure;
 mod clock_bound;
 mod closed_record;
@@ -151,6 +153,9 @@ pub struct StoreConfig {
     /// The base period for which a busy leader batches appends to followers that the quorum does not
     /// need. Zero disables it.
     pub append_batch_period: Duration,
+    /// The number of commits that are applied at once after a request has met a latch. Later ones
+    /// are applied in groups.
+    pub prompt_applies: usize,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,
     /// Log length above which the leader retains no entries for unresponsive replicas.
@@ -197,6 +202,7 @@ impl StoreConfig {
             quiesce_after: Duration::from_secs(1),
             closed_lag: Duration::from_secs(3),
             append_batch_period: Duration::from_millis(8),
+            prompt_applies: 256,
             sync_interval: Duration::from_millis(500),
             log_entries_max: 4_096,
             log_bytes_max: 16 << 20,

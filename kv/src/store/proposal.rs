@@ -52,6 +52,17 @@ impl Waiter {
         }
     }
 
+    /// See [`ProposalCallbacks::has_successors`].
+    pub(crate) fn has_successors(&self) -> bool {
+        self.callbacks.as_ref().is_some_and(|callbacks| callbacks.has_successors())
+    }
+
+    /// Returns true if the proposal is acknowledged, and only latches await its application.
+    pub(crate) fn may_defer_apply(&self) -> bool {
+        self.was_acknowledged()
+            && self.callbacks.as_ref().is_some_and(|callbacks| callbacks.may_defer_apply())
+    }
+
     /// Acknowledges the proposal at commit if it is certain to apply.
     pub(crate) fn committed(&mut self) {
         if self.is_certain

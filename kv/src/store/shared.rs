@@ -30,6 +30,7 @@ use self::store_liveness::StoreLiveness;
 use self::topology::Topology;
 use self::views::Views;
 use crate::api::RangeObserver;
+use crate::apply_signal::ApplySignal;
 use crate::engine::EngineError;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
@@ -81,6 +82,7 @@ pub struct Shared {
     pub(crate) installed: AtomicU64,
     /// Wakes the consensus loop.
     pub wake: Notify,
+    pub(crate) apply_signal: Arc<ApplySignal>,
     /// The core awaits apply budget. Otherwise apply notices need not wake it.
     awaits_room: AtomicBool,
     /// The dominant remote requester of each range.

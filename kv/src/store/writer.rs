@@ -12,8 +12,9 @@
 //! - W2. The core is notified before the write's messages are sent, so it is current when responses
 //!   arrive.
 //! - W3. If the writer is idle, the consensus loop itself flushes writes that followers cannot
-//!   commit without it. This saves two thread switches. It does not flush a dependent batch, whose
-//!   successors must be appended meanwhile to share the next flush.
+//!   commit without it. This saves two thread switches. It does not flush a dependent batch, or one
+//!   whose proposer expects successors. They must be appended meanwhile to share the next flush, and
+//!   a session's thread that blocked in the flush would also hold back the tasks that it has woken.
 //! - W4. A log reset or removal is written alone ([`Effects::is_alone`](super::core::Effects)).
 //! - W5. During a disk stall ([`super::stall`]), the loop waits for the writer. A leader that
 //!   cannot write goes silent and is replaced.

@@ -13,6 +13,8 @@
 //! - I3. A request that has [published](LatchGuard::publish) its commit no longer blocks the
 //!   requests that [pass](Passes) it. It changes under the locks of all its shards, so each of them
 //!   stops counting it exactly once.
+//! - I4. A request that meets another has the store apply commits at once, because a deferred one
+//!   keeps its latches (S1 of `kv::apply_signal`).
 //!
 //! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
 //! lists instead of comparing all pairs.
@@ -21,6 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kv::apply_signal::{ApplyDemand, ApplySignal};
 use tokio::sync::oneshot;
 
 use super::proposed::{Passes, ProposedCommit};
@@ -40,7 +43,13 @@ pub struct LatchSpan {
 
 /// The latches of a node: in each shard the requests, held and waiting, by order of arrival.
 #[derive(Clone, Debug, Default)]
-pub struct Latches(Arc<Shards<Vec<Arc<Request>>>>);
+pub struct Latches(Arc<Table>);
+
+#[derive(Debug, Default)]
+struct Table {
+    shards: Shards<Vec<Arc<Request>>>,
+    apply_signal: Arc<ApplySignal>,
+}
 
 /// The spans of a request: two lists, each ascending and without overlaps.
 #[derive(Debug, Default)]
@@ -94,6 +103,8 @@ pub struct LatchGuard {
     request: Arc<Request>,
     /// The request met others that it may have passed.
     may_have_passed: bool,
+    /// Set if the request met another (I4).
+    _demand: Option<ApplyDemand>,
 }
 
 /// A request that has published its commit, and was passed.
@@ -107,6 +118,11 @@ impl Predecessor {
 }
 
 impl Latches {
+    /// Creates latches that proposals may hold until the store behind the signal applies them.
+    pub(crate) fn new(apply_signal: Arc<ApplySignal>) -> Self {
+        Latches(Arc::new(Table { shards: Shards::default(), apply_signal }))
+    }
+
     /// Waits until all conflicting requests that came before are gone.
     #[kv::boxed]
     pub async fn acquire(&self, spans: Vec<LatchSpan>) -> LatchGuard {
@@ -120,7 +136,7 @@ impl Latches {
 
     /// Returns whether any request holds or awaits a write latch on the key.
     pub(crate) fn is_written(&self, key: &[u8]) -> bool {
-        self.0.of(key).iter().any(|request| {
+        self.0.shards.of(key).iter().any(|request| {
             let writes = &request.spans.writes;
             let next = writes.get(writes.partition_point(|(_, to)| *to <= key));
             next.is_some_and(|(from, _)| *from <= key)
@@ -131,7 +147,7 @@ impl Latches {
     /// `[start, end)`. It may extend beyond these bounds.
     pub(crate) fn written_within(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
         let mut cover: Option<(Bytes, Bytes)> = None;
-        for requests in self.0.each(ShardSet::of_span(start, end)) {
+        for requests in self.0.shards.each(ShardSet::of_span(start, end)) {
             for writes in requests.iter().map(|request| &request.spans.writes) {
                 let writes = &writes[writes.partition_point(|(_, to)| *to <= start)..];
                 let writes = &writes[..writes.partition_point(|(from, _)| *from < end)];
@@ -167,12 +183,12 @@ impl Latches {
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
         // could each be first in one shard, and wait for each other (I2).
         let mut held = [const { None }; SHARDS];
-        let (mut blockers, mut may_have_passed) = (0, false);
+        let (mut blockers, mut has_met) = (0, false);
         for shard in request.shards.numbers() {
-            let requests = held[shard].insert(self.0.numbered(shard));
+            let requests = held[shard].insert(self.0.shards.numbered(shard));
             for other in requests.iter().filter(|other| request.conflicts_in(other, shard)) {
                 blockers += usize::from(!request.may_pass(other));
-                may_have_passed = passes != Passes::Nothing;
+                has_met = true;
             }
             requests.push(request.clone());
         }
@@ -184,7 +200,9 @@ impl Latches {
         });
         // Unlock only now, or a blocker could leave before the count and the waker are set.
         drop(held);
-        (LatchGuard { latches: self.clone(), request, may_have_passed }, wait)
+        let may_have_passed = has_met && passes != Passes::Nothing;
+        let _demand = has_met.then(|| self.0.apply_signal.demand());
+        (LatchGuard { latches: self.clone(), request, may_have_passed, _demand }, wait)
     }
 }
 
@@ -192,7 +210,8 @@ impl LatchGuard {
     /// Returns another guard. The latches are released with the last one.
     pub(crate) fn share(&self) -> LatchGuard {
         self.request.guards.fetch_add(1, Ordering::Relaxed);
-        LatchGuard { latches: self.latches.clone(), request: self.request.clone(), ..*self }
+        let (latches, request) = (self.latches.clone(), self.request.clone());
+        LatchGuard { latches, request, may_have_passed: self.may_have_passed, _demand: None }
     }
 
     /// Attaches the holder's commit to the latches, and admits the requests that pass it (I3).
@@ -202,7 +221,7 @@ impl LatchGuard {
     pub(crate) fn publish(&self, commit: ProposedCommit) -> &ProposedCommit {
         let mut held = [const { None }; SHARDS];
         for shard in self.request.shards.numbers() {
-            held[shard] = Some(self.latches.0.numbered(shard));
+            held[shard] = Some(self.latches.0.shards.numbered(shard));
         }
         self.request.proposed.set(commit).expect("a request has one commit");
         for (shard, requests) in held.iter().enumerate() {
@@ -221,7 +240,7 @@ impl LatchGuard {
     pub(crate) fn predecessors(&self) -> Vec<Predecessor> {
         let mut found = Vec::new();
         for shard in self.request.shards.numbers().filter(|_| self.may_have_passed) {
-            let requests = self.latches.0.numbered(shard);
+            let requests = self.latches.0.shards.numbered(shard);
             let earlier = requests[..self.position_in(&requests)].iter();
             let passed = earlier.filter(|earlier| self.request.conflicts_in(earlier, shard));
             found.extend(passed.cloned().map(Predecessor));
@@ -241,7 +260,7 @@ impl Drop for LatchGuard {
             return;
         }
         for shard in self.request.shards.numbers() {
-            let mut requests = self.latches.0.numbered(shard);
+            let mut requests = self.latches.0.shards.numbered(shard);
             let at = self.position_in(&requests);
             requests.remove(at);
             // Only later requests can have counted this one as a blocker.
@@ -308,6 +327,18 @@ mod tests {
 
     fn span(start: &'static str, end: &'static str, write: bool) -> Vec<LatchSpan> {
         vec![LatchSpan { start: start.into(), end: end.into(), write }]
+    }
+
+    #[test]
+    fn only_a_request_that_meets_another_demands_application() {
+        let latches = Latches::default();
+        let demands = |spans: Vec<LatchSpan>| latches.enter(&spans).0._demand.is_some();
+        let (commit, _) = latches.enter(&span("b", "b\0", true));
+        assert!(commit._demand.is_none() && !demands(span("x", "y", true)));
+        assert!(demands(span("a", "c", false)));
+        commit.publish(ProposedCommit::default());
+        let (passing, wait) = latches.enter_passing(&span("b", "b\0", true), Passes::All);
+        assert!(wait.is_none() && passing._demand.is_some());
     }
 
     #[test]
@@ -427,6 +458,6 @@ mod tests {
         drop(waiting);
         drop(held);
         assert!(last.now_or_never().is_some());
-        assert!(latches.0.each(ShardSet::ALL).all(|requests| requests.is_empty()));
+        assert!(latches.0.shards.each(ShardSet::ALL).all(|requests| requests.is_empty()));
     }
 }

@@ -213,10 +213,10 @@ impl Server {
         Arc::new(Server(Arc::new_cyclic(|own| ServerState {
             own: own.clone(),
             env,
+            latches: Latches::new(ranges.apply_signal()),
+            record_latches: Latches::new(ranges.apply_signal()),
             ranges,
             routing,
-            latches: Latches::default(),
-            record_latches: Latches::default(),
             collections: Latches::default(),
             locks: LockTable::default(),
             waits: Waits::default(),

@@ -49,6 +49,10 @@ struct PendingProposal {
     has_intents: bool,
     urgency: Urgency,
     succession: Succession,
+    /// See [`ProposalCallbacks::has_successors`].
+    has_successors: bool,
+    /// See [`ProposalCallbacks::may_defer_apply`].
+    may_defer_apply: bool,
 }
 
 /// Returns the urgency of a batch's proposal. A gateway sends intents, the staging record and
@@ -75,8 +79,16 @@ impl ProposalCallbacks for PendingProposal {
     fn appended(&mut self, term: u64) {
         // The latches of a batch's keys come first.
         if let (Some(release), Some(keys)) = (self.succession.release.take(), self.guards.first()) {
-            release.part_appended(&self.inner, (self.range, term), keys);
+            self.has_successors = release.part_appended(&self.inner, (self.range, term), keys);
         }
+    }
+
+    fn has_successors(&self) -> bool {
+        self.has_successors
+    }
+
+    fn may_defer_apply(&self) -> bool {
+        self.may_defer_apply
     }
 
     fn certain(&mut self) {
@@ -172,6 +184,8 @@ impl ServerState {
             self.intents.note(range, false);
         }
         let inner = self.clone();
+        // Only a small one-phase commit has a release. Requests soon follow any other batch.
+        let may_defer_apply = succession.release.is_some() && watchers.is_empty();
         let hanging = PendingProposal {
             patched,
             inner,
@@ -183,6 +197,8 @@ impl ServerState {
             has_intents,
             urgency,
             succession,
+            has_successors: false,
+            may_defer_apply,
         };
         Box::new(hanging)
     }

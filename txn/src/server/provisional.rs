@@ -32,7 +32,7 @@ use kv::mutant::Mutant;
 use kv::version::Gate;
 
 use super::ServerState;
-use super::evaluation::{Evaluation, Mode, Stop};
+use super::evaluation::{Effect, Evaluation, Mode, Stop};
 use super::plan::Plan;
 use crate::api::{
     BatchRequest, LockStrength, Provisional, Request, RequestKind, Response, TxnMeta, WaitPolicy,
@@ -58,6 +58,8 @@ pub(super) struct Succession {
 pub(super) struct Release {
     id: Bytes,
     parts: usize,
+    /// The keys that it has locked and not written. They stay locked until it is durable.
+    kept_locks: usize,
     commit: Mutex<ProposedCommit>,
 }
 
@@ -74,6 +76,11 @@ impl Release {
         if !is_small_commit(plan) || !evaluations.iter().all(is_plain) {
             return None;
         }
+        let unlocked = evaluations.iter().flat_map(|it| &it.effects).map(|effect| match effect {
+            Effect::Release { keys, .. } => keys.len(),
+            _ => 0,
+        });
+        let unlocked: usize = unlocked.sum();
         let (first, others) = evaluations.split_first_mut()?;
         // An older gateway repeats a lost proposal without naming its locks, so the removal of a
         // key would pass a FOR KEY SHARE that was granted in between.
@@ -84,22 +91,25 @@ impl Release {
         writes.extend(others.iter_mut().filter_map(|other| other.committed.take()).flatten());
         writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         let (ts, written_by) = (first.write_ts, first.written_by());
+        let kept_locks = unlocked.saturating_sub(writes.len());
         let commit = Mutex::new(ProposedCommit { ts, written_by, writes, terms: Vec::new() });
-        Some(Arc::new(Release { id: first.request.txn.as_ref()?.id.clone(), parts, commit }))
+        let id = first.request.txn.as_ref()?.id.clone();
+        Some(Arc::new(Release { id, parts, kept_locks, commit }))
     }
 
     /// Notes that a part was appended in `term`. `latches` are those of the commit's keys.
+    /// Returns true if it was the last part, and other transactions hold or await locks here.
     pub(super) fn part_appended(
         &self,
         server: &ServerState,
         (range, term): (RangeId, u64),
         latches: &LatchGuard,
-    ) {
+    ) -> bool {
         let commit = {
             let mut commit = self.commit.lock().expect("lock poisoned");
             commit.terms.push((range, term));
             if commit.terms.len() < self.parts {
-                return;
+                return false;
             }
             std::mem::take(&mut *commit)
         };
@@ -108,6 +118,7 @@ impl Release {
         for write in &latches.publish(commit).writes {
             server.locks.release(&write.key, &self.id);
         }
+        server.locks.len() > self.kept_locks
     }
 }
 

@@ -38,6 +38,7 @@ impl Replica {
         self.has_dependents |= waiter.required_term().is_some();
         if waiter.is_certain || env.mutation(Mutant::ReleasedWhenUncertain) {
             waiter.appended(term);
+            self.has_dependents |= waiter.has_successors();
         }
     }
 }

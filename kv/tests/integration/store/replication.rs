@@ -25,7 +25,7 @@ use kv::store::internals::{
     ApplyTask, DriverLock, Input, InstallNote, Proposal, ProposalResult, Staged, Waiter, Work,
     check_size, load_merge_tombstones, note_merge_tombstone, writer,
 };
-use kv::store::{QueuedBytes, Store};
+use kv::store::{QueuedBytes, Store, StoreHandle};
 use kv_sim::damage::damaged;
 use kv_sim::disk::{SimDisk, Stall};
 use kv_sim::engine::SimEngine;
@@ -527,4 +527,79 @@ fn a_joint_proposal_with_an_uncertain_part_appends_nothing() {
         store.core.step(Timestamp::ZERO, Input::ProposeJointly(parts.into())).unwrap();
         assert_eq!(turn(&mut store, &log).len(), usize::from(mutant.is_some()));
     }
+}
+
+/// The callbacks of a small commit, and whether it has successors.
+struct SmallCommit(bool);
+
+impl ProposalCallbacks for SmallCommit {
+    fn has_successors(&self) -> bool {
+        self.0
+    }
+    fn may_defer_apply(&self) -> bool {
+        true
+    }
+    fn certain(&mut self) {}
+    fn settled(self: Box<Self>, _: ProposalOutcome) {}
+}
+
+/// Returns a leaseholder, and a function that runs the turn for a batch of it. That returns whether
+/// the batch was acknowledged, and whether the apply loop was woken.
+fn committing() -> (StoreHandle, impl FnMut(Box<dyn ProposalCallbacks>) -> (bool, bool)) {
+    let (mut store, log, _) = store();
+    elect(&mut store, &log);
+    let handle = store.handle();
+    let (env, shared) = (handle.env.clone(), handle.shared());
+    // The first batch of a term is certain only once the earlier entries are applied.
+    propose(&mut store, CommandKind::Batch(batch(1).into()));
+    let task = turn(&mut store, &log).remove(0);
+    let mut state = (*shared.published(FIRST_DATA_RANGE).expect("it was opened")).clone();
+    state.lease = Some(Lease { sequence: 7, ..Lease::default() });
+    state.applied_index = task.entries.last().expect("no task is empty").0.index;
+    shared.notify(|notices| notices.applied(FIRST_DATA_RANGE, &Arc::new(state), task.bytes, None));
+    let (writes, idle_writer) = writer(env.clone(), log.clone(), shared.clone());
+    let (apply, tasks) = mpsc::channel(1_000);
+    let lock =
+        DriverLock::new(env.clone(), store.core, (log, writes), shared.clone(), store.inputs, apply);
+    let mut consensus = Box::pin(Arc::new(lock).run(env, shared.clone(), Duration::from_secs(1)));
+    let proposer = handle.clone();
+    let commit = move |callbacks: Box<dyn ProposalCallbacks>| {
+        let _open = (&idle_writer, &tasks);
+        let kind = Some(CommandKind::Batch(batch(1).into()));
+        let command = Command { lease_sequence: 7, write_ts: 9, kind, ..Command::default() };
+        let (waiter, mut result) = Waiter::new(Some(callbacks));
+        let span = Some(("k".into(), "k".into()));
+        let proposal = Proposal { span, ..Proposal::of_store(FIRST_DATA_RANGE, command, waiter) };
+        assert!(proposer.inputs.try_send(Input::Propose(Box::new(proposal))).is_ok());
+        shared.wake.notify_one();
+        assert!((&mut consensus).now_or_never().is_none(), "it goes on");
+        (result.try_recv().is_ok(), proposer.apply_signal().woken().now_or_never().is_some())
+    };
+    (handle, commit)
+}
+
+#[test]
+fn commits_share_wakeups_of_the_apply_loop_until_a_request_meets_one() {
+    let (handle, mut commit) = committing();
+    assert_eq!(commit(Box::new(())), (true, true), "its callbacks allow no deferral");
+    let mut wakeups = |commits| {
+        let outcomes = (0..commits).map(|_| commit(Box::new(SmallCommit(false))));
+        outcomes.inspect(|(is_acknowledged, _)| assert!(is_acknowledged)).filter(|it| it.1).count()
+    };
+    assert_eq!(wakeups(65), 2);
+    let signal = handle.apply_signal();
+    let demand = signal.demand();
+    assert!(signal.woken().now_or_never().is_some(), "one commit was deferred");
+    assert_eq!(wakeups(300), 300, "a request waits");
+    drop(demand);
+    assert_eq!(wakeups(10), 0);
+    drop(signal.demand());
+    assert_eq!((wakeups(256), wakeups(10)), (256, 0));
+}
+
+#[test]
+fn a_commit_with_successors_leaves_its_sync_to_the_writer() {
+    let (_handle, mut commit) = committing();
+    assert!(commit(Box::new(SmallCommit(false))).0);
+    assert!(!commit(Box::new(SmallCommit(true))).0, "the writer does not run here");
 }

@@ -11,6 +11,7 @@ mod lock_rounds;
 mod locks;
 mod prefetch;
 mod reads;
+mod release;
 mod sizes;
 mod threads;
 
