@@ -104,7 +104,11 @@ impl DriverLock {
     ) -> Self {
         DriverLock(Mutex::new(Driver {
             append_batcher: AppendBatcher::new(core.config().append_batch_period),
-            apply: ApplyQueue::new(apply, shared.apply_signal.clone(), core.config().prompt_applies),
+            apply: ApplyQueue::new(
+                apply,
+                shared.apply_signal.clone(),
+                core.config().prompt_applies,
+            ),
             alarm: None,
             env,
             core,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_plan::{Node, Plan};
+use sql_plan::{Effects, Node, Plan};
 use sql_rows::row::MAX_KEY_LEN;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult};
@@ -62,6 +62,18 @@ impl DeferredRow {
             && (RowStatement::of(&plan.root).is_some()
                 || single_insert(&plan.root).is_some()
                 || changed_leaves(&plan.root).is_some())
+    }
+
+    /// Returns whether the plan updates one row by its key, returns nothing, and has no effect but
+    /// that write. Running it again then repeats nothing that a client can see.
+    pub fn is_pure_update(plan: &Plan) -> bool {
+        let Node::Update(update) = &plan.root else { return false };
+        update.returning.is_none()
+            && update.leaves.is_none()
+            && update.table.triggers.is_empty()
+            && plan.ctes.is_empty()
+            && direct::Program::of(plan).is_single_read
+            && plan.root.effects() == Effects::None
     }
 
     /// For a plan that [may fit](Self::may_fit), returns whether it takes values from sequences. The

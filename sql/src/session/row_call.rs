@@ -18,15 +18,21 @@ use super::Session;
 
 impl Session {
     /// Returns whether to try [`Session::call_row`] for the statement that is about to run.
+    /// An UPDATE that could run again may also skip its lock, which the commit then replaces.
     pub(super) fn may_call_row(&mut self, plan: &Plan, sink: &dyn ResultSink) -> bool {
         let is_declined = std::mem::take(&mut self.retry.is_call_declined);
-        let State::Open(open) = &self.state else { return false };
+        let State::Open(open) = &mut self.state else { return false };
         if !plan.writes || !open.alone || is_declined || self.retry.follows_set {
             return false;
         }
+        if !open.txn.may_call_row() {
+            if sink.can_discard() && self.fence.is_none() && DeferredRow::is_pure_update(plan) {
+                open.txn.allow_unlocked_reads();
+            }
+            return false;
+        }
         let present = self.settings.present();
-        open.txn.may_call_row()
-            && DeferredRow::may_fit(plan)
+        DeferredRow::may_fit(plan)
             // A declined call skips a value, and only values from a node's block may have such gaps.
             && (present.sequence_node_cache > 0 || !DeferredRow::draws_values(plan))
             // A repeated statement takes locks, so that it makes progress.

@@ -532,3 +532,43 @@ async fn on_conflict_waits_for_a_locked_row_that_it_would_keep() {
         }
     }
 }
+
+/// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).
+async fn local_sessions(cluster: &Arc<LocalCluster>, level: &str) -> (Session, Session) {
+    let engine = engine_over(db(cluster).beside(cluster.server().local_server()), &cluster.env);
+    let (mut client, mut other) = (session(&engine), session(&engine));
+    ok(&mut client, "create table t (k int primary key, v int)").await;
+    ok(&mut client, "insert into t values (1, 0)").await;
+    ok(&mut client, "create function one() returns int language plpgsql as 'begin return 1; end'")
+        .await;
+    for session in [&mut client, &mut other] {
+        ok(session, &format!("set default_transaction_isolation = '{level}'")).await;
+        ok(session, "update t set v = one() - 1 where k = 1").await;
+    }
+    (client, other)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pure_local_update_takes_no_lock_and_loses_no_other() {
+    for level in ["read committed", "repeatable read"] {
+        for (statement, locks) in [
+            ("update t set v = v + 1 where k = 1", 0),
+            ("update t set v = v + 1 where k = 1 returning v", 1),
+            ("update t set v = v + one() where k = 1", 1),
+            ("begin; update t set v = v + 1 where k = 1; commit", 1),
+        ] {
+            let cluster = LocalCluster::new();
+            let (mut client, mut other) = local_sessions(&cluster, level).await;
+            fail(&cluster, "commit", SendFault::Late(50));
+            let overtake = async {
+                pause(10).await;
+                let locked = cluster.server().locked_keys().min(1);
+                ok(&mut other, "update t set v = v + 10 where k = 1").await;
+                locked
+            };
+            let (_, locked) = futures::join!(ok(&mut client, statement), overtake);
+            assert_eq!(locked, locks, "{level}: {statement}");
+            assert_eq!(first(&mut client, "select v from t").await, "11", "{level}: {statement}");
+        }
+    }
+}

@@ -100,6 +100,12 @@ impl Txn {
         self.locks.are_synchronous = is_synchronous;
     }
 
+    /// Lets [`Txn::get_unlocked`] succeed below SERIALIZABLE, until the next statement. The caller
+    /// must run the transaction again if its commit fails, because its client expects no such error.
+    pub fn allow_unlocked_reads(&mut self) {
+        self.locks.are_optional = true;
+    }
+
     /// Sets whether subsequent reads are validated at commit at every isolation level. Returns the
     /// previous setting.
     pub fn rely(&mut self, rely: bool) -> bool {
@@ -118,6 +124,7 @@ impl Txn {
     /// Begins a statement. At READ COMMITTED, this takes a new snapshot.
     #[kv::boxed]
     pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
+        self.locks.are_optional = false;
         if self.isolation != Isolation::ReadCommitted {
             return Ok(());
         }

@@ -35,6 +35,8 @@ pub(super) struct HeldLocks {
     pub(super) are_protected: bool,
     /// See [`super::Txn::set_synchronous_locks`].
     pub(super) are_synchronous: bool,
+    /// See [`super::Txn::allow_unlocked_reads`].
+    pub(super) are_optional: bool,
     pub(super) numbers: LockNumbering,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,
@@ -49,6 +51,7 @@ impl HeldLocks {
             asynchronous: AsyncLocks::default(),
             are_protected: false,
             are_synchronous: false,
+            are_optional: false,
             numbers: LockNumbering::new(),
             releasing: None,
         }

@@ -380,13 +380,17 @@ impl Txn {
     pub fn get_unlocked(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         self.ready(key)?;
-        // Only SERIALIZABLE validates a read without a lock at commit. The fast path does not see
-        // buffered writes.
-        if self.isolation != Isolation::Serializable || self.buffer.get(key).is_some() {
+        let is_allowed = self.isolation == Isolation::Serializable || self.locks.are_optional;
+        // The fast path does not see buffered writes.
+        if !is_allowed || self.buffer.get(key).is_some() {
             return Ok(None);
         }
         self.set_visible_sequence(self.pinned);
-        Ok(self.fast_read(key, true))
+        // The commit validates the read in place of a lock, at every level (V1 of `isolation`).
+        let relied = self.rely(true);
+        let read = self.fast_read(key, true);
+        self.rely(relied);
+        Ok(read)
     }
 
     /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.

@@ -559,8 +559,14 @@ fn committing() -> (StoreHandle, impl FnMut(Box<dyn ProposalCallbacks>) -> (bool
     shared.notify(|notices| notices.applied(FIRST_DATA_RANGE, &Arc::new(state), task.bytes, None));
     let (writes, idle_writer) = writer(env.clone(), log.clone(), shared.clone());
     let (apply, tasks) = mpsc::channel(1_000);
-    let lock =
-        DriverLock::new(env.clone(), store.core, (log, writes), shared.clone(), store.inputs, apply);
+    let lock = DriverLock::new(
+        env.clone(),
+        store.core,
+        (log, writes),
+        shared.clone(),
+        store.inputs,
+        apply,
+    );
     let mut consensus = Box::pin(Arc::new(lock).run(env, shared.clone(), Duration::from_secs(1)));
     let proposer = handle.clone();
     let commit = move |callbacks: Box<dyn ProposalCallbacks>| {
