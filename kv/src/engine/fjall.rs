@@ -56,6 +56,7 @@ use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, SnapshotEpochs};
 use super::fjall_repair::{LINK_KEY, repair, repair_tables};
 use super::fjall_rows::RowCache;
+use super::fjall_scan::Sources;
 use super::fjall_spans::SpanCache;
 use super::fjall_suspects::Suspects;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
@@ -63,7 +64,7 @@ use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, EngineStats,
     FileCheck, FileChoice, FoundValue, RecordLoss, Visit, fjall_ingest,
 };
-use crate::keys::Space;
+use crate::keys::{Space, successor};
 
 const KEYSPACE: &str = "meridian";
 /// Shorter values are copied, which is cheaper than reference counting and releases their block.
@@ -261,6 +262,7 @@ impl FjallEngine {
             let (space, hot, rows) = (self.space.clone(), self.hot.clone(), self.rows.clone());
             let (view, batches) = (self.db.snapshot(), *batches);
             Arc::new(FjallSnapshot {
+                sources: Sources::capture(&self.space, view.seqno()),
                 view,
                 batches,
                 space,
@@ -505,6 +507,8 @@ fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
 }
 
 struct FjallSnapshot {
+    /// Dropped before `view`, so that fjall's own thread frees an old memtable.
+    sources: Option<Sources>,
     view: fjall::Snapshot,
     /// See [`VisibleState::batches`].
     batches: u64,
@@ -568,6 +572,15 @@ impl FjallSnapshot {
                     continue;
                 }
             };
+            if let Some(sources) = self.sources.as_ref().filter(|_| !reverse) {
+                let failed = |error: lsm_tree::Error| {
+                    self.suspects.read_failed(error.into(), &span.start, &span.end)
+                };
+                if sources.visit(&span, self.pool.as_deref(), failed, visit)?.is_break() {
+                    return Ok(());
+                }
+                continue;
+            }
             for entry in self.read_span(span, reverse) {
                 let (key, value) = entry?;
                 if visit(&key, &value)?.is_break() {
@@ -576,6 +589,28 @@ impl FjallSnapshot {
             }
         }
         Ok(())
+    }
+
+    /// Returns the ascending parts of a scan. One of intents begins at the first that it meets: most
+    /// spans have none, which the span cache can tell without passing tombstones.
+    fn parts_from_first_intent(
+        &self,
+        mut range: Range<Bytes>,
+        reverse: bool,
+    ) -> Result<Vec<Part>, EngineError> {
+        if range.start.first() == Some(&(Space::Lock as u8)) {
+            let mut first = None;
+            self.visit(range.clone(), reverse, &mut |key, _| {
+                first = Some(Bytes::copy_from_slice(key));
+                Ok(ControlFlow::Break(()))
+            })?;
+            match first {
+                None => return Ok(Vec::new()),
+                Some(key) if reverse => range.end = successor(&key),
+                Some(key) => range.start = key,
+            }
+        }
+        Ok(self.hot.parts(range))
     }
 
     fn entries(&self, part: Part, reverse: bool) -> EngineIter<'_> {
@@ -603,20 +638,11 @@ impl EngineSnapshot for FjallSnapshot {
         Ok(())
     }
 
-    fn scan(&self, mut range: Range<Bytes>) -> EngineIter<'_> {
-        // Most spans have no intents, which the span cache can tell without passing tombstones.
-        if range.start.first() == Some(&(Space::Lock as u8)) {
-            let mut first = range.end.clone();
-            let found = self.visit(range.clone(), false, &mut |key, _| {
-                first = Bytes::copy_from_slice(key);
-                Ok(ControlFlow::Break(()))
-            });
-            match found {
-                Ok(()) => range.start = first,
-                Err(error) => return Box::new(std::iter::once(Err(error))),
-            }
-        }
-        let mut parts = self.hot.parts(range);
+    fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
+        let mut parts = match self.parts_from_first_intent(range, false) {
+            Ok(parts) => parts,
+            Err(error) => return Box::new(std::iter::once(Err(error))),
+        };
         match (parts.pop(), parts.is_empty()) {
             (Some(only), true) => self.entries(only, false),
             (last, _) => {
@@ -627,8 +653,10 @@ impl EngineSnapshot for FjallSnapshot {
     }
 
     fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        let parts = self.hot.parts(range).into_iter().rev();
-        Box::new(parts.flat_map(|part| self.entries(part, true)))
+        match self.parts_from_first_intent(range, true) {
+            Ok(parts) => Box::new(parts.into_iter().rev().flat_map(|it| self.entries(it, true))),
+            Err(error) => Box::new(std::iter::once(Err(error))),
+        }
     }
 
     fn visit(
@@ -637,11 +665,9 @@ impl EngineSnapshot for FjallSnapshot {
         reverse: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
-        if reverse {
-            return self.visit_stored(range, true, visit);
-        }
-        self.spans
-            .visit(self.batches, range, visit, |part, visit| self.visit_stored(part, false, visit))
+        self.spans.visit(self.batches, range, reverse, visit, |part, visit| {
+            self.visit_stored(part, reverse, visit)
+        })
     }
 }
 

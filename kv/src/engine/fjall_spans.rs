@@ -1,13 +1,16 @@
-//! The span cache: the current entries of repeatedly scanned spans.
+//! The span cache: the current entries of recently scanned spans.
 //!
-//! A fjall scan passes over every write since the last flush, so rows that were updated ten times
-//! cost ten times as much, as do resolved intents. This cache keeps such spans as sorted chunks and
-//! updates them in place. Batches are numbered as in `fjall_rows`.
+//! A scan of the engine seeks in every sorted run, and passes over every write since the last flush,
+//! so rows that were updated ten times cost ten times as much, as do resolved intents. This cache
+//! keeps such spans as sorted chunks and updates them in place. Batches are numbered as in
+//! `fjall_rows`.
 //!
 //! - P1. A chunk has all entries of its span, and is valid from its batch to the present. A
 //!   snapshot ignores chunks newer than itself.
 //! - P2. A scan adds a chunk only if no batch after its snapshot wrote to the span.
 //! - P3. A batch that bypasses [`SpanCache::write`] empties the cache.
+
+mod rows;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{ControlFlow, Range};
@@ -16,24 +19,30 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::rows::{Rows, fits};
 use super::{EngineError, EngineOp, Visit};
 use crate::keys::{Space, successor};
 
 /// Rows of a new chunk at most. A chunk that grows to twice as many is dropped.
 const CHUNK_ROWS: usize = 128;
-/// Maximum size of a cached key and value.
-const ROW_BYTES_MAX: usize = 1 << 10;
-/// Approximate overheads.
-const ROW_BYTES: usize = 48;
+/// Neighbours are joined up to this size. A write copies its chunk if a scan is reading it.
+const JOINED_BYTES_MAX: usize = 32 << 10;
+/// The approximate overhead of a chunk.
 const CHUNK_BYTES: usize = 256;
+/// The most that a scan adds from one gap. A scan that needs no more counts as short.
+const FILLED_ROWS: usize = 4 * CHUNK_ROWS;
+const FILLED_BYTES: usize = 128 << 10;
 /// Each gap between chunks costs a seek. After this many, a scan reads the rest from the engine.
 const GAPS_MAX: usize = 2;
 /// Written keys that are remembered for P2.
 const RECENT_WRITES: usize = 256;
-/// Slots for the start keys of recent misses. The second miss at a key fills the cache.
+/// Slots for the keys at which recent misses began.
 const MISSES: usize = 4_096;
+/// A full cache admits one in this many short scans, which follows a moving working set and costs
+/// little if nothing is read twice.
+const MISSES_PER_ADMISSION: u64 = 8;
 
-/// A cache for ascending scans of newest versions and intents.
+/// A cache for scans of newest versions and intents.
 pub(super) struct SpanCache(Mutex<State>);
 
 #[derive(Default)]
@@ -48,6 +57,7 @@ struct State {
     recent: VecDeque<(u64, Bytes)>,
     forgotten: u64,
     misses: Vec<u64>,
+    miss_count: u64,
     /// Where CLOCK eviction continues.
     hand: Bytes,
 }
@@ -55,43 +65,41 @@ struct State {
 struct Chunk {
     end: Bytes,
     since: u64,
-    rows: Arc<Vec<Row>>,
+    rows: Arc<Rows>,
     is_used: bool,
-}
-
-#[derive(Clone)]
-struct Row {
-    /// The key, then the value.
-    bytes: Arc<[u8]>,
-    key_len: usize,
 }
 
 /// How a scan reads its next part.
 enum Source {
-    Cache(Arc<Vec<Row>>),
-    Engine { fills: bool },
+    /// The chunk also has keys before or after the part, if that flag is set.
+    Cache { rows: Arc<Rows>, has_before: bool, has_after: bool },
+    Engine(Admission),
 }
 
-impl Row {
-    /// Returns `None` if the row is too large.
-    fn new(key: &[u8], value: &[u8]) -> Option<Row> {
-        (key.len() + value.len() <= ROW_BYTES_MAX)
-            .then(|| Row { bytes: [key, value].concat().into(), key_len: key.len() })
-    }
-
-    fn key(&self) -> &[u8] {
-        &self.bytes[..self.key_len]
-    }
-
-    fn weight(&self) -> usize {
-        ROW_BYTES + self.bytes.len()
-    }
+/// Whether the rows that a scan reads from the engine enter the cache.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    Never,
+    IfShort,
+    /// A recent scan has missed at the same key.
+    Always,
 }
 
 impl Chunk {
     fn weight(&self, start: &[u8]) -> usize {
-        let rows: usize = self.rows.iter().map(Row::weight).sum();
-        CHUNK_BYTES + start.len() + self.end.len() + rows
+        CHUNK_BYTES + start.len() + self.end.len() + self.rows.weight()
+    }
+
+    /// Returns the union with the chunk that begins at its end, unless that would be too large.
+    fn join(&self, next: &Chunk) -> Option<Chunk> {
+        let is_small = self.rows.len() + next.rows.len() <= CHUNK_ROWS
+            && self.rows.bytes() + next.rows.bytes() <= JOINED_BYTES_MAX;
+        is_small.then(|| Chunk {
+            end: next.end.clone(),
+            since: self.since.max(next.since),
+            rows: Arc::new(Rows::of(self.rows.iter().chain(next.rows.iter()), 0)),
+            is_used: self.is_used || next.is_used,
+        })
     }
 }
 
@@ -128,101 +136,171 @@ impl SpanCache {
         }
     }
 
-    /// Visits a span in ascending order as of `batch`, calling `read` for the uncached parts.
+    /// Visits a span as of `batch`. `read` visits the uncached parts, in the same direction.
     pub(super) fn visit(
         &self,
         batch: u64,
-        Range { mut start, end }: Range<Bytes>,
+        mut rest: Range<Bytes>,
+        reverse: bool,
         visit: &mut Visit<'_>,
         mut read: impl FnMut(Range<Bytes>, &mut Visit<'_>) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        if !is_cached(&start) || start.first() != end.first() {
-            return read(start..end, visit);
+        if !is_cached(&rest.start) || rest.start.first() != rest.end.first() {
+            return read(rest, visit);
         }
         let mut gaps = 0;
-        while start < end {
-            let (source, until) = self.state(batch).find(batch, &start, &end);
-            match source {
-                Source::Cache(rows) => {
-                    let position = |key: &[u8]| rows.partition_point(|row| row.key() < key);
-                    for row in &rows[position(&start)..position(&until)] {
-                        if visit(row.key(), &row.bytes[row.key_len..])?.is_break() {
-                            return Ok(());
-                        }
-                    }
+        while rest.start < rest.end {
+            let (source, part) = self.state(batch).find(batch, &rest, reverse);
+            let flow = match source {
+                Source::Cache { rows, has_before, has_after } => {
+                    let start = has_before.then_some(&part.start[..]);
+                    let entries = rows.between(start, has_after.then_some(&part.end[..]));
+                    if reverse { visit_all(entries.rev(), visit)? } else { visit_all(entries, visit)? }
                 }
-                Source::Engine { .. } if gaps == GAPS_MAX => return read(start..end, visit),
-                Source::Engine { fills } => {
+                Source::Engine(_) if gaps == GAPS_MAX => return read(rest, visit),
+                Source::Engine(admission) => {
                     gaps += 1;
-                    let (mut rows, mut is_whole, mut is_over) = (Vec::new(), fills, false);
-                    read(start.clone()..until.clone(), &mut |key, value| {
-                        if is_whole {
-                            match Row::new(key, value).filter(|_| rows.len() < CHUNK_ROWS) {
-                                Some(row) => rows.push(row),
-                                None => is_whole = false,
-                            }
-                        }
-                        let flow: ControlFlow<()> = visit(key, value)?;
-                        is_over = flow.is_break();
-                        Ok(flow)
-                    })?;
-                    let covered = match is_whole && !is_over {
-                        true => Some(until.clone()),
-                        false => rows.last().map(|last| successor(last.key())),
-                    };
-                    if let Some(covered) = covered {
-                        self.state(batch).fill(batch, start..covered, rows);
-                    }
-                    if is_over {
-                        return Ok(());
-                    }
+                    self.read_gap((batch, admission), &part, reverse, visit, &mut read)?
                 }
+            };
+            match flow {
+                ControlFlow::Break(()) => break,
+                ControlFlow::Continue(()) if reverse => rest.end = part.start,
+                ControlFlow::Continue(()) => rest.start = part.end,
             }
-            start = until;
         }
         Ok(())
     }
+
+    /// Visits a part in the engine, and caches its first rows if they are admitted.
+    fn read_gap(
+        &self,
+        (batch, admission): (u64, Admission),
+        part: &Range<Bytes>,
+        reverse: bool,
+        visit: &mut Visit<'_>,
+        read: &mut impl FnMut(Range<Bytes>, &mut Visit<'_>) -> Result<(), EngineError>,
+    ) -> Result<ControlFlow<()>, EngineError> {
+        let (mut rows, mut flow) = (Rows::default(), ControlFlow::Continue(()));
+        // `rows` has every entry so far.
+        let mut is_whole = admission != Admission::Never;
+        read(part.clone(), &mut |key, value| {
+            is_whole &= rows.len() < FILLED_ROWS && rows.bytes() < FILLED_BYTES && fits(key, value);
+            if is_whole {
+                rows.push(key, value);
+            }
+            flow = visit(key, value)?;
+            Ok(flow)
+        })?;
+        if !is_whole && admission != Admission::Always {
+            return Ok(flow);
+        }
+        let mut covered = part.clone();
+        if !is_whole || flow.is_break() {
+            match rows.iter().next_back() {
+                Some((last, _)) if reverse => covered.start = Bytes::copy_from_slice(last),
+                Some((last, _)) => covered.end = successor(last),
+                None => return Ok(flow),
+            }
+        }
+        if reverse {
+            rows.reverse();
+        }
+        for (start, chunk) in cut(&rows, covered, batch) {
+            self.state(batch).fill(start, chunk);
+        }
+        Ok(flow)
+    }
+}
+
+fn visit_all<'e>(
+    entries: impl Iterator<Item = (&'e [u8], &'e [u8])>,
+    visit: &mut Visit<'_>,
+) -> Result<ControlFlow<()>, EngineError> {
+    for (key, value) in entries {
+        if visit(key, value)?.is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+    }
+    Ok(ControlFlow::Continue(()))
+}
+
+/// Divides the ascending rows of a span into chunks, each with its start key.
+fn cut(rows: &Rows, span: Range<Bytes>, since: u64) -> Vec<(Bytes, Chunk)> {
+    let mut start = span.start;
+    let chunk = |first: usize| {
+        let next = rows.iter().nth(first + CHUNK_ROWS);
+        let end = next.map_or_else(|| span.end.clone(), |(key, _)| Bytes::copy_from_slice(key));
+        let rows = Arc::new(Rows::of(rows.iter().skip(first).take(CHUNK_ROWS), 0));
+        (std::mem::replace(&mut start, end.clone()), Chunk { end, since, rows, is_used: false })
+    };
+    (0..rows.len().max(1)).step_by(CHUNK_ROWS).map(chunk).collect()
 }
 
 impl State {
-    /// Returns the source and the end of the first part of a non-empty span.
-    fn find(&mut self, batch: u64, start: &Bytes, end: &Bytes) -> (Source, Bytes) {
-        if let Some((_, chunk)) = self.chunks.range_mut::<Bytes, _>(..=start).next_back()
-            && *start < chunk.end
-        {
-            chunk.is_used = true;
-            let source = match chunk.since <= batch {
-                true => Source::Cache(chunk.rows.clone()),
-                false => Source::Engine { fills: false },
-            };
-            return (source, end.min(&chunk.end).clone());
-        }
-        let hash = xxh3_64(start);
-        let fills = std::mem::replace(&mut self.misses[hash as usize % MISSES], hash) == hash;
-        let next = self.chunks.range::<Bytes, _>(start..end).next();
-        (Source::Engine { fills }, next.map_or(end, |(next, _)| next).clone())
+    /// Returns the part of a non-empty span that a scan reads first, and its source.
+    fn find(&mut self, batch: u64, span: &Range<Bytes>, reverse: bool) -> (Source, Range<Bytes>) {
+        let Range { start, end } = span;
+        let nearest = match reverse {
+            true => self.chunks.range_mut::<Bytes, _>(..end).next_back(),
+            false => self.chunks.range_mut::<Bytes, _>(..=start).next_back(),
+        };
+        let reaches = |until: &Bytes| if reverse { end <= until } else { start < until };
+        let gap = match nearest {
+            Some((from, chunk)) if reaches(&chunk.end) => {
+                chunk.is_used = true;
+                let (has_before, has_after) = (from < start, *end < chunk.end);
+                let source = match chunk.since <= batch {
+                    true => Source::Cache { rows: chunk.rows.clone(), has_before, has_after },
+                    false => Source::Engine(Admission::Never),
+                };
+                return (source, start.max(from).clone()..end.min(&chunk.end).clone());
+            }
+            Some((_, chunk)) if reverse => start.max(&chunk.end).clone()..end.clone(),
+            None if reverse => span.clone(),
+            _ => {
+                let next = self.chunks.range::<Bytes, _>(start..end).next();
+                start.clone()..next.map_or(end, |(next, _)| next).clone()
+            }
+        };
+        (Source::Engine(self.admit(if reverse { end } else { start })), gap)
     }
 
-    /// Adds the rows that a span had at `since`, unless it was written or filled meanwhile (P2).
-    fn fill(&mut self, mut since: u64, span: Range<Bytes>, mut rows: Vec<Row>) {
-        let mut later = self.recent.iter().rev().take_while(|(batch, _)| *batch > since);
-        let left = self.chunks.range::<Bytes, _>(..&span.end).next_back();
-        if since < self.forgotten
-            || later.any(|(_, key)| span.contains(key))
-            || left.is_some_and(|(_, left)| left.end > span.start)
+    /// Notes a miss at a key.
+    fn admit(&mut self, key: &[u8]) -> Admission {
+        let hash = xxh3_64(key);
+        self.miss_count += 1;
+        if std::mem::replace(&mut self.misses[hash as usize % MISSES], hash) == hash {
+            Admission::Always
+        } else if self.bytes < self.capacity / 8 * 7
+            || self.miss_count.is_multiple_of(MISSES_PER_ADMISSION)
+        {
+            Admission::IfShort
+        } else {
+            Admission::Never
+        }
+    }
+
+    /// Adds a chunk, unless its span was written or filled since its batch (P2).
+    fn fill(&mut self, mut start: Bytes, mut chunk: Chunk) {
+        let mut later = self.recent.iter().rev().take_while(|(batch, _)| *batch > chunk.since);
+        let left = self.chunks.range::<Bytes, _>(..&chunk.end).next_back();
+        if chunk.since < self.forgotten
+            || later.any(|(_, key)| start <= *key && *key < chunk.end)
+            || left.is_some_and(|(_, left)| left.end > start)
         {
             return;
         }
-        let Range { mut start, end } = span;
-        if let Some((left_start, left)) = left
-            && left.end == start
-            && left.rows.len() + rows.len() <= CHUNK_ROWS
+        if let Some((left_start, left)) = left.filter(|(_, left)| left.end == start)
+            && let Some(joined) = left.join(&chunk)
         {
-            rows.splice(..0, left.rows.iter().cloned());
-            (start, since) = (left_start.clone(), since.max(left.since));
+            (start, chunk) = (left_start.clone(), joined);
             self.remove(&start);
         }
-        let chunk = Chunk { end, since, rows: Arc::new(rows), is_used: false };
+        if let Some(joined) = self.chunks.get(&chunk.end).and_then(|right| chunk.join(right)) {
+            self.remove(&chunk.end);
+            chunk = joined;
+        }
         self.bytes += chunk.weight(&start);
         self.chunks.insert(start, chunk);
         self.evict();
@@ -238,23 +316,15 @@ impl State {
         self.recent.push_back((self.batch, key.clone()));
         let found = self.chunks.range_mut::<Bytes, _>(..=key).next_back();
         let Some((start, chunk)) = found.filter(|(_, chunk)| *key < chunk.end) else { return };
+        let value = if let EngineOp::Put(_, value) = op { Some(&value[..]) } else { None };
+        if value.is_some_and(|value| !fits(key, value) || chunk.rows.len() >= 2 * CHUNK_ROWS) {
+            let start = start.clone();
+            return self.remove(&start);
+        }
         chunk.since = self.batch;
-        let rows = Arc::make_mut(&mut chunk.rows);
-        let at = rows.partition_point(|row| row.key() < &key[..]);
-        if rows.get(at).is_some_and(|row| row.key() == &key[..]) {
-            self.bytes -= rows.remove(at).weight();
-        }
-        let EngineOp::Put(_, value) = op else { return };
-        match Row::new(key, value).filter(|_| rows.len() < 2 * CHUNK_ROWS) {
-            Some(row) => {
-                self.bytes += row.weight();
-                rows.insert(at, row);
-            }
-            None => {
-                let start = start.clone();
-                self.remove(&start);
-            }
-        }
+        self.bytes -= chunk.rows.weight();
+        Arc::make_mut(&mut chunk.rows).set(key, value);
+        self.bytes += chunk.rows.weight();
     }
 
     fn remove(&mut self, start: &Bytes) {

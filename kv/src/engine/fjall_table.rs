@@ -37,11 +37,10 @@ use lsm_tree::{Cache, Checksum, CompressionType, InternalValue, Table, TableId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::EngineError;
+use super::fjall_block::TRAILER_BYTES;
 use crate::keys::successor;
 
 const HEADER: usize = Header::serialized_len();
-/// The end of a data block, which locates its other parts from its start.
-const BLOCK_TRAILER: usize = 31;
 /// The end of a file: magic (4), version, checksum type, then the checksum (16), offset (8) and
 /// length (8) of its contents.
 const FILE_TRAILER: usize = 38;
@@ -97,7 +96,7 @@ fn encode(body: &[u8], kind: BlockType, codec: CompressionType) -> Option<Vec<u8
 fn placeholder(handle: &KeyedBlockHandle, codec: CompressionType) -> Option<Vec<u8>> {
     let last = InternalValue::new_tombstone(handle.end_key().clone(), handle.seqno());
     let body = DataBlock::encode_into_vec(&[last], 1, 0.0).ok()?;
-    let (front, trailer) = body.split_at(body.len() - BLOCK_TRAILER);
+    let (front, trailer) = body.split_at(body.len() - TRAILER_BYTES);
     let size = handle.size() as usize;
     let noise = (0..=size as u64 / 8).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
     let noise: Vec<u8> = noise.collect();

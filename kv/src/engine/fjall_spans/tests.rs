@@ -1,5 +1,6 @@
 //! Compares scans through the span cache with a model, and their cost with that of `fjall_hot`.
 
+use super::rows::ROW_BYTES_MAX;
 use super::*;
 use crate::engine::fjall_hot::{HotKeys, Part};
 use crate::env::Rng;
@@ -19,7 +20,7 @@ fn write(cache: &SpanCache, states: &mut Vec<Contents>, rng: &Seeded) {
     let mut ops = Vec::new();
     for _ in 0..if batch % 50 == 1 { 2 * RECENT_WRITES } else { 2 } {
         let key = key(rng.below(KEYS));
-        let repeats = if rng.below(500) == 0 { ROW_BYTES_MAX } else { 1 };
+        let repeats = if rng.below(500) == 0 { ROW_BYTES_MAX } else { 1 + rng.index(2) };
         let value = Bytes::from(batch.to_string().repeat(repeats));
         let (op, _) = match rng.below(4) {
             0 => (EngineOp::Delete(key.clone()), next.remove(&key)),
@@ -51,11 +52,19 @@ fn check_scans(capacity: usize) -> usize {
             let is_full = found.len() == limit;
             Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         };
-        let scanned = cache.visit(batch as u64, span.clone(), &mut collect, |part, visit| {
+        let reverse = rng.below(3) == 0;
+        let entries = |span: Range<Bytes>| {
+            let mut entries: Vec<_> = contents.range(span).collect();
+            if reverse {
+                entries.reverse();
+            }
+            entries.into_iter()
+        };
+        let scanned = cache.visit(batch as u64, span.clone(), reverse, &mut collect, |part, visit| {
             if rng.below(8) == 0 {
                 write(&cache, &mut states, &rng);
             }
-            for (key, value) in contents.range(part) {
+            for (key, value) in entries(part) {
                 missed += 1;
                 if visit(key, value)?.is_break() {
                     break;
@@ -64,7 +73,7 @@ fn check_scans(capacity: usize) -> usize {
             Ok(())
         });
         scanned.unwrap();
-        let expected = contents.range(span).take(limit);
+        let expected = entries(span).take(limit);
         assert!(found.iter().map(|(key, value)| (key, value)).eq(expected), "at {batch}");
         visited += found.len();
         let state = cache.state(0);
@@ -78,6 +87,63 @@ fn check_scans(capacity: usize) -> usize {
 fn span_cache_does_not_change_snapshot_scans() {
     let [none, small, large] = [0, 8 << 10, 1 << 20].map(check_scans);
     assert!(none == 100 && small < none && large < 50, "{none} {small} {large}");
+}
+
+/// Scans `count` of the keys in `span`, which all exist, and returns how many came from the engine.
+fn misses(cache: &SpanCache, span: Range<u64>, reverse: bool, count: usize) -> usize {
+    let (mut left, mut missed) = (count, 0);
+    let mut take = |_: &[u8], _: &[u8]| {
+        left -= 1;
+        Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    };
+    let scanned = cache.visit(0, key(span.start)..key(span.end), reverse, &mut take, |part, visit| {
+        let mut keys: Vec<_> = span.clone().map(key).filter(|key| part.contains(key)).collect();
+        if reverse {
+            keys.reverse();
+        }
+        let entries = keys.iter().map(|key| (&key[..], &[7; 100][..])).inspect(|_| missed += 1);
+        visit_all(entries, visit).map(drop)
+    });
+    scanned.unwrap();
+    missed
+}
+
+#[test]
+fn one_short_scan_in_either_direction_serves_later_ones_from_other_keys() {
+    let cache = SpanCache::new(1 << 20);
+    assert_eq!(misses(&cache, 0..1_000, false, 300), 300);
+    assert_eq!(misses(&cache, 0..600, true, 200), 200);
+    assert_eq!(misses(&cache, 10..590, true, 999), 100);
+    assert_eq!(misses(&cache, 20..580, false, 999), 0);
+    // Short rows cost little more than their bytes.
+    assert!(cache.state(0).bytes < 600 * 120, "{}", cache.state(0).bytes);
+    // A long scan must be repeated.
+    let long = [(); 3].map(|()| misses(&cache, 1_000..2_000, false, 1_000));
+    assert_eq!(long, [1_000, 1_000, 1_000 - FILLED_ROWS]);
+}
+
+#[test]
+fn a_full_cache_follows_the_working_set() {
+    let (rng, cache) = (Seeded::new(1), SpanCache::new(64 << 10));
+    let missed = |keys: Range<u64>, scans: usize| -> usize {
+        let firsts = (0..scans).map(|_| keys.start + rng.below(keys.end - keys.start));
+        firsts.map(|first| misses(&cache, first..first + 20, false, 20)).sum()
+    };
+    missed(0..2_000, 200);
+    assert!(cache.state(0).bytes > 48 << 10);
+    missed(5_000..5_200, 300);
+    assert!(missed(5_000..5_200, 100) < 100);
+}
+
+#[test]
+fn rewriting_a_chunk_does_not_grow_it() {
+    let cache = SpanCache::new(1 << 20);
+    misses(&cache, 0..100, false, 999);
+    for batch in 1..=2_000 {
+        let value = vec![7; 99 + batch as usize % 3];
+        cache.write(batch, &[EngineOp::Put(key(batch * 7 % 100), value.into())]);
+    }
+    assert!((100 * 100..100 * 140).contains(&cache.state(0).bytes), "{}", cache.state(0).bytes);
 }
 
 /// Rows that are scanned repeatedly.
@@ -119,7 +185,7 @@ impl Workload<'_> {
             }
             visited = 0;
             let mut proceed = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
-            let scanned = cache.visit(snapshot, key(0)..key(KEYS), &mut proceed, |span, visit| {
+            let scanned = cache.visit(snapshot, key(0)..key(KEYS), false, &mut proceed, |span, visit| {
                 for part in hot.parts(span.clone()) {
                     visited += match part {
                         Part::Key(_) => 1,

@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "reads the engine's files and waits for its threads")]
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
@@ -28,6 +28,17 @@ fn key(number: u64) -> Bytes {
 
 fn contents(view: &dyn EngineSnapshot) -> Model {
     view.scan(key(0)..key(u64::MAX)).map(Result::unwrap).collect()
+}
+
+/// Reads a span as short scans do, through the span cache.
+fn visited(view: &dyn EngineSnapshot, span: Range<Bytes>, reverse: bool) -> Model {
+    let mut found = Model::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        found.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        Ok(ControlFlow::Continue(()))
+    };
+    view.visit(span, reverse, &mut visit).unwrap();
+    found
 }
 
 fn noise(rng: &Seeded) -> Bytes {
@@ -97,6 +108,11 @@ fn mixed_batches_match_a_model_in_scans_cached_reads_and_snapshots() {
             assert!(contents(&*view) == *expected, "step {step}");
             for key in (0..50).map(key) {
                 assert!(view.get(&key).unwrap().as_ref() == expected.get(&key), "step {step}");
+            }
+            for first in 0..50 {
+                let span = key(first)..key(first + 3);
+                let found = visited(&*view, span.clone(), first % 2 == 1);
+                assert!(found.iter().eq(expected.range(span)), "step {step}");
             }
         }
         if step % 50 == 49 {
