@@ -100,7 +100,7 @@ impl RangeSnapshot {
         suffix: &[u8],
     ) -> Result<Option<Bytes>, EngineError> {
         assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
-        self.engine.get(&keys::engine_key(space, key, suffix))
+        keys::with_engine_key(space, key, suffix, |key| self.engine.get(key))
     }
 
     /// Like [`EngineSnapshot::get_each`], with user keys, for a space without suffixes.
@@ -197,14 +197,12 @@ impl RangeSnapshot {
         assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
         let mut key = Vec::new();
         let span = keys::engine_span(space, start, end);
-        self.engine.visit(
-            span,
-            reverse,
-            &mut |engine_key, value| match keys::decode_engine_key_into(engine_key, &mut key) {
-                Some([]) => visit(&key, value),
-                _ => Err(EngineError::Corrupt(format!("undecodable key {engine_key:?}"))),
-            },
-        )
+        self.engine.visit(span, reverse, &mut |engine_key, value| match keys::user_key(
+            engine_key, &mut key,
+        ) {
+            Some(key) => visit(key, value),
+            None => Err(EngineError::Corrupt(format!("undecodable key {engine_key:?}"))),
+        })
     }
 
     fn entries(

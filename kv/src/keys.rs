@@ -83,6 +83,23 @@ pub fn engine_key_into(space: Space, key: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&[ESCAPE, TERMINATOR]);
 }
 
+/// Calls `read` with the engine key of `suffix` under `key`. Most keys need no allocation.
+pub fn with_engine_key<T>(
+    space: Space,
+    key: &[u8],
+    suffix: &[u8],
+    read: impl FnOnce(&[u8]) -> T,
+) -> T {
+    let (mut short, len) = ([0; 64], key.len() + 3);
+    if len > short.len() || !suffix.is_empty() || has_escape(key) {
+        return read(&engine_key(space, key, suffix));
+    }
+    short[0] = space as u8;
+    short[1..len - 2].copy_from_slice(key);
+    short[len - 2..len].copy_from_slice(&[ESCAPE, TERMINATOR]);
+    read(&short[..len])
+}
+
 /// The length that an engine key has at most, for a user key and a suffix of these lengths.
 pub fn engine_key_len_max(key_len: usize, suffix_len: usize) -> usize {
     2 * key_len + suffix_len + 3
@@ -120,6 +137,29 @@ pub fn decode_engine_key_into<'k>(engine_key: &'k [u8], key: &mut Vec<u8>) -> Op
             ESCAPED_ZERO => key.push(ESCAPE),
             _ => return None,
         }
+    }
+}
+
+/// Returns the user key of an engine key that has no suffix. Only one with escapes uses `buffer`.
+#[inline]
+pub fn user_key<'k>(engine_key: &'k [u8], buffer: &'k mut Vec<u8>) -> Option<&'k [u8]> {
+    match engine_key {
+        [_, key @ .., ESCAPE, TERMINATOR] if !has_escape(key) => Some(key),
+        _ => decode_engine_key_into(engine_key, buffer)?.is_empty().then_some(&buffer[..]),
+    }
+}
+
+/// Tests eight bytes at a time. For short keys, a call of `memchr` costs more than its search.
+#[inline]
+fn has_escape(key: &[u8]) -> bool {
+    const ONES: u64 = u64::MAX / 0xff;
+    let has_zero = |word: &[u8; 8]| {
+        let word = u64::from_ne_bytes(*word);
+        word.wrapping_sub(ONES) & !word & (ONES << 7) != 0
+    };
+    match key.last_chunk() {
+        Some(last) => has_zero(last) || key.as_chunks().0.iter().any(has_zero),
+        None => key.iter().fold(false, |found, byte| found | (*byte == ESCAPE)),
     }
 }
 
@@ -178,6 +218,21 @@ mod tests {
         assert!(span.contains(&engine_key(Space::Data, b"a\xff\xff", b"\xff")));
         assert!(!span.contains(&engine_key(Space::Data, b"b", b"")));
         assert!(!span.contains(&engine_key(Space::Lock, b"a", b"")));
+    }
+
+    #[test]
+    fn keys_without_copies_equal_the_others() {
+        for (len, fill) in (0..70).flat_map(|len| [(len, 0x01), (len, 0x80)]) {
+            for zero in 0..=len {
+                let key: Vec<u8> = (0..len).map(|at| if at == zero { 0 } else { fill }).collect();
+                for suffix in [&b""[..], b"\0\x01"] {
+                    let encoded = engine_key(Space::Data, &key, suffix);
+                    with_engine_key(Space::Data, &key, suffix, |it| assert_eq!(it, &encoded[..]));
+                    let expected = suffix.is_empty().then_some(&key[..]);
+                    assert_eq!(user_key(&encoded, &mut vec![9]), expected);
+                }
+            }
+        }
     }
 
     #[test]

@@ -88,8 +88,8 @@ pub trait LocalServer: Send + Sync {
         to_write: bool,
     ) -> Option<FastRead>;
 
-    /// Like [`LocalServer::fast_read`] for ascending keys. Returns `None` unless one range has them
-    /// all.
+    /// Like [`LocalServer::fast_read`] for ascending keys. Returns the values of those that the
+    /// first one's range has.
     fn fast_read_many(
         &self,
         txn: &TxnMeta,

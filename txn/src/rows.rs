@@ -127,8 +127,8 @@ impl RowsBuilder {
         self.last = self.packed.len();
         self.len += 1;
         self.packed.reserve(HEAD + key.len() + value.len());
-        self.packed.extend_from_slice(&(key.len() as u32).to_le_bytes());
-        self.packed.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        let lengths = key.len() as u64 | ((value.len() as u64) << u32::BITS);
+        self.packed.extend_from_slice(&lengths.to_le_bytes());
         self.packed.extend_from_slice(key);
         self.packed.extend_from_slice(value);
     }

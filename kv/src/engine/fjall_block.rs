@@ -84,7 +84,14 @@ impl BlockCursor {
             }
         }
         let data = block.data;
-        Some(BlockCursor { data, at, restart_interval, until_restart: 0, whole_key: 0..0, value: None })
+        Some(BlockCursor {
+            data,
+            at,
+            restart_interval,
+            until_restart: 0,
+            whole_key: 0..0,
+            value: None,
+        })
     }
 
     /// Moves to the next entry, and overwrites `key` with its key. Returns its sequence number, or

@@ -120,8 +120,8 @@ impl Sources {
         };
         let entries = self.memtable.items.range(before(&span.start)..before(&span.end));
         let entries = entries.filter(|entry| entry.key().seqno < self.seqno);
-        let entries =
-            entries.map(|entry| InternalValue { key: entry.key().clone(), value: entry.value().clone() });
+        let entries = entries
+            .map(|entry| InternalValue { key: entry.key().clone(), value: entry.value().clone() });
         Source::Memory { entries: Box::new(entries), value: None }
     }
 

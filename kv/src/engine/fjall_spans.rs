@@ -72,7 +72,11 @@ struct Chunk {
 /// How a scan reads its next part.
 enum Source {
     /// The chunk also has keys before or after the part, if that flag is set.
-    Cache { rows: Arc<Rows>, has_before: bool, has_after: bool },
+    Cache {
+        rows: Arc<Rows>,
+        has_before: bool,
+        has_after: bool,
+    },
     Engine(Admission),
 }
 
@@ -155,7 +159,11 @@ impl SpanCache {
                 Source::Cache { rows, has_before, has_after } => {
                     let start = has_before.then_some(&part.start[..]);
                     let entries = rows.between(start, has_after.then_some(&part.end[..]));
-                    if reverse { visit_all(entries.rev(), visit)? } else { visit_all(entries, visit)? }
+                    if reverse {
+                        visit_all(entries.rev(), visit)?
+                    } else {
+                        visit_all(entries, visit)?
+                    }
                 }
                 Source::Engine(_) if gaps == GAPS_MAX => return read(rest, visit),
                 Source::Engine(admission) => {

@@ -11,7 +11,7 @@
 //! map that writers query under a shared lock. A key lookup returns the later of the two. A span
 //! lookup visits all points, but only span writes need it.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::sync::{RwLock, RwLockReadGuard};
 
@@ -299,56 +299,47 @@ impl Spans {
         before.into_iter().chain(self.spans.range(start..end))
     }
 
+    /// Finds and trims the overlapping intervals in one descent, from the last to the first.
     fn add(&mut self, start: Key, end: Key, read: Read) {
-        // Fast path: most spans match an existing interval or overlap none.
-        if let Some((from, interval)) = self.spans.range_mut(..=&start).next_back()
-            && interval.end > start
-        {
-            if *from == start && interval.end == end {
-                return interval.read.merge(&read);
+        let (mut added, mut removed) = (Vec::new(), Vec::new());
+        // The end of the part that no interval has taken yet.
+        let mut until = end.clone();
+        for (from, old) in self.spans.range_mut(..&end).rev() {
+            if old.end <= start {
+                break;
             }
-        } else if self.spans.range(&start..&end).next().is_none() {
-            self.spans.insert(start, Interval { end, read });
-            return;
-        }
-        self.cut(&start);
-        self.cut(&end);
-        let inside: Vec<_> = self
-            .spans
-            .range(&start..&end)
-            .map(|(start, interval)| (start.clone(), interval.clone()))
-            .collect();
-        let mut cursor = start;
-        let mut pieces: Vec<(Key, Interval)> = Vec::new();
-        let mut push = |start: Key, end: Key, read: Read| match pieces.last_mut() {
-            Some((_, last)) if last.read == read => last.end = end,
-            _ => pieces.push((start, Interval { end, read })),
-        };
-        for (from, interval) in &inside {
-            if cursor < *from {
-                push(cursor, from.clone(), read);
+            if *from == start && old.end == end {
+                return old.read.merge(&read);
             }
-            let mut merged = interval.read;
+            let mut merged = old.read;
             merged.merge(&read);
-            push(from.clone(), interval.end.clone(), merged);
-            cursor = interval.end.clone();
+            let is_covered = merged == read;
+            if !is_covered {
+                if old.end < until {
+                    added.push((old.end.clone(), Interval { end: until, read }));
+                }
+                until = from.max(&start).clone();
+                if merged == old.read {
+                    continue;
+                }
+                // Two readers have one timestamp, so their common part loses its owner (I2).
+                let common = Interval { end: (&old.end).min(&end).clone(), read: merged };
+                added.push((until.clone(), common));
+            }
+            if old.end > end {
+                added.push((end.clone(), old.clone()));
+            }
+            match from.cmp(&start) {
+                Ordering::Less => old.end = start.clone(),
+                // A new interval begins here and replaces it.
+                Ordering::Equal => {}
+                Ordering::Greater => removed.push(from.clone()),
+            }
         }
-        if cursor < end {
-            push(cursor, end, read);
-        }
-        for (from, _) in inside {
-            self.spans.remove(&from);
-        }
-        self.spans.extend(pieces);
-    }
-
-    /// Makes `key` a boundary.
-    fn cut(&mut self, key: &Key) {
-        let Some((_, interval)) = self.spans.range_mut(..key).next_back() else { return };
-        if interval.end > *key {
-            let right = interval.clone();
-            interval.end = key.clone();
-            self.spans.insert(key.clone(), right);
+        removed.iter().for_each(|from| drop(self.spans.remove(from)));
+        self.spans.extend(added);
+        if start < until {
+            self.spans.insert(start, Interval { end: until, read });
         }
     }
 }

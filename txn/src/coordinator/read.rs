@@ -135,17 +135,18 @@ impl Txn {
         Some(read.value)
     }
 
-    /// Like [`Txn::fast_read`] for ascending keys. A transaction with intents needs a request,
-    /// because only a response identifies its own writes.
+    /// Like [`Txn::fast_read`] for those of the ascending keys that the first one's range has. A
+    /// transaction with intents needs a request, because only a response identifies its own writes.
     fn fast_read_many(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
-        let needs_request = self.flushed || self.state.is_historical || keys.len() > FAST_READS;
-        if keys.is_empty() || needs_request || self.must_end_uncertainty() {
+        if self.flushed || self.state.is_historical || self.must_end_uncertainty() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys)?;
-        // At SERIALIZABLE only the read set records them, and it sorts them if it is refreshed.
-        if self.isolation == Isolation::Serializable && keys.len() > 1 {
+        let keys = &keys[..values.len()];
+        // Such reads enter only the read set, which sorts them if it is refreshed.
+        let is_unrecorded = !self.relies && (self.snapshots.is_used || !self.allows_snapshots());
+        if (self.isolation == Isolation::Serializable || is_unrecorded) && keys.len() > 1 {
             let read = keys.iter().map(|key| (key, b"")).collect();
             self.state.reads.insert_keys(read, &self.sender.config);
         } else {
@@ -209,7 +210,7 @@ impl Txn {
         // The distinct keys in order, and the position of each given key among them.
         let mut asked: Vec<Bytes> = Vec::with_capacity(order.len());
         let mut positions: Vec<Option<usize>> = vec![None; keys.len()];
-        for at in order {
+        for &at in &order {
             if asked.last() != Some(&keys[at]) {
                 asked.push(keys[at].clone());
             }
@@ -219,11 +220,15 @@ impl Txn {
         if lock.is_some() && self.locks.keys.len() + more > self.sender.config.max_locks {
             return Err(TxnError::TooLarge);
         }
-        let local = if lock.or(look).is_none() { self.fast_read_many(&asked) } else { None };
-        let mut found = local.unwrap_or_else(|| Vec::with_capacity(asked.len()));
-        let mut own = Vec::new();
-        let mut rest = &asked[found.len()..];
+        let may_be_fast = lock.or(look).is_none() && asked.len() <= FAST_READS;
+        let (mut found, mut own) = (Vec::with_capacity(asked.len()), Vec::new());
+        let mut rest = &asked[..];
         while let Some(first) = rest.first() {
+            if may_be_fast && let Some(values) = self.fast_read_many(rest) {
+                rest = &rest[values.len()..];
+                found.extend(values);
+                continue;
+            }
             let chunk = self.chunk(rest);
             self.may_lock(lock, chunk)?;
             // With an empty read set, a batch can move to the newest versions without a refresh.
@@ -270,6 +275,8 @@ impl Txn {
             .get_until(key, self.last_visible())
         {
             Some(buffered) => buffered.clone(),
+            // A clone would allocate a reference count.
+            None if asked.len() == order.len() => found[at?].take(),
             None => found[at?].clone(),
         };
         Ok(KeysRead { values: keys.iter().zip(positions).map(value).collect(), own })

@@ -96,10 +96,14 @@ impl Version {
     }
 
     /// The inverse of [`Version::encode`]; the payload shares the buffer.
-    pub fn decode(stored: Bytes) -> Result<Self, EngineError> {
-        let seen = VersionRef::of(&stored)?;
-        let value = seen.value.map(|value| stored.slice_ref(value));
-        Ok(Version { ts: seen.ts, local_ts: seen.local_ts, changed: seen.changed, value })
+    pub fn decode(mut stored: Bytes) -> Result<Self, EngineError> {
+        let VersionRef { ts, local_ts, changed, value } = VersionRef::of(&stored)?;
+        // A slice of an unshared buffer would allocate a reference count.
+        let value = value.map(<[u8]>::len).map(|len| {
+            stored.advance(stored.len() - len);
+            stored
+        });
+        Ok(Version { ts, local_ts, changed, value })
     }
 }
 

@@ -49,6 +49,9 @@ impl LocalServer for ServerState {
         observed: Option<Timestamp>,
         keys: &[Bytes],
     ) -> Option<Vec<Option<Bytes>>> {
+        let range = self.ranges.local_range(keys.first()?);
+        let count = range.map(|range| keys.partition_point(|key| range.contains_key(key)));
+        let keys = &keys[..count.unwrap_or(keys.len())];
         let mut values = Vec::with_capacity(keys.len());
         read_keys(self, txn, observed, keys, false, &mut |value| values.push(value))?;
         Some(values)

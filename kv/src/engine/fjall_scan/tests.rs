@@ -33,7 +33,11 @@ fn compare(space: &Keyspace, (view, sources): &(Snapshot, Sources), rng: &Seeded
         let mut found = Vec::new();
         let mut visit = |key: &[u8], value: &[u8]| {
             found.push((key.to_vec(), value.to_vec()));
-            Ok(if found.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            Ok(if found.len() == limit {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
         };
         let flow = sources.visit(&span, None, |error| panic!("{error}"), &mut visit).unwrap();
         assert_eq!(flow.is_break(), found.len() == limit);

@@ -30,7 +30,8 @@ impl Rows {
         spare: usize,
     ) -> Rows {
         let sizes = entries.clone().map(|(key, value)| key.len() + value.len());
-        let (count, bytes) = sizes.fold((0, spare), |(count, bytes), size| (count + 1, bytes + size));
+        let (count, bytes) =
+            sizes.fold((0, spare), |(count, bytes), size| (count + 1, bytes + size));
         let mut rows = Rows { bytes: Vec::with_capacity(bytes), slots: Vec::with_capacity(count) };
         entries.for_each(|(key, value)| rows.push(key, value));
         rows

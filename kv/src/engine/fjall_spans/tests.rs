@@ -60,18 +60,19 @@ fn check_scans(capacity: usize) -> usize {
             }
             entries.into_iter()
         };
-        let scanned = cache.visit(batch as u64, span.clone(), reverse, &mut collect, |part, visit| {
-            if rng.below(8) == 0 {
-                write(&cache, &mut states, &rng);
-            }
-            for (key, value) in entries(part) {
-                missed += 1;
-                if visit(key, value)?.is_break() {
-                    break;
+        let scanned =
+            cache.visit(batch as u64, span.clone(), reverse, &mut collect, |part, visit| {
+                if rng.below(8) == 0 {
+                    write(&cache, &mut states, &rng);
                 }
-            }
-            Ok(())
-        });
+                for (key, value) in entries(part) {
+                    missed += 1;
+                    if visit(key, value)?.is_break() {
+                        break;
+                    }
+                }
+                Ok(())
+            });
         scanned.unwrap();
         let expected = entries(span).take(limit);
         assert!(found.iter().map(|(key, value)| (key, value)).eq(expected), "at {batch}");
@@ -96,14 +97,15 @@ fn misses(cache: &SpanCache, span: Range<u64>, reverse: bool, count: usize) -> u
         left -= 1;
         Ok(if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     };
-    let scanned = cache.visit(0, key(span.start)..key(span.end), reverse, &mut take, |part, visit| {
-        let mut keys: Vec<_> = span.clone().map(key).filter(|key| part.contains(key)).collect();
-        if reverse {
-            keys.reverse();
-        }
-        let entries = keys.iter().map(|key| (&key[..], &[7; 100][..])).inspect(|_| missed += 1);
-        visit_all(entries, visit).map(drop)
-    });
+    let scanned =
+        cache.visit(0, key(span.start)..key(span.end), reverse, &mut take, |part, visit| {
+            let mut keys: Vec<_> = span.clone().map(key).filter(|key| part.contains(key)).collect();
+            if reverse {
+                keys.reverse();
+            }
+            let entries = keys.iter().map(|key| (&key[..], &[7; 100][..])).inspect(|_| missed += 1);
+            visit_all(entries, visit).map(drop)
+        });
     scanned.unwrap();
     missed
 }
@@ -185,17 +187,18 @@ impl Workload<'_> {
             }
             visited = 0;
             let mut proceed = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
-            let scanned = cache.visit(snapshot, key(0)..key(KEYS), false, &mut proceed, |span, visit| {
-                for part in hot.parts(span.clone()) {
-                    visited += match part {
-                        Part::Key(_) => 1,
-                        Part::Span(span) => {
-                            rows.range(span).map(|(_, writes)| writes).sum::<usize>()
-                        }
-                    };
-                }
-                rows.range(span).try_for_each(|(key, _)| visit(key, &value).map(drop))
-            });
+            let scanned =
+                cache.visit(snapshot, key(0)..key(KEYS), false, &mut proceed, |span, visit| {
+                    for part in hot.parts(span.clone()) {
+                        visited += match part {
+                            Part::Key(_) => 1,
+                            Part::Span(span) => {
+                                rows.range(span).map(|(_, writes)| writes).sum::<usize>()
+                            }
+                        };
+                    }
+                    rows.range(span).try_for_each(|(key, _)| visit(key, &value).map(drop))
+                });
             scanned.unwrap();
         }
         visited

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use txn::db::{Db, Txn, TxnOptions};
+use txn::db::{Db, Isolation, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, number};
@@ -153,6 +153,39 @@ async fn fast_read_of_several_keys_protects_each_of_them() {
         let sent = cluster.sent().len();
         assert_eq!(begin().get_many(&keys).await, Ok(expected));
         assert_eq!(cluster.sent().len(), sent);
+        assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn fast_read_of_several_ranges_sends_a_request_only_to_one_with_a_writer() {
+    let keys = ["z", "a", "n", "b", "p", "y"].map(Bytes::from);
+    for isolation in [Isolation::Serializable, Isolation::Snapshot, Isolation::ReadCommitted] {
+        let cluster = LocalCluster::with_splits(&["m", "x"]);
+        let gateway = beside(&cluster);
+        let begin = || gateway.begin(TxnOptions { isolation, ..TxnOptions::default() });
+        let mut expected = Vec::new();
+        for (key, value) in keys.iter().zip(1..) {
+            let mut writer = begin();
+            writer.put(key.clone(), bytes(value)).expect("there is room");
+            writer.commit().await.expect("committed");
+            expected.push(Some(bytes(value)));
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let (mut reader, sent) = (begin(), cluster.sent().len());
+        assert_eq!(reader.get_many(&keys).await, Ok(expected.clone()));
+        assert_eq!(cluster.sent().len(), sent);
+
+        // The write in the middle range is acknowledged before it is applied.
+        cluster.answer_first();
+        cluster.set_apply_delay(Duration::from_millis(50));
+        let mut writer = begin();
+        writer.put(keys[4].clone(), bytes(9)).expect("there is room");
+        writer.commit().await.expect("committed");
+        expected[4] = Some(bytes(9));
+        let sent = cluster.sent().len();
+        assert_eq!(begin().get_many(&keys).await, Ok(expected));
+        assert_eq!(cluster.sent().len(), sent + 1);
         assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
     }
 }
