@@ -66,22 +66,19 @@ pub(crate) async fn add_columns(
     let added = new.columns[old.columns.len()..].iter().map(|column| column.id);
     let stored: Vec<_> = added.clone().map(|id| ColumnId(RESERVED + id.0)).collect();
     new.layout.moved.extend(added.zip(stored.iter().copied()));
-    write_all(cx, old, (&stored, values), true).await?;
+    amend_all(cx, old, (&stored, values)).await?;
     if cx.open.txn.try_catch_up().await.or_sql()? {
         return Ok(());
     }
-    // The snapshot cannot reach the amendments, so the transaction needs writes of its own. It waits
-    // for row locks as it would for their holders' leases, and in the statement, not at the commit.
-    cx.open.txn.set_lock_timeout(cx.session.settings.present().lock_timeout);
-    write_all(cx, old, (&stored, values), false).await?;
-    cx.open.txn.write_through([]).await.or_sql()
+    // The index would be built from a snapshot that precedes the amendments.
+    let text = "could not serialize access due to concurrent update";
+    Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
 }
 
-async fn write_all(
+async fn amend_all(
     cx: &mut StatementContext<'_>,
     table: &Table,
     (stored, values): (&[ColumnId], &[Expr]),
-    amends: bool,
 ) -> SqlResult<()> {
     let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
     while let Some(page) = pages.next(&mut cx.open.txn).await? {
@@ -89,17 +86,15 @@ async fn write_all(
         let input = computed::values(table, &rows.collect::<SqlResult<Vec<Row>>>()?);
         let root = Node::Project(node::Project { input, exprs: values.to_vec() });
         let results = computed::rows_of(cx, root).await?;
-        let mut left = Vec::with_capacity(results.len());
+        let mut amends = Vec::with_capacity(results.len());
         for ((key, value), result) in page.iter().zip(results) {
             let amended = row::with_columns(value, stored, &result)?;
-            left.push(Amend::new(Bytes::copy_from_slice(key), value, amended));
+            amends.push(Amend::new(Bytes::copy_from_slice(key), value, amended));
         }
         let txn = &mut cx.open.txn;
-        if amends {
-            // These are the rows that the transaction has written itself.
-            (_, left) = txn.amend(left).await.or_sql()?;
-        }
-        left.into_iter().try_for_each(|row| txn.put(row.key, row.value)).or_sql()?;
+        // The refused rows are normally those that the transaction has written itself.
+        let (_, refused) = txn.amend(amends).await.or_sql()?;
+        refused.into_iter().try_for_each(|row| txn.put(row.key, row.value)).or_sql()?;
         txn.make_room().await.or_sql()?;
         cx.session.interrupt.give_way().await?;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::catalog::descriptor::database::DatabaseId;
-use sql::catalog::descriptor::{FIRST_INDEX, TableId};
+use sql::catalog::descriptor::{FIRST_INDEX, IndexId, TableId};
 use sql::error::SqlError;
 use sql::row::{encode_key_datum, index_prefix};
 use sql::session::Session;
@@ -250,14 +250,32 @@ async fn a_change_is_not_retried_after_a_long_lock_timeout() {
     assert_eq!(super::state(&mut changer, "alter table t add b int").await, "55P03");
 }
 
-/// Locks a row directly, bypassing SQL sessions.
+/// Stops jobs at a row of [`large`], bypassing SQL sessions. An index build passes a locked row, so
+/// this also locks the entries that the row would have in the tests' indexes.
 pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");
-    let mut key = index_prefix(DatabaseId::FIRST.place(TableId(oid)), FIRST_INDEX);
-    encode_key_datum(&mut key, SqlType::Int4, &Datum::Int4(a), false).expect("a key");
+    let key = |index: IndexId, bucket: &[u8], columns: &[(SqlType, Datum)]| {
+        let mut key =
+            [&index_prefix(DatabaseId::FIRST.place(TableId(oid)), index), bucket].concat();
+        for (ty, value) in columns {
+            encode_key_datum(&mut key, *ty, value, false).expect("a key");
+        }
+        bytes::Bytes::from(key)
+    };
+    let number = |value| (SqlType::Int4, Datum::Int4(value));
+    let text = |letter| (SqlType::Text, Datum::text(format!("{letter}{a}")));
+    let mut keys = vec![key(FIRST_INDEX, &[], &[number(a)])];
+    for index in (2..=5).map(IndexId) {
+        for value in [number(a % 700), number(a % 700 + 1), text('x'), text('X')] {
+            let holds = (SqlType::Bool, Datum::Bool(true));
+            keys.push(key(index, &[], std::slice::from_ref(&value)));
+            keys.push(key(index, &[], &[value.clone(), number(a)]));
+            keys.push(key(index, &[1], &[value, holds, number(a)]));
+        }
+    }
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let mut txn = db.begin(TxnOptions::default());
-    assert!(txn.get_for_update(key.into()).await.expect("reads").is_some());
+    assert!(txn.get_many_for_update(&keys).await.expect("reads")[0].is_some());
     txn
 }
 

@@ -275,7 +275,7 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
 #[tokio::test(start_paused = true)]
 async fn an_index_build_neither_waits_for_row_locks_nor_fails_their_holders() {
     let parts = "partition by list (id); create table a partition of t default";
-    let indexes = ["create index on t ((-n))", "create unique index on t (n) where n > 0"];
+    let indexes = ["create index on t ((-n))", "create unique index on t (n, id) where n > 0"];
     let cases = [("", 3, 0), (parts, 3, 0), ("", 120, 0), ("", 120, 50), (parts, 120, 50)];
     for (number, (variant, rows, threshold)) in cases.into_iter().enumerate() {
         for (at, level) in LEVELS.into_iter().enumerate() {
@@ -329,7 +329,8 @@ async fn an_ingested_expression_index_admits_readers() {
                 create index on t ((-n))";
             assert_eq!(outcome(builder, build, 5_000).await, "00000", "{case:?}");
             assert_eq!(outcome(reader, "select from t where id = 1", 100).await, "00000");
-            ok(builder, "commit; update t set n = 5 where id = 60").await;
+            // The change of the row that it has read keeps the reader at its snapshot.
+            ok(builder, "commit; update t set n = 5 where id in (1, 60)").await;
             assert_eq!(ok(reader, find).await[0], last, "{case:?}");
             ok(reader, "commit; update t set n = 70 where id < 3; set enable_seqscan = off").await;
             assert_eq!(ok(reader, find).await[0], "11", "{case:?}");
@@ -367,20 +368,6 @@ async fn a_new_column_finds_no_value_of_a_failed_build() {
     assert_eq!(ok(builder, "select xmin, t from t").await, before);
     ok(builder, "alter table t add m int").await;
     assert_eq!(ok(builder, "select count(*) from t where m is null").await[0], "1");
-}
-
-/// The block's snapshot is tied to a row that has changed, so it cannot see amendments.
-#[tokio::test(start_paused = true)]
-async fn a_block_with_an_old_snapshot_builds_a_complete_index() {
-    let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 2);
-        create table other (n int); insert into other values (1)";
-    let [builder, user] = &mut *pair(setup).await;
-    ok(builder, "begin isolation level repeatable read; select from other").await;
-    pause(600).await;
-    ok(user, "update other set n = 2").await;
-    ok(builder, "create index on t ((-n)); commit; set enable_seqscan = off").await;
-    ok(builder, "delete from t where id = 1").await;
-    assert_eq!(ok(builder, "select id from t where -n < 0").await, ["2", "SELECT 1"]);
 }
 
 /// The next build stores its values under the same ID as the one that was rolled back.

@@ -88,10 +88,13 @@ pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlRes
 async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     let mut found = txn.get_many_locked(keys, skip).await.or_sql()?;
+    // Passing a row's writer would only turn the wait into a failed commit.
+    let awaited = txn.await_writers(true);
     for (key, value) in keys.iter().zip(&mut found).filter(|(_, value)| value.is_none()) {
         *value = txn.get(key.clone()).await.or_sql()?;
         txn.rely_on(key);
     }
+    txn.await_writers(awaited);
     Ok(found)
 }
 
