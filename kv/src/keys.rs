@@ -74,11 +74,15 @@ pub fn engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
 pub fn engine_key_into(space: Space, key: &[u8], out: &mut Vec<u8>) {
     out.clear();
     out.push(space as u8);
-    for byte in key {
-        out.push(*byte);
-        if *byte == ESCAPE {
-            out.push(ESCAPED_ZERO);
+    if has_escape(key) {
+        for byte in key {
+            out.push(*byte);
+            if *byte == ESCAPE {
+                out.push(ESCAPED_ZERO);
+            }
         }
+    } else {
+        out.extend_from_slice(key);
     }
     out.extend_from_slice(&[ESCAPE, TERMINATOR]);
 }
@@ -231,6 +235,9 @@ mod tests {
                     let expected = suffix.is_empty().then_some(&key[..]);
                     assert_eq!(user_key(&encoded, &mut vec![9]), expected);
                 }
+                let mut reused = vec![9];
+                engine_key_into(Space::Data, &key, &mut reused);
+                assert_eq!(reused, engine_key(Space::Data, &key, b""));
             }
         }
     }

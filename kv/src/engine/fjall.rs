@@ -302,9 +302,11 @@ impl FjallEngine {
         }
         let before = self.present();
         let batches = before.batches + 1;
-        fjall_ingest::write(&self.space, &*before, batch, &bulk, |key| {
-            self.note_progress();
-            self.rows.invalidate(batches, key)
+        self.rows.invalidate(batches, |invalidate| {
+            fjall_ingest::write(&self.space, &*before, batch, &bulk, |key| {
+                self.note_progress();
+                invalidate(key);
+            })
         })?;
         self.note_progress();
         *self.visible() = VisibleState { batches, snapshot: None };

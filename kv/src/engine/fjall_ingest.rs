@@ -84,7 +84,7 @@ pub(super) fn write(
     view: &dyn EngineSnapshot,
     batch: &EngineBatch,
     bulk: &[Group<'_>],
-    on_write: impl Fn(&[u8]),
+    mut on_write: impl FnMut(&[u8]),
 ) -> Result<(), EngineError> {
     // The ingestion would flush at its end (N2), in one long step with the syncs of its own files.
     space.tree.flush_active_memtable(0).map_err(fjall::Error::from)?;

@@ -30,6 +30,8 @@ const ROW_BYTES_MAX: usize = 1 << 10;
 /// Approximate overhead per entry.
 const ENTRY_BYTES: u64 = 96;
 const CACHE_LINE: usize = 64;
+/// Keys of a bulk load that leave a shard under one lock.
+const INVALIDATED_TOGETHER: usize = 64;
 
 /// A sharded cache of current row values.
 pub(super) struct RowCache([Mutex<Shard>; SHARDS]);
@@ -64,7 +66,7 @@ impl RowCache {
     /// Picks the shard and stripe from hash bits that the hash table does not use.
     fn place(&self, hash: u64) -> (MutexGuard<'_, Shard>, usize) {
         let shard = self.0[shard_of(hash)].lock();
-        (shard.expect("no panic while rows are cached"), (hash >> 40) as usize % STRIPES)
+        (shard.expect("no panic while rows are cached"), stripe_of(hash))
     }
 
     /// Updates the cache before `batch` is applied (K1).
@@ -89,12 +91,32 @@ impl RowCache {
         }
     }
 
-    /// Like [`RowCache::write`], for a key whose new value is not worth caching.
-    pub(super) fn invalidate(&self, batch: u64, key: &[u8]) {
-        let hash = xxh3_64(key);
-        let (mut shard, stripe) = self.place(hash);
-        shard.written[stripe] = batch;
-        shard.rows.remove(&hash);
+    /// Like [`RowCache::write`], for the keys that `write` passes to its argument. Their new values
+    /// are not worth caching. No snapshot may see `batch` before this returns.
+    pub(super) fn invalidate<T>(
+        &self,
+        batch: u64,
+        write: impl FnOnce(&mut dyn FnMut(&[u8])) -> T,
+    ) -> T {
+        // Locking a shard for many keys at once lets their memory stalls overlap.
+        let remove = |number: usize, hashes: &mut Vec<u64>| {
+            let mut shard = self.0[number].lock().expect("lock poisoned");
+            for hash in hashes.drain(..) {
+                shard.written[stripe_of(hash)] = batch;
+                shard.rows.remove(&hash);
+            }
+        };
+        let mut pending = [const { Vec::new() }; SHARDS];
+        let result = write(&mut |key| {
+            let hash = xxh3_64(key);
+            let hashes = &mut pending[shard_of(hash)];
+            hashes.push(hash);
+            if hashes.len() == INVALIDATED_TOGETHER {
+                remove(shard_of(hash), hashes);
+            }
+        });
+        pending.iter_mut().enumerate().for_each(|(number, hashes)| remove(number, hashes));
+        result
     }
 
     /// Like [`RowCache::invalidate`], for all keys.
@@ -174,6 +196,10 @@ fn shard_of(hash: u64) -> usize {
     (hash >> 32) as usize % SHARDS
 }
 
+fn stripe_of(hash: u64) -> usize {
+    (hash >> 40) as usize % STRIPES
+}
+
 /// Returns true for newest versions and intents, the targets of point lookups.
 fn is_cached(key: &[u8]) -> bool {
     key.first().is_some_and(|space| [Space::Data as u8, Space::Lock as u8].contains(space))
@@ -223,6 +249,22 @@ mod tests {
     use super::*;
     use crate::env::Rng;
     use crate::sim::rng::Seeded;
+
+    #[test]
+    fn a_bulk_load_removes_all_its_keys_and_older_readers_do_not_restore_them() {
+        let cache = RowCache::new(8 << 20);
+        let keys = (0..3_000_u16).map(|n| [&[Space::Data as u8][..], &n.to_be_bytes()].concat());
+        let read_all = |batch: u64, value: &'static str| {
+            for key in keys.clone() {
+                let found = cache.get(batch, &key, || Ok::<_, ()>(Some(value.into())));
+                assert_eq!(found, Ok(Some(value.into())));
+            }
+        };
+        read_all(0, "old");
+        cache.invalidate(1, |note| keys.clone().for_each(|key| note(&key)));
+        read_all(0, "old");
+        read_all(1, "new");
+    }
 
     #[test]
     fn row_cache_does_not_change_snapshot_reads() {

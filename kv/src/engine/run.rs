@@ -117,8 +117,17 @@ fn malformed() -> EngineError {
 /// Replaces `key` with the next key and returns its value.
 #[inline]
 fn next_pair<'r>(rest: &mut &'r [u8], key: &mut Vec<u8>) -> Option<&'r [u8]> {
-    let mut length = || usize::try_from(decode_varint(rest).ok()?).ok();
-    let (shared, further, value) = (length()?, length()?, length()?);
+    let [shared, further, value] = match rest.split_first_chunk::<3>() {
+        // Each length usually takes one byte.
+        Some((lengths, tail)) if lengths.is_ascii() => {
+            *rest = tail;
+            lengths.map(usize::from)
+        }
+        _ => {
+            let mut length = || usize::try_from(decode_varint(rest).ok()?).ok();
+            [length()?, length()?, length()?]
+        }
+    };
     let (further, tail) = rest.split_at_checked(further)?;
     let (value, tail) = tail.split_at_checked(value)?;
     // The shared prefix is the longest one, so the next byte decides the order.
@@ -129,6 +138,13 @@ fn next_pair<'r>(rest: &mut &'r [u8], key: &mut Vec<u8>) -> Option<&'r [u8]> {
     key.extend_from_slice(further);
     *rest = tail;
     Some(value)
+}
+
+/// Returns the length of the common prefix, comparing whole words as far as possible.
+fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let whole = 8 * words.take_while(|(a, b)| a == b).count();
+    whole + a[whole..].iter().zip(&b[whole..]).take_while(|(a, b)| a == b).count()
 }
 
 /// Encodes a [`Run`].
@@ -150,9 +166,12 @@ impl RunBuilder {
         if self.run.count == 0 {
             self.run.start = Bytes::copy_from_slice(key);
         }
-        let shared = self.last.iter().zip(key).take_while(|(old, new)| old == new).count();
-        for length in [shared, key.len() - shared, value.len()] {
-            encode_varint(length as u64, &mut self.pairs);
+        let shared = common_prefix(&self.last, key);
+        let lengths = [shared, key.len() - shared, value.len()];
+        if lengths.iter().all(|length| *length < 0x80) {
+            self.pairs.extend_from_slice(&lengths.map(|length| length as u8));
+        } else {
+            lengths.iter().for_each(|length| encode_varint(*length as u64, &mut self.pairs));
         }
         self.pairs.extend_from_slice(&key[shared..]);
         self.pairs.extend_from_slice(value);
@@ -195,6 +214,29 @@ mod tests {
         let run = run_of(&["a", "a\0", "ab", "abc", "b"]);
         let pieces = run.split(|key| key.len() != 2).unwrap();
         assert_eq!(pieces, [run_of(&["a", "a\0", "ab"]), run_of(&["abc"]), run_of(&["b"])]);
+    }
+
+    #[test]
+    fn lengths_are_varints_on_both_sides_of_one_byte() {
+        for (shared, further, value) in
+            [(9, 1, 0), (127, 127, 127), (128, 1, 1), (16, 128, 1), (7, 1, 128)]
+        {
+            let (first, value) = (vec![b'a'; shared], vec![0xff; value]);
+            let second = [first.clone(), vec![b'b'; further]].concat();
+            let mut builder = RunBuilder::default();
+            builder.push(&first, b"");
+            let mut expected = builder.pairs.clone();
+            builder.push(&second, &value);
+            for length in [shared, further, value.len()] {
+                encode_varint(length as u64, &mut expected);
+            }
+            expected.extend([&second[shared..], &value[..]].concat());
+            let run = builder.finish().unwrap();
+            assert_eq!(run.pairs, expected);
+            let mut cursor = run.cursor();
+            assert!(cursor.advance().unwrap() && cursor.advance().unwrap());
+            assert_eq!((&cursor.key, cursor.value), (&second, &value[..]));
+        }
     }
 
     #[test]
