@@ -22,7 +22,7 @@ const SCHEMA: &str = "DROP SCHEMA IF EXISTS prepared CASCADE;
     SET search_path = prepared; SET ROLE keeper;
     CREATE TABLE kinds (g int PRIMARY KEY, label text);
     CREATE TABLE items (id int PRIMARY KEY, k int, g int, s text UNIQUE, n numeric, spare int);
-    CREATE TABLE parts (item int, line int, q int, PRIMARY KEY (item, line));
+    CREATE TABLE parts (item int, line int, q int CHECK (q < 20), PRIMARY KEY (item, line));
     INSERT INTO kinds SELECT g, 'kind ' || g FROM generate_series(0, 3) g;
     INSERT INTO items SELECT i, nullif(i * 7 % 90, 5), i % 5, 's' || i, i / 4.0, i
         FROM generate_series(1, 400) i;
@@ -31,6 +31,10 @@ const SCHEMA: &str = "DROP SCHEMA IF EXISTS prepared CASCADE;
     CREATE VIEW few AS SELECT id, k FROM items WHERE g < 4;
     CREATE FUNCTION k_of(int) RETURNS int STABLE SECURITY DEFINER LANGUAGE plpgsql
         AS 'BEGIN RETURN (SELECT k FROM prepared.items WHERE id = $1); END';
+    CREATE FUNCTION bump(key int, step int) RETURNS int LANGUAGE plpgsql AS $$
+        DECLARE new int; BEGIN UPDATE prepared.items SET k = k + step WHERE id = key;
+        SELECT k INTO new FROM prepared.items WHERE id = key;
+        INSERT INTO prepared.parts VALUES (key, 400 + step, 1); RETURN new; END $$;
     CREATE POLICY visible ON items USING (g <> current_setting('app.hidden')::int);
     GRANT ALL ON kinds, items, parts, few TO reader;
     RESET ROLE";
@@ -67,14 +71,27 @@ const QUERIES: &[&str] = &[
     "SELECT k_of($1)",
 ];
 
-/// Run in a transaction that rolls back.
+/// Statements that write or lock one row.
 const WRITES: &[&str] = &[
     "UPDATE items SET k = k + $2, n = n + 1 WHERE id = $1 RETURNING k, n",
     "UPDATE items SET g = $2 WHERE id = $1",
     "INSERT INTO items (id, k, g) VALUES ($1 + 380, $2, 2) RETURNING s",
     "DELETE FROM items WHERE id = $1",
     "DELETE FROM parts WHERE item = $1 AND line = $1 - 1 RETURNING q",
+    "UPDATE items SET s = 's' || $2 * 30 WHERE id = $1 RETURNING s",
+    "UPDATE items SET id = id + 380, n = $2 WHERE id = $1",
+    "UPDATE few SET k = $2 WHERE id = $1",
+    "UPDATE parts SET q = $2 WHERE item = $1 AND line = $1 - 1",
+    "INSERT INTO parts VALUES ($1, $2, 1) ON CONFLICT (item, line) DO UPDATE SET q = $2",
+    "SELECT k, n FROM items WHERE id = $1 AND g <> $2 FOR UPDATE",
+    "SELECT bump($1, $2)",
 ];
+
+/// Shows what writes have left in the rows and in the secondary indexes.
+const CONTENTS: &str = "SELECT (SELECT md5(string_agg(i::text, '' ORDER BY id)) FROM items i),
+    (SELECT sum(id * k) FROM items WHERE k BETWEEN 0 AND 30),
+    (SELECT min(id) FROM items WHERE s = 's' || $2 * 30),
+    (SELECT md5(string_agg(p::text, '' ORDER BY item, line)) FROM parts p WHERE item = $1)";
 
 /// Changes that wait for no transaction. They come in pairs, and the second undoes the first.
 const PRIVILEGES: &[[&str; 2]] = &[
@@ -82,6 +99,7 @@ const PRIVILEGES: &[[&str; 2]] = &[
     ["REVOKE ALL ON items FROM keeper", "GRANT ALL ON items TO keeper"],
     ["REVOKE SELECT ON parts, few FROM reader", "GRANT SELECT ON parts, few TO reader"],
     ["GRANT SELECT (id, k) ON items TO guest", "REVOKE SELECT (id, k) ON items FROM guest"],
+    ["REVOKE UPDATE, INSERT ON items FROM reader", "GRANT UPDATE, INSERT ON items TO reader"],
     ["GRANT reader TO guest", "REVOKE reader FROM guest"],
     ["GRANT pg_read_all_data TO guest", "REVOKE pg_read_all_data FROM guest"],
     ["ALTER ROLE guest SUPERUSER", "ALTER ROLE guest NOSUPERUSER"],
@@ -162,19 +180,25 @@ pub async fn run(run: &Run, on_difference: &mut dyn FnMut(&Difference)) -> anyho
 }
 
 impl Sessions<'_> {
+    fn session(&self, is_tested: bool) -> &Session {
+        if is_tested { &self.tested } else { &self.reference }
+    }
+
     async fn both(&self, text: &str) -> anyhow::Result<()> {
         self.tested.rows(text).await?;
         self.reference.rows(text).await.map(drop)
     }
 
-    /// Repeats one query before and after a change.
+    /// Repeats one statement before and after a change.
     async fn episode(&mut self) -> anyhow::Result<()> {
-        let query = *self.rng.pick(QUERIES);
-        self.repeat(query).await;
+        let (query, write) = (*self.rng.pick(QUERIES), *self.rng.pick(WRITES));
+        let repeated = if self.rng.percent(25) { write } else { query };
+        self.repeat(repeated).await;
         match self.rng.below(10) {
             0..3 => self.both(self.rng.pick::<&str>(SETTINGS)).await?,
             3 | 4 => self.change(PRIVILEGES).await?,
             5 => self.change(DEFINITIONS).await?,
+            6 if repeated == write => self.across_grant(write).await?,
             6 => {
                 self.both("BEGIN").await?;
                 self.repeat(query).await;
@@ -186,15 +210,14 @@ impl Sessions<'_> {
             7 => {
                 let changes = if self.rng.percent(50) { PRIVILEGES } else { DEFINITIONS };
                 let change = self.rng.pick(changes)[0];
-                self.rolled_back(change, &[query]).await;
+                self.rolled_back(change, &[repeated]).await;
             }
             _ => {
-                let write = *self.rng.pick(WRITES);
                 let setting = self.rng.pick(SETTINGS).replacen("SET ROLE ", "SET LOCAL ROLE ", 1);
-                self.rolled_back(&setting, &[write, query, write, write, query]).await;
+                self.rolled_back(&setting, &[write, query, write, write, query, CONTENTS]).await;
             }
         }
-        self.repeat(query).await;
+        self.repeat(repeated).await;
         Ok(())
     }
 
@@ -226,10 +249,54 @@ impl Sessions<'_> {
     async fn repeat(&mut self, query: &'static str) {
         for _ in 0..REPEATS {
             let values = self.values();
+            if WRITES.contains(&query) {
+                self.committed(query, values).await;
+                continue;
+            }
             let ours = self.execute_prepared(query, values).await;
             let theirs = self.reference.execute_once(query, values).await;
             self.judge((query, values), &ours, &theirs);
         }
+    }
+
+    /// Commits a write in the tested session, after the reference has tried it and rolled back.
+    async fn committed(&mut self, write: &'static str, values: [Option<i32>; 2]) {
+        self.reference.submit("BEGIN").await;
+        let theirs = self.reference.execute_once(write, values).await;
+        let expected = self.reference.execute_once(CONTENTS, values).await;
+        self.reference.submit("ROLLBACK").await;
+        let ours = self.execute_prepared(write, values).await;
+        self.judge((write, values), &ours, &theirs);
+        if matches!(theirs, Response::Rows(_)) {
+            let found = self.reference.execute_once(CONTENTS, values).await;
+            self.judge((CONTENTS, values), &found, &expected);
+        }
+    }
+
+    /// Repeats a write in a block, during which the third session changes a privilege. The two
+    /// blocks would lock the same rows, so the change is undone and made again for the second.
+    async fn across_grant(&mut self, write: &'static str) -> anyhow::Result<()> {
+        let change = self.rng.pick(PRIVILEGES);
+        let was_applied = usize::from(self.applied.contains(&change));
+        let steps = [(); 3].map(|()| self.values());
+        let mut answers = Vec::new();
+        for is_tested in [true, false] {
+            self.session(is_tested).submit("BEGIN").await;
+            for (at, values) in steps.into_iter().enumerate() {
+                if at == steps.len() - 1 {
+                    self.other.rows(change[was_applied]).await?;
+                }
+                if is_tested {
+                    answers.push(self.execute_prepared(write, values).await);
+                } else {
+                    let theirs = self.reference.execute_once(write, values).await;
+                    self.judge((write, values), &answers[at], &theirs);
+                }
+            }
+            self.session(is_tested).submit("ROLLBACK").await;
+            self.other.rows(change[1 - was_applied]).await?;
+        }
+        Ok(())
     }
 
     /// Runs statements after an uncommitted change, in one session after the other.
