@@ -306,11 +306,12 @@ fn data_row(
             out.put_i32(-1);
             continue;
         }
-        let length_at = out.len();
-        values.check_size(length_at - start, datum, column.format)?;
+        // All the integers of a row are small beside the limit on its size.
         if column.is_decimal && put_decimal(out, datum) {
             continue;
         }
+        let length_at = out.len();
+        values.check_size(length_at - start, datum, column.format)?;
         out.extend_from_slice(&[0; 4]);
         let alias = column.is_aliased.then(|| values.aliases.shorten(datum));
         values.write(out, alias.as_ref().unwrap_or(datum), column.ty, column.format)?;

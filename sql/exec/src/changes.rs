@@ -152,7 +152,19 @@ struct Inner {
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
-    accesses: BTreeMap<AccessKey, Access>,
+    /// In the order of the keys. Most statements have one or two.
+    accesses: Vec<(AccessKey, Access)>,
+}
+
+impl Inner {
+    fn access(&mut self, key: AccessKey) -> &mut Access {
+        let found = self.accesses.binary_search_by_key(&key, |(known, _)| *known);
+        let at = found.unwrap_or_else(|at| {
+            self.accesses.insert(at, (key, Access::default()));
+            at
+        });
+        &mut self.accesses[at].1
+    }
 }
 
 impl ChangeLog {
@@ -164,7 +176,7 @@ impl ChangeLog {
             held: pool.reserve(),
             calls,
             calls_held: pool.reserve(),
-            accesses: BTreeMap::new(),
+            accesses: Vec::new(),
         };
         ChangeLog { inner: Mutex::new(inner), is_replica: false }
     }
@@ -194,7 +206,7 @@ impl ChangeLog {
     /// Counts rows that were written in the same way. `growth` is the change in the row count.
     pub(crate) fn count(&self, table: TableId, modified: u64, growth: i64) {
         let mut inner = self.inner();
-        let access = inner.accesses.entry(AccessKey { table, index: 0 }).or_default();
+        let access = inner.access(AccessKey { table, index: 0 });
         match growth {
             1.. => access.inserted += modified,
             0 => access.updated += modified,
@@ -205,7 +217,7 @@ impl ChangeLog {
     /// Counts executions of a scan, and the rows that it read.
     pub(crate) fn count_reads(&self, scan: &node::Scan, scans: usize, rows: usize) {
         let mut inner = self.inner();
-        let access = inner.accesses.entry(AccessKey::of(scan)).or_default();
+        let access = inner.access(AccessKey::of(scan));
         access.scans += scans as u64;
         access.rows_read += rows as u64;
     }
@@ -214,17 +226,14 @@ impl ChangeLog {
     pub fn take_counts(
         &self,
         observe: &dyn Fn(AccessKey, Access),
-    ) -> BTreeMap<TableId, RowChanges> {
-        let mut counts = BTreeMap::new();
-        for (key, access) in std::mem::take(&mut self.inner().accesses) {
-            observe(key, access);
+    ) -> impl Iterator<Item = (TableId, RowChanges)> + use<> {
+        let accesses = std::mem::take(&mut self.inner().accesses);
+        accesses.iter().for_each(|(key, access)| observe(*key, *access));
+        accesses.into_iter().filter_map(|(key, access)| {
             let modified = access.inserted + access.updated + access.deleted;
-            if modified > 0 {
-                let growth = access.inserted as i64 - access.deleted as i64;
-                counts.insert(key.table, RowChanges { growth, modified });
-            }
-        }
-        counts
+            let growth = access.inserted as i64 - access.deleted as i64;
+            (modified > 0).then_some((key.table, RowChanges { growth, modified }))
+        })
     }
 
     /// Marks an event as started on a table. Returns false if it was already started.

@@ -17,7 +17,8 @@ use std::time::Duration;
 use kv::clock::Timestamp;
 
 use super::error::TxnError;
-use super::{Isolation, Txn};
+use super::{Isolation, Phase, Txn};
+use crate::observer::{self, TxnEvent};
 
 /// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
 /// is still cheap.
@@ -59,6 +60,21 @@ impl Txn {
     /// True if the transaction has neither locked nor written anything.
     pub fn has_only_read(&self) -> bool {
         self.state.meta.anchor.is_empty() && self.buffer.is_empty()
+    }
+
+    /// Commits a transaction that has only read, which needs no request. Returns false, without
+    /// effect, if that is a case for [`Txn::commit`].
+    pub fn commit_reads(&mut self) -> bool {
+        let ts = self.read_ts();
+        let is_done = matches!(self.phase, Phase::Open)
+            && self.has_only_read()
+            && !(self.has_writes() || self.commit.has_begun || self.commit.waits)
+            && self.commit.check_deadline(ts).is_ok();
+        if is_done {
+            observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
+            self.end_as(Phase::Ended);
+        }
+        is_done
     }
 
     /// Ensures that the remaining plain reads of a restartable statement cannot ask for a retry.

@@ -11,8 +11,6 @@
 //!
 //! T1 to T3 hold separately for each statement snapshot (`snapshot`).
 
-use std::collections::BTreeMap;
-
 use bytes::{Bytes, BytesMut};
 use kv::clock::Timestamp;
 use kv::env::Env;
@@ -22,6 +20,34 @@ use super::sender::Answer;
 use super::spans::SpanSet;
 use crate::api::{BatchRequest, ObservedTs, Request, SequenceRange, TxnMeta};
 
+/// The first reading of each node's clock (T3). Most transactions meet only the gateway's.
+#[derive(Clone)]
+struct Observed {
+    own: (NodeId, Timestamp),
+    others: Vec<(NodeId, Timestamp)>,
+}
+
+impl Observed {
+    fn new(env: &Env, now: Timestamp) -> Self {
+        Observed { own: (env.node_id, now), others: Vec::new() }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (NodeId, Timestamp)> {
+        std::iter::once(self.own).chain(self.others.iter().copied())
+    }
+
+    fn get(&self, node: NodeId) -> Option<Timestamp> {
+        self.iter().find(|(known, _)| *known == node).map(|(_, ts)| ts)
+    }
+
+    /// Records a reading, unless the node has one.
+    fn add(&mut self, node: NodeId, ts: Timestamp) {
+        if self.get(node).is_none() {
+            self.others.push((node, ts));
+        }
+    }
+}
+
 /// A transaction's timestamps and read set.
 pub(crate) struct TxnState {
     pub(crate) meta: TxnMeta,
@@ -30,7 +56,7 @@ pub(crate) struct TxnState {
     pub(crate) is_historical: bool,
     /// Other transactions read the same snapshot, so a read must not advance it.
     pub(crate) is_shared: bool,
-    observed: BTreeMap<NodeId, Timestamp>,
+    observed: Observed,
     /// Identifies the uncertainty interval: the clock reading at which it began.
     interval: Timestamp,
 }
@@ -40,7 +66,7 @@ pub(crate) struct ReadState {
     read_ts: u64,
     global_limit: u64,
     reads: SpanSet,
-    observed: BTreeMap<NodeId, Timestamp>,
+    observed: Observed,
     interval: Timestamp,
 }
 
@@ -74,7 +100,7 @@ impl TxnState {
             ..TxnMeta::default()
         };
         // The read timestamp is a reading of this node's own clock.
-        let observed = BTreeMap::from([(env.node_id, now)]);
+        let observed = Observed::new(env, now);
         TxnState {
             meta,
             reads: SpanSet::default(),
@@ -109,8 +135,8 @@ impl TxnState {
         if other.global_limit < self.meta.global_limit {
             self.limit_uncertainty(Timestamp::from_raw(other.global_limit));
         }
-        for (node, ts) in &other.observed {
-            self.observed.entry(*node).or_insert(*ts);
+        for (node, ts) in other.observed.iter() {
+            self.observed.add(node, ts);
         }
     }
 
@@ -173,7 +199,7 @@ impl TxnState {
             return;
         }
         self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
-        (self.observed, self.interval) = (BTreeMap::from([(env.node_id, now)]), now);
+        (self.observed, self.interval) = (Observed::new(env, now), now);
     }
 
     /// Ends the uncertainty interval at `horizon` (U1 of `coordinator::certainty`).
@@ -220,7 +246,7 @@ impl TxnState {
 
     /// The first reading of a node's clock since the transaction began.
     pub(crate) fn observed(&self, node: NodeId) -> Option<Timestamp> {
-        self.observed.get(&node).copied()
+        self.observed.get(node)
     }
 
     /// Builds a batch. If the read set is empty, the server may advance its timestamp.
@@ -250,7 +276,7 @@ impl TxnState {
     pub(crate) fn learn(&mut self, answer: &Answer) {
         let response = &answer.response;
         if response.now != 0 {
-            self.observed.entry(answer.node).or_insert(Timestamp::from_raw(response.now));
+            self.observed.add(answer.node, Timestamp::from_raw(response.now));
         }
         if response.error.is_none() {
             if self.reads.is_empty() {

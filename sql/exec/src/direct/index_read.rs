@@ -234,7 +234,8 @@ impl IndexRead {
                 .try_for_each(|(key, value)| self.decode(key, value, rows, frame));
         }
         let (table, index) = self.index()?;
-        let keys = crate::read::row_keys(table, index, entries)?;
+        let decoder = row::PointerDecoder::new(table, index)?;
+        let keys = decoder.primary_keys(entries.iter(), entries.len())?;
         for keys in keys.chunks(self.step) {
             for stored in self.get_all(keys, frame).await? {
                 let stored = stored.ok_or_else(|| store::missing_row(table, index))?;
@@ -317,13 +318,20 @@ impl IndexRead {
         needs_one: bool,
         frame: &mut Frame<'_>,
     ) -> Step<(RowList, Vec<usize>)> {
-        frame.counts[self.number].0 += outer.len() as u64;
-        let (mut keys, level) = (Vec::with_capacity(outer.len()), frame.outer.len());
+        let (mut keys, level) = (Vec::new(), frame.outer.len());
         frame.outer.push(Vec::with_capacity(outer.width()));
         for (owner, row) in outer.iter().enumerate() {
             frame.outer[level].clear();
             frame.outer[level].extend_from_slice(row);
             match self.point_key(frame)? {
+                // One key has no request to share.
+                Some(key) if outer.len() == 1 => {
+                    frame.outer.truncate(level);
+                    frame.charge(LOOKUP_BYTES)?;
+                    let rows = self.point(key, frame).await?;
+                    let owners = vec![owner; rows.len()];
+                    return Ok((rows, owners));
+                }
                 Some(key) => keys.push((owner, Keys::Point(key))),
                 None => keys.extend(self.keys(frame)?.into_iter().map(|keys| (owner, keys))),
             }
@@ -332,6 +340,7 @@ impl IndexRead {
             }
         }
         frame.outer.truncate(level);
+        frame.counts[self.number].0 += outer.len() as u64;
         self.read_all(keys, needs_one && self.scan.filter.is_none(), frame).await
     }
 

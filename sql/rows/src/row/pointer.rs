@@ -8,6 +8,9 @@ use super::{
     VALUE_VERSION, buckets, corrupted, decode_key_datum, index_prefix, key_column, primary,
 };
 
+/// Room for the columns of most primary keys.
+const USUAL_KEY_BYTES: usize = 20;
+
 /// A secondary index and its primary index, with their prefixes.
 pub struct PointerDecoder<'t> {
     table: &'t TableDescriptor,
@@ -28,6 +31,28 @@ impl<'t> PointerDecoder<'t> {
 
     /// Returns the primary key that an entry points to.
     pub fn primary_key(&self, key: &[u8], value: &[u8]) -> SqlResult<Bytes> {
+        let mut out = Vec::new();
+        self.append(key, value, &mut out)?;
+        Ok(out.into())
+    }
+
+    /// Like [`PointerDecoder::primary_key`] for many entries. The keys share one buffer.
+    pub fn primary_keys<'e>(
+        &self,
+        entries: impl Iterator<Item = (&'e [u8], &'e [u8])>,
+        count: usize,
+    ) -> SqlResult<Vec<Bytes>> {
+        let mut out = Vec::with_capacity(count * (self.row_prefix.len() + USUAL_KEY_BYTES));
+        let mut ends = Vec::with_capacity(count);
+        for (key, value) in entries {
+            self.append(key, value, &mut out)?;
+            ends.push(out.len());
+        }
+        let (all, mut start) = (Bytes::from(out), 0);
+        Ok(ends.into_iter().map(|end| all.slice(std::mem::replace(&mut start, end)..end)).collect())
+    }
+
+    fn append(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) -> SqlResult<()> {
         let rest = key.strip_prefix(&self.entry_prefix[..]);
         let rest = rest.and_then(|rest| rest.get(usize::from(self.index.bucket_count() > 0)..));
         let mut rest = rest.ok_or_else(|| corrupted("key does not belong to its index"))?;
@@ -46,10 +71,11 @@ impl<'t> PointerDecoder<'t> {
             return Err(corrupted("index entry has an invalid primary key"));
         }
         // One more byte is for the bucket.
-        let mut out = Vec::with_capacity(self.row_prefix.len() + suffix.len() + 1);
+        out.reserve(self.row_prefix.len() + suffix.len() + 1);
         out.extend_from_slice(&self.row_prefix);
+        let start = out.len();
         out.extend_from_slice(suffix);
-        buckets::insert(&mut out, self.row_prefix.len(), self.primary);
-        Ok(out.into())
+        buckets::insert(out, start, self.primary);
+        Ok(())
     }
 }

@@ -43,7 +43,7 @@ impl TxnStatistics {
     }
 
     /// Counts the rows that a statement has written.
-    pub fn count(&mut self, changes: BTreeMap<TableId, RowChanges>) {
+    pub fn count(&mut self, changes: impl IntoIterator<Item = (TableId, RowChanges)>) {
         for (id, changes) in changes {
             self.tables.entry(id).or_default().changes += changes;
         }

@@ -6,11 +6,9 @@
 //! - A2. A read under a permit has no side effects, and keeps its rows until the catalog has
 //!   confirmed the versions. If anything has changed, the statement runs in the ordinary way.
 
-use std::sync::Arc;
-
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::roles::{Authority, ROLES};
+use sql_catalog::descriptor::roles::ROLES;
 use sql_exec::{Approval, RowList, ShortQuery};
 use sql_plan::Plan;
 use sql_rows::OrSql;
@@ -30,8 +28,6 @@ pub struct Permit {
     settings: SettingsEpoch,
     catalog: CatalogEpoch,
     approval: Approval,
-    /// The current role's privileges; `None` for a superuser.
-    bound: Option<Arc<Authority>>,
 }
 
 /// The transaction state that built-in functions see under a permit. It never reads or writes, so a
@@ -67,9 +63,9 @@ pub async fn issue(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Opti
         tables.push((ROLES, version));
     }
     let Some(catalog) = cx.open.catalog.epoch(&tables, &plan.absent_names) else { return Ok(None) };
-    let (authorized, bound) = requirements::authorize(cx, plan).await?;
+    let (authorized, _) = requirements::authorize(cx, plan).await?;
     let settings = present.epoch.clone();
-    Ok(authorized.approval().map(|approval| Permit { settings, catalog, approval, bound }))
+    Ok(authorized.approval().map(|approval| Permit { settings, catalog, approval }))
 }
 
 impl Permit {
@@ -115,7 +111,9 @@ impl Permit {
         if let Some(presence) = &engine.presence {
             presence.bind(&mut txn)?;
         }
-        txn.commit().await.or_sql()?;
+        if !txn.commit_reads() {
+            txn.commit().await.or_sql()?;
+        }
         Ok(rows)
     }
 
@@ -144,7 +142,8 @@ impl Permit {
             return Ok(None);
         }
         let (_, notes, outer) = open.lend();
-        let (bound, raised) = (self.bound.as_deref(), &mut Vec::new());
+        // Only monitoring functions read the role's privileges. They wait, so no program calls one.
+        let (bound, raised) = (None, &mut Vec::new());
         let caller = Caller { outer, notes, bound, trigger_depth: 0, raised };
         let rows = short::run_in_context(session, txn, query, (params, None), caller).await;
         open.catalog.hide_epoch();

@@ -50,7 +50,7 @@ impl DeferredStatement {
         engine.monitor.count_access(pid, engine.database, key, access);
         let growth = access.inserted as i64 - access.deleted as i64;
         let changes = RowChanges { growth, modified: 1 };
-        self.statistics.count([(self.row.table(), changes)].into());
+        self.statistics.count([(self.row.table(), changes)]);
         self.statistics.committed(ts);
         Ok((1, self.row.returned()?))
     }

@@ -219,6 +219,10 @@ impl Drop for Substitution {
 impl Settings {
     /// True if `session_replication_role` is `replica`.
     pub fn is_replica(&self) -> bool {
+        self.present.is_replica
+    }
+
+    pub(super) fn has_replica_role(&self) -> bool {
         let role = self.assigned(REPLICATION_ROLE).or_else(|| self.start.get(REPLICATION_ROLE));
         role.is_some_and(|role| role == "replica")
     }

@@ -148,6 +148,7 @@ pub struct ParsedSettings {
     pub autocommit_before_ddl: bool,
     /// Acknowledge a commit only once no later transaction can be ordered before it.
     pub commit_wait: bool,
+    is_replica: bool,
     /// READ COMMITTED replicates each row lock before granting it.
     pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
@@ -472,6 +473,7 @@ impl Settings {
                 .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
+            is_replica: self.has_replica_role(),
             synchronous_locks: self.is_on("synchronous_locks"),
             without: match self.get("debug_plan_without").as_deref() {
                 Some("rules") => Some(DisabledOptimization::Rules),
