@@ -601,6 +601,16 @@ mutants! {
     RunCutAtRangeEnd "run-cut-at-range-end" Ingestion 10;
     /// A repeated part's run is written without a comparison (breaks I3 of `command::ingest`).
     RunRepeatOverlooked "run-repeat-overlooked" Ingestion 30;
+    /// A run of writes overwrites another transaction's intents (breaks I2 of `command::put_run`).
+    RunOverIntents "run-over-intents" Keys 30;
+    /// A run of writes ignores the reads of its keys (breaks I1 of `command::put_run`).
+    RunUnderReads "run-under-reads" BulkLoad 20;
+    /// A run of inserts replaces existing rows (breaks I3 of `command::put_run`).
+    RunInsertUnchecked "run-insert-unchecked" BulkLoad 20;
+    /// The keys that a run returns are never written (breaks R1 of `coordinator::runs`).
+    RunLeftoversDropped "run-leftovers-dropped" BulkLoad 20;
+    /// A commit does not raise its range's bound for versions (breaks N1 of `server::newest`).
+    NewestVersionForgotten "newest-version-forgotten" BulkLoad 20;
     /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
     SpanClearedEarly "span-cleared-early" Ingestion 10;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).

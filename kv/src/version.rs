@@ -80,6 +80,7 @@ gates! {
     NotificationBuckets = 3, "notifications in several ranges";
     CopiedValues = 3, "log entries that refer to stored values";
     Amendments = 3, "index values that are added to locked rows";
+    WriteRuns = 3, "large changes as sorted runs";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 

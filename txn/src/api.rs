@@ -6,6 +6,7 @@
 
 mod amend;
 mod provisional;
+mod put_run;
 mod response;
 
 use std::time::Duration;
@@ -17,6 +18,7 @@ use kv::engine::Run;
 
 pub use self::amend::Amend;
 pub use self::provisional::{CheckVersion, Provisional};
+pub use self::put_run::{PutRun, RunWrite};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
 use crate::processor::ModifyRow;
 pub use crate::rows::Row;
@@ -320,7 +322,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820, 890";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820, 890, 900";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -371,6 +373,8 @@ requests! {
     ("820") CheckVersion(CheckVersion): CheckVersion;
     /// Replaces a key's committed value with an equivalent one, regardless of locks.
     ("890") Amend(Amend): Amend;
+    /// Writes many keys as intents.
+    ("900", boxed) PutRun(Box<PutRun>): PutRun;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.
@@ -846,6 +850,9 @@ pub struct Resolve {
     /// reads, on keys whose lock numbers all lie in this range.
     #[prost(message, optional, tag = "8")]
     pub rolled_back: Option<LockNumbers>,
+    /// Resolves the ascending `keys` as a sorted run. Only the leaseholder itself sets this.
+    #[prost(bool, tag = "900")]
+    pub is_run: bool,
 }
 
 /// The numbers of the locks taken between a savepoint and the rollback to it.

@@ -25,7 +25,7 @@ pub use crate::coordinator::{
     Savepoint, ScanStream, SessionLocks, SnapshotScope, StatementSnapshot, Suspended, Txn,
     TxnError, WriteView,
 };
-pub use crate::coordinator::{RowCall, WrittenRow};
+pub use crate::coordinator::{RowCall, TakenKey, WrittenRow};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};

@@ -12,7 +12,7 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::model::{Model, Position, Range, Shape};
 use super::paths::Path;
-use super::{Check, closed, guards, leases, proposals, transitions, versions};
+use super::{Check, closed, guards, leases, proposals, runs, transitions, versions};
 
 pub(super) fn applied(
     model: &mut Model,
@@ -104,7 +104,10 @@ fn extend(
     );
     model.floors.raise(old.span(), state.applied.gc_threshold);
 
-    let Some(command) = command else { return Ok(()) };
+    let Some(mut command) = command else { return Ok(()) };
+    if runs::unpack(&mut command)? {
+        model.reach(node, Path::RunResolved);
+    }
     closed::check_command(model, &command, &before)?;
     if is_reshaped {
         leases::check_logged(model, old)?;

@@ -8,9 +8,11 @@ use txn::api::{
     LockMode, PushTxn, Put, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
 };
 use txn::observer::{Evaluated, Outcome, TxnEvent};
+use txn::rows::Rows;
 
 use super::model::{Fate, Model, TxnId, time, txn_id};
 use super::paths::Path;
+use super::runs::writes_of;
 use super::span_map::{Span, bounds};
 use super::versions::{decide, fingerprint, surviving};
 use super::{Check, fault_free, locks, proposals};
@@ -213,6 +215,18 @@ fn answered(
             }
             if batch.is_one_phase {
                 model.key(&put.key).one_phase.insert(ts, id);
+            }
+        }
+        RequestKind::PutRun(run) => {
+            let left = Rows::unpack(response.rows.clone()).ok_or("a run's answer is malformed")?;
+            model.reach(
+                batch.node,
+                if left.is_empty() { Path::RunWritten } else { Path::RunLeftKeys },
+            );
+            for put in writes_of(run)? {
+                if left.iter().all(|(key, _)| key != put.key) {
+                    answered(model, batch, &RequestKind::Put(put), response)?;
+                }
             }
         }
         RequestKind::ModifyRow(call) if response.record.is_some() => {

@@ -1,5 +1,6 @@
 //! Progress without faults: every abort needs a conflict, and every wait has a bound.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use txn::observer::{Evaluated, Outcome};
 use super::Check;
 use super::model::{Model, Txn, TxnId, txn_id};
 use super::paths::Path;
+use super::runs::writes_of;
 use super::span_map::{Span, bounds};
 
 /// Time from the last fault to a calm period, in which leases and abandoned transactions expire.
@@ -103,7 +105,18 @@ pub(super) fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) 
     let (id, now) = (txn_id(&meta.id), model.now);
     model.txn(id).last_evaluated = now;
     let is_answered = matches!(evaluated.outcome, Outcome::Answered(_));
+    let mut kinds = Vec::new();
     for kind in evaluated.request.requests.iter().flat_map(|request| &request.kind) {
+        match kind {
+            RequestKind::PutRun(run) => {
+                kinds.extend(
+                    writes_of(run)?.into_iter().map(|put| Cow::Owned(RequestKind::Put(put))),
+                );
+            }
+            kind => kinds.push(Cow::Borrowed(kind)),
+        }
+    }
+    for kind in kinds.iter().map(Cow::as_ref) {
         let (start, end, locks) = match kind {
             RequestKind::Get(get) => (&get.key, successor(&get.key), get.lock),
             RequestKind::Scan(scan) => (&scan.span.start, scan.span.end.clone(), scan.lock),

@@ -34,6 +34,7 @@ mod locks;
 mod model;
 mod paths;
 mod proposals;
+mod runs;
 mod span_map;
 mod store_liveness;
 mod taps;

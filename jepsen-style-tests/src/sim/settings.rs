@@ -134,6 +134,11 @@ pub(super) fn txn_config(seed: u64) -> Config {
         config.memory.chunk_rows = 2 + chunks.below(7) as u32;
         config.memory.column_bytes = 8 << (10 + chunks.below(8));
     }
+    let runs = SeedRng::stream(seed, "sorted runs", 0);
+    if runs.below(3) > 0 {
+        // Send flushed writes, and resolve their intents, as sorted runs.
+        config.memory.run_keys = 1 + runs.below(2) as usize;
+    }
     let looks = SeedRng::stream(seed, "looks for intents", 0);
     if looks.below(2) == 0 {
         // Check often whether a range is free of intents.

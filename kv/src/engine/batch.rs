@@ -132,6 +132,11 @@ impl EngineBatch {
         self.bulk.iter().any(|(_, op)| op.is_run())
     }
 
+    /// Returns true if the batch has a change run.
+    pub(crate) fn has_change_run(&self) -> bool {
+        self.bulk.iter().any(|(_, op)| matches!(op, BulkOp::Change(_)))
+    }
+
     /// Returns the bulk operations in key order, unless they cannot be written in that order, or
     /// one of them overlaps a change to a single key.
     pub(super) fn sorted_bulk(&self) -> Option<Vec<Group<'_>>> {

@@ -5,6 +5,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
+use super::change_run::ChangeRun;
 use super::run::{ENTRY_WEIGHT, Run};
 use super::{EngineError, EngineSnapshot};
 use crate::keys::{self, Space};
@@ -22,6 +23,8 @@ pub enum BulkOp {
         /// Stored before each value.
         value_prefix: Bytes,
     },
+    /// Writes and removes entries of one space.
+    Change(ChangeRun),
     /// Removes every entry of a span.
     Clear {
         /// Engine keys.
@@ -33,6 +36,10 @@ pub enum BulkOp {
 
 impl BulkOp {
     pub(super) fn is_run(&self) -> bool {
+        matches!(self, BulkOp::Ingest { .. } | BulkOp::Change(_))
+    }
+
+    fn is_mergeable(&self) -> bool {
         matches!(self, BulkOp::Ingest { .. })
     }
 
@@ -40,6 +47,7 @@ impl BulkOp {
     pub(super) fn span(&self) -> Range<Bytes> {
         match self {
             BulkOp::Ingest { run, .. } => keys::engine_span(Space::Data, &run.start, &run.end),
+            BulkOp::Change(changes) => changes.span(),
             BulkOp::Clear { span, .. } => span.clone(),
         }
     }
@@ -47,7 +55,7 @@ impl BulkOp {
     /// As [`Run::weight`].
     pub(super) fn weight(&self) -> usize {
         match self {
-            BulkOp::Ingest { run, .. } => run.weight(),
+            BulkOp::Ingest { run, .. } | BulkOp::Change(ChangeRun { run, .. }) => run.weight(),
             BulkOp::Clear { entries, .. } => entries.saturating_mul(2 * ENTRY_WEIGHT),
         }
     }
@@ -68,6 +76,7 @@ impl BulkOp {
                     write(&engine_key, Some(&stored))
                 })
             }
+            BulkOp::Change(changes) => changes.expand(write),
             BulkOp::Clear { span, .. } => view.visit(span.clone(), false, &mut |key, _| {
                 write(key, None).map(ControlFlow::Continue)
             }),
@@ -85,7 +94,7 @@ pub(super) struct Group<'b> {
 
 impl<'b> Group<'b> {
     /// Groups the operations of a batch, in key order. Returns `None` if a group cannot be
-    /// expanded: it has too many runs, or a removal beside another operation.
+    /// expanded: it has too many runs, or another kind of operation that is not alone.
     pub(super) fn all(ops: impl Iterator<Item = &'b BulkOp>) -> Option<Vec<Group<'b>>> {
         let mut sorted: Vec<_> = ops.enumerate().map(|(at, op)| (op.span(), at, op)).collect();
         sorted.sort_by(|a, b| a.0.start.cmp(&b.0.start));
@@ -94,7 +103,8 @@ impl<'b> Group<'b> {
             match groups.last_mut().filter(|last| span.start < last.span.end) {
                 None => groups.push(Group { span, ops: vec![(at, op)] }),
                 Some(last) => {
-                    if !op.is_run() || !last.ops[0].1.is_run() || last.ops.len() == MERGED_MAX {
+                    let is_mergeable = op.is_mergeable() && last.ops[0].1.is_mergeable();
+                    if !is_mergeable || last.ops.len() == MERGED_MAX {
                         return None;
                     }
                     last.span.end = span.end.max(last.span.end.clone());

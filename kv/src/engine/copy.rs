@@ -88,7 +88,13 @@ impl<'b> WrittenSources<'b> {
             self.0.iter_mut().filter(|(key, _)| span.start <= **key && span.end > **key);
         match op {
             BulkOp::Clear { .. } => within.for_each(|(_, source)| *source = Source::Written(None)),
-            BulkOp::Ingest { .. } if within.next().is_none() => {}
+            BulkOp::Ingest { .. } | BulkOp::Change(_) if within.next().is_none() => {}
+            BulkOp::Change(changes) => changes.expand(|key, value| {
+                if let Some(source) = self.0.get_mut(key) {
+                    *source = Source::Written(value.map(Bytes::copy_from_slice));
+                }
+                Ok(())
+            })?,
             BulkOp::Ingest { run, value_prefix } => {
                 let mut engine_key = Vec::new();
                 run.try_for_each(|key, value| {

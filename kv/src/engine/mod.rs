@@ -15,6 +15,7 @@
 
 mod batch;
 mod bulk;
+mod change_run;
 mod copy;
 pub mod fjall;
 mod fjall_block;
@@ -45,6 +46,7 @@ use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
 pub use bulk::BulkOp;
+pub use change_run::{ChangeRun, ChangeRunBuilder};
 pub use copy::{CopySource, FailedCopy};
 pub use read_pool::ReadPool;
 pub use run::{Run, RunBuilder};

@@ -10,15 +10,17 @@
 //!   source, but a follower would read an old one from disk, and stall its whole apply loop.
 //! - B4. A command with many keys copies only long values. Its evaluation has scanned the sources,
 //!   so no row cache has them, and a lookup costs more than logging a short value.
+//! - B5. Packing a batch into sorted runs changes only its encoding. The runs have every operation
+//!   on intents and versions, and no two on one entry.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::{CopySource, Run};
+use crate::engine::{ChangeRunBuilder, CopySource, Run};
 use crate::keys::Space;
-use crate::range::bulk::{Bulk, ClearedSpan, IngestedRun};
+use crate::range::bulk::{Bulk, ClearedSpan, IngestedRun, SortedChanges};
 use crate::range::size::Size;
 use crate::range::span_entry::SpanEntry;
 
@@ -28,6 +30,10 @@ const COPIED_BYTES_MIN: usize = 32;
 const SHORT_COPIES_MAX: usize = 64;
 /// The length at which logging a value costs about as much as a lookup in the engine's tree.
 const LONG_BYTES: usize = 1 << 10;
+/// The spaces that are packed, in the order of their runs.
+const PACKED_SPACES: [Space; 3] = [Space::History, Space::Data, Space::Lock];
+/// The largest batch that is packed. The rest of a command has room for the bounds of the runs.
+const PACKED_BYTES_MAX: usize = 15 << 20;
 
 /// One change to the keyed part of a range.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -93,6 +99,7 @@ pub struct WriteBatch {
     growth: Size,
     /// Each with its position in `ops`.
     repeated: Vec<(usize, Repeated)>,
+    prefers_runs: bool,
 }
 
 impl WriteBatch {
@@ -112,6 +119,42 @@ impl WriteBatch {
     pub fn note_repeated(&mut self, repeated: Repeated) {
         if repeated.len >= COPIED_BYTES_MIN {
             self.repeated.push((self.ops.len() - 1, repeated));
+        }
+    }
+
+    /// Asks for the command to carry sorted runs, which replicas can ingest.
+    pub fn prefer_runs(&mut self) {
+        self.prefers_runs = true;
+    }
+
+    /// Packs the operations into runs, if that was asked for and the keys of each space ascend (B5).
+    /// Requires `Gate::WriteRuns`.
+    pub fn pack(&mut self) {
+        if !self.prefers_runs || self.bulk.is_some() || self.bytes > PACKED_BYTES_MAX {
+            return;
+        }
+        // Copies save more if the batch consists mostly of long stored values.
+        let lengths = self.repeated.iter().map(|(_, part)| part.len);
+        if 2 * lengths.filter(|len| *len >= LONG_BYTES).sum::<usize>() > self.bytes {
+            return;
+        }
+        let place = |op: &BatchOp| PACKED_SPACES.iter().position(|it| *it as u32 == op.space);
+        let mut builders = PACKED_SPACES.map(|_| ChangeRunBuilder::default());
+        for op in &self.ops {
+            if place(op)
+                .is_some_and(|at| !builders[at].push(&op.key, &op.suffix, op.value.as_deref()))
+            {
+                return;
+            }
+        }
+        let runs = builders.into_iter().zip(PACKED_SPACES);
+        let runs: Vec<_> = runs.filter_map(|(builder, space)| builder.finish(space)).collect();
+        let start = runs.iter().map(|it| &it.run.start).min().cloned();
+        let end = runs.iter().map(|it| &it.run.end).max().cloned();
+        if let Some((start, end)) = start.zip(end) {
+            self.ops.retain(|op| place(op).is_none());
+            self.repeated.clear();
+            self.bulk = Some(Bulk::Changes(Box::new(SortedChanges { runs, start, end })));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::engine::{BulkOp, EngineBatch, Run};
+use crate::engine::{BulkOp, ChangeRun, EngineBatch, Run};
 use crate::keys::{self, Space};
 
 /// A change to a span of one range. It applies before the batch's other operations.
@@ -14,6 +14,23 @@ pub enum Bulk {
     /// Removes a span.
     #[prost(message, boxed, tag = "4")]
     Clear(Box<ClearedSpan>),
+    /// Changes many keys. Requires `Gate::WriteRuns`.
+    #[prost(message, boxed, tag = "900")]
+    Changes(Box<SortedChanges>),
+}
+
+/// Changes to intents and versions, sorted for each space.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SortedChanges {
+    /// One run for each space that changes.
+    #[prost(message, repeated, tag = "900")]
+    pub runs: Vec<ChangeRun>,
+    /// The first key of any run.
+    #[prost(bytes = "bytes", tag = "901")]
+    pub start: Bytes,
+    /// The successor of the last key of any run.
+    #[prost(bytes = "bytes", tag = "902")]
+    pub end: Bytes,
 }
 
 /// Entries for [`Space::Data`].
@@ -47,6 +64,18 @@ impl Bulk {
         match self {
             Bulk::Ingest(ingested) => (&ingested.run.start, &ingested.run.end),
             Bulk::Clear(cleared) => (&cleared.start, &cleared.end),
+            Bulk::Changes(changes) => (&changes.start, &changes.end),
+        }
+    }
+
+    /// Returns true if the change may write a version.
+    pub fn may_write_versions(&self) -> bool {
+        match self {
+            Bulk::Ingest(_) => true,
+            Bulk::Clear(_) => false,
+            Bulk::Changes(changes) => {
+                changes.runs.iter().any(|run| run.space != Space::Lock as u32)
+            }
         }
     }
 
@@ -56,6 +85,9 @@ impl Bulk {
             Bulk::Ingest(ingested) => {
                 let IngestedRun { run, value_prefix } = (**ingested).clone();
                 batch.push_bulk(BulkOp::Ingest { run, value_prefix });
+            }
+            Bulk::Changes(changes) => {
+                changes.runs.iter().for_each(|run| batch.push_bulk(BulkOp::Change(run.clone())));
             }
             Bulk::Clear(cleared) => {
                 for space in [Space::Data, Space::History] {

@@ -151,7 +151,7 @@ impl SpanEntries {
     /// Updates the entries for an applied bulk change.
     pub fn note_bulk(self: &mut Arc<Self>, bulk: &Bulk) {
         let (start, end) = bulk.span();
-        if matches!(bulk, Bulk::Ingest(_)) && self.overlapping(start, end).next().is_some() {
+        if bulk.may_write_versions() && self.overlapping(start, end).next().is_some() {
             Arc::make_mut(self).note_change(start, end);
         }
     }

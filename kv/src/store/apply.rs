@@ -31,6 +31,7 @@ use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, Staging, check};
 use crate::store::{copies, damage, merge_tombstone};
+use crate::version::Gate;
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
@@ -388,6 +389,10 @@ impl Applier {
     /// Writes the accumulated batch with the applied states.
     fn write(&mut self, pass: &mut Pass) -> Result<(), EngineError> {
         let Pass { mut batch, touched } = std::mem::take(pass);
+        if batch.has_change_run() {
+            let readable = self.env.version.check_readable(Gate::WriteRuns);
+            readable.map_err(|error| EngineError::Corrupt(error.to_string()))?;
+        }
         copies::fill(&self.env, &*self.engine, &self.shared, &mut batch)?;
         // The applied index goes into the same batch as the changes, so that a crash replays each
         // entry exactly once.
@@ -420,7 +425,10 @@ impl Applier {
         };
         let mut created = Vec::new();
         for (entry, waiter) in task.entries {
-            if pass.batch.copied_bytes() >= copies::COPIED_BYTES_MAX {
+            // The engine cannot ingest a change run that other changes of its batch overlap.
+            let is_apart = pass.batch.has_change_run()
+                || entry.data.len() >= BYTES_PER_BATCH_MAX && !pass.batch.ops().is_empty();
+            if is_apart || pass.batch.copied_bytes() >= copies::COPIED_BYTES_MAX {
                 self.write(pass)?;
                 pass.touched.insert(range);
             }

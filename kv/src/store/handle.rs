@@ -775,7 +775,7 @@ impl StoreHandle {
 fn batch_command(
     env: &Env,
     eval: &Eval,
-    batch: WriteBatch,
+    mut batch: WriteBatch,
     write_ts: Timestamp,
 ) -> Result<Command, RangeErrorReason> {
     // A key that no engine takes would stop every replica: it must not get into the log.
@@ -788,6 +788,9 @@ fn batch_command(
     let too_early = write_ts < eval.min_write_ts();
     // An evaluation that declared no write does not hold back the closed timestamp.
     let is_read = eval.min_write_ts() == Timestamp::ZERO;
+    if env.version.is_active(Gate::WriteRuns) {
+        batch.pack();
+    }
     let batch = match env.version.is_active(Gate::CopiedValues) {
         true => Batch::copying(batch, eval.descriptor.replicas.len() > 1),
         false => batch.into(),

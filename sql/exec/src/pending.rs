@@ -7,9 +7,12 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::{OrSql, from_txn, row};
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Savepoint, Txn, TxnError};
+
+use crate::bulk::SortedWriter;
 
 /// Approximate overhead per entry, excluding its key and value.
 const ENTRY_BYTES: usize = 96;
@@ -40,6 +43,8 @@ pub(crate) struct Pending {
     own_held: Reservation,
     /// True if a trigger or function has accessed the statement's tables.
     touched: bool,
+    /// The writes to indexes that the statement does not read, and their count.
+    deferred: Option<Box<(SortedWriter, u64)>>,
 }
 
 /// A statement's buffered writes, lent to a trigger or function that it calls. A nested statement
@@ -105,6 +110,7 @@ impl Pending {
             own: None,
             own_held,
             touched: false,
+            deferred: None,
         }
     }
 
@@ -196,6 +202,12 @@ impl Pending {
         if value_bytes > MAX_VALUE_BYTES {
             return Err(from_txn(TxnError::RowTooLarge { bytes: value_bytes }));
         }
+        if let Some((writer, count)) = self.deferred.as_deref_mut()
+            && let Some(index) = writer.index_of(&key)
+        {
+            *count += 1;
+            return writer.push(index, (&key, value.as_deref()), *count);
+        }
         let bytes = key.len() + value_bytes;
         self.held.grow(ENTRY_BYTES + bytes)?;
         self.bytes += bytes;
@@ -285,8 +297,37 @@ impl Pending {
         if self.own.is_some() {
             self.note_own(entries.keys().cloned().collect::<Vec<_>>())?;
         }
-        put_all(entries, txn)?;
-        txn.send_buffered().await.or_sql()
+        txn.write_sorted(entries.into_iter().collect()).await.or_sql()
+    }
+
+    /// Sorts further writes to the writer's indexes until [`Pending::send_deferred`]. Nothing finds
+    /// them meanwhile, not even [`Pending::known`]. Call it right after a flush.
+    pub(crate) fn defer(&mut self, writer: SortedWriter) {
+        self.deferred = Some(Box::new((writer.after_flush(), 0)));
+    }
+
+    /// Keeps the deferred writes within the statement's memory.
+    pub(crate) async fn limit_deferred(
+        &mut self,
+        txn: &mut Txn,
+        interrupt: &Interrupt,
+    ) -> SqlResult<()> {
+        match &mut self.deferred {
+            Some(deferred) => Box::pin(deferred.0.make_room(txn, interrupt)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends the deferred writes, and defers no more.
+    pub(crate) async fn send_deferred(
+        &mut self,
+        txn: &mut Txn,
+        interrupt: &Interrupt,
+    ) -> SqlResult<()> {
+        match self.deferred.take() {
+            Some(deferred) => Box::pin(deferred.0.finish(txn, interrupt)).await,
+            None => Ok(()),
+        }
     }
 
     /// Applies the finished statement's writes to the transaction atomically. The transaction sends
@@ -295,6 +336,14 @@ impl Pending {
         if let Some((_, error)) = self.contested.pop_first() {
             self.abandon(txn);
             return Err(error);
+        }
+        // The rest of a large statement goes the way of its earlier writes.
+        if self.through.is_some() && !self.touched && txn.sends_runs(self.entries.len()) {
+            let entries = self.take_entries().into_iter().collect();
+            if let Err(error) = txn.write_sorted(entries).await.or_sql() {
+                self.abandon(txn);
+                return Err(error);
+            }
         }
         let bytes = self.bytes;
         let entries = self.take_entries();
@@ -323,6 +372,7 @@ impl Pending {
         self.take_entries();
         self.forget();
         self.contested.clear();
+        self.deferred = None;
         if let Some(begun) = self.through.take() {
             // If the transaction has failed too, there is nothing to roll back.
             let _ = txn.rollback_to(begun).and_then(|()| txn.release(begun));

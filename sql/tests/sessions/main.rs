@@ -33,6 +33,7 @@ mod ingestion;
 mod job_history;
 mod job_queue;
 mod jobs;
+mod large_changes;
 mod loaded_types;
 mod lock_levels;
 mod lock_matrix;

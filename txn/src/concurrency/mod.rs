@@ -51,6 +51,8 @@ pub struct CacheConfig {
     pub column_bytes: usize,
     /// Rows per chunk in the processed scans that this node requests.
     pub chunk_rows: u32,
+    /// The fewest writes that this node sends, and intents that it resolves, as a sorted run.
+    pub run_keys: usize,
     /// Tasks that one processed scan request runs at a time.
     pub scan_tasks: usize,
     /// The base of the time that a cleanup request may wait for another write to its range
@@ -66,6 +68,7 @@ impl Default for CacheConfig {
             reads_unlooked: 1_000,
             column_bytes: 256 << 20,
             chunk_rows: CHUNK_ROWS,
+            run_keys: 2_048,
             scan_tasks: 4,
             cleanup_delay: Duration::from_millis(100),
         }

@@ -243,6 +243,13 @@ impl WriteBuffer {
         puts
     }
 
+    /// Returns a new sequence number for writes that are sent without being buffered.
+    pub(crate) fn number_sent_writes(&mut self) -> Result<u32, TxnError> {
+        self.sequence = self.sequence.checked_add(1).ok_or(TxnError::TooLarge)?;
+        self.sent = self.sequence;
+        Ok(self.sequence)
+    }
+
     /// Drops the sent writes, which are now intents or in flight. Keeps the savepoints.
     pub(crate) fn forget(&mut self) {
         let withheld = self.withheld.iter().filter_map(|key| self.entries.remove_entry(key));

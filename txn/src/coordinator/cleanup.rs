@@ -37,7 +37,7 @@ use crate::api::{
 const RESOLVED_WITH_RECORD: usize = 256;
 /// Spans resolved at a time, in one batch per range. A large transaction thus occupies one part of
 /// each range, and leaves the rest and the node's other threads to readers.
-const SPANS_AT_ONCE: usize = 32;
+const SPANS_AT_ONCE: usize = 60;
 
 /// A transaction's outcome as known to its gateway.
 #[derive(Clone, Copy, PartialEq, Eq)]

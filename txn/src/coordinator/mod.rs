@@ -8,7 +8,7 @@
 //!
 //! 1. `buffer` holds writes until the commit, which makes savepoints cheap. A transaction that
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
-//!    their spans.
+//!    their spans. Many writes travel as `runs`, and `sorted` ones bypass the buffer.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
 //!    wait at the leaseholder (`locks`, `async_locks`, `wait`), and plain reads pass idle writers
 //!    (`passing`). `scan_stream` has leaseholders compute on long scans. `provisional` lets an update
@@ -75,10 +75,12 @@ mod refresh;
 mod row_call;
 mod row_lock;
 mod running;
+mod runs;
 mod scan_stream;
 pub(crate) mod sender;
 mod session;
 mod snapshot;
+mod sorted;
 mod spans;
 mod state;
 mod wait;
@@ -107,6 +109,7 @@ pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
 pub(crate) use session::list_locks;
 pub use snapshot::{SnapshotScope, StatementSnapshot};
+pub use sorted::TakenKey;
 pub(crate) use state::new_id;
 pub use wait::LockWaitObserver;
 pub(crate) use wait::report_wait;
@@ -122,7 +125,7 @@ use cleanup::{Outcome, Unresolved};
 use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
 use locks::HeldLocks;
-use pipeline::InFlightWrites;
+use pipeline::{InFlightWrites, Inserts};
 use provisional::ProvisionalReads;
 use running::RunningGuard;
 use sender::Sender;
@@ -179,6 +182,8 @@ pub struct Txn {
     sent_spans: SpanSet,
     /// Pipelined writes that are not yet confirmed as intents.
     flight: Option<InFlightWrites>,
+    /// The last sorted inserts, until they are confirmed.
+    inserts: Option<Box<Inserts>>,
     /// Intents may exist: in `sent_spans`, and for the buffered writes.
     flushed: bool,
     /// Plain reads see the transaction's own writes only up to this sequence number. See
@@ -231,6 +236,7 @@ impl Txn {
             erased: Vec::new(),
             sent_spans: SpanSet::default(),
             flight: None,
+            inserts: None,
             flushed: false,
             pinned: None,
             heartbeater: None,
@@ -699,13 +705,7 @@ impl Txn {
     fn ready(&mut self, key: &Bytes) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        if key.is_empty() {
-            return Err(TxnError::Invalid("a key must not be empty".into()));
-        }
-        if key.len() > MAX_KEY_BYTES {
-            return Err(TxnError::KeyTooLarge { bytes: key.len() });
-        }
-        Ok(())
+        check_key(key)
     }
 
     fn ensure_open(&mut self) -> Result<(), TxnError> {
@@ -808,6 +808,16 @@ impl Txn {
         let limit = self.sender.deadline_in(self.sender.config.op_timeout);
         self.deadline.map_or(limit, |deadline| limit.min(deadline))
     }
+}
+
+fn check_key(key: &Bytes) -> Result<(), TxnError> {
+    if key.is_empty() {
+        return Err(TxnError::Invalid("a key must not be empty".into()));
+    }
+    if key.len() > MAX_KEY_BYTES {
+        return Err(TxnError::KeyTooLarge { bytes: key.len() });
+    }
+    Ok(())
 }
 
 /// Truncates an overlong span bound without changing which valid keys the span contains.

@@ -35,6 +35,7 @@ use tokio::sync::oneshot;
 
 use super::Txn;
 use super::error::TxnError;
+use super::runs::{self, Report};
 use super::sender::{FanOutDeadline, Sender, writes};
 use super::wait::LockWait;
 use crate::api::{BatchRequest, Put};
@@ -45,15 +46,17 @@ pub(super) struct InFlightWrites {
     puts: Arc<[Put]>,
     /// `None` if a failed `await_pipelined_writes` has consumed the report.
     report: Option<oneshot::Receiver<Report>>,
+    /// They are the transaction's [`Inserts`].
+    is_insert: bool,
 }
 
-/// The result of a background attempt whose batches were all answered.
-#[derive(Default)]
-struct Report {
-    /// Ascending by key and number.
-    refused: Vec<Put>,
-    /// Upper bound for the timestamps of the successful writes.
-    write_ts: Timestamp,
+/// Writes that are valid only for keys without a value (S2 of `sorted`).
+#[derive(Clone)]
+pub(super) struct Inserts {
+    /// Ascending by key. They share a sequence number.
+    pub(super) puts: Arc<[Put]>,
+    /// Those that are neither in flight nor known to be intents.
+    pub(super) unconfirmed: Vec<Put>,
 }
 
 impl InFlightWrites {
@@ -93,10 +96,20 @@ impl Txn {
         }
         let puts: Arc<[Put]> = self.take_puts().into();
         self.buffer.forget();
+        self.send_in_background(puts, false);
+        Ok(())
+    }
+
+    /// Puts ascending writes in flight. No others may be (P1).
+    pub(super) fn send_in_background(&mut self, puts: Arc<[Put]>, is_insert: bool) {
         // The background attempt must not wait for locks (P3).
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
-        let attempt = attempt(self.sender.clone(), puts.clone(), blank, self.fan_out_deadline());
+        let (sender, bound) = (self.sender.clone(), self.fan_out_deadline());
+        let attempt = match is_insert || sender.sends_runs(puts.len()) {
+            true => Either::Left(runs::attempt(sender, (puts.clone(), is_insert), blank, bound)),
+            false => Either::Right(attempt(sender, puts.clone(), blank, bound)),
+        };
         let (mut report_sender, report) = oneshot::channel();
         let fly = async move {
             let report = match select(pin!(report_sender.closed()), pin!(attempt)).await {
@@ -107,8 +120,16 @@ impl Txn {
             let _ = report_sender.send(report);
         };
         self.sender.env.tasks.spawn("pipelined-writes", Box::pin(fly));
-        self.flight = Some(InFlightWrites { puts, report: Some(report) });
-        Ok(())
+        self.flight = Some(InFlightWrites { puts, report: Some(report), is_insert });
+    }
+
+    /// Fails if sorted inserts are neither confirmed nor rolled back (S2 of `sorted`).
+    pub(super) fn ensure_inserts_confirmed(&self) -> Result<(), TxnError> {
+        let first = self.inserts.as_ref().and_then(|inserts| inserts.puts.first());
+        match first.is_some_and(|put| !self.state.is_undone(put.sequence)) {
+            true => Err(TxnError::Invalid("sorted inserts were not confirmed".into())),
+            false => Ok(()),
+        }
     }
 
     /// Returns whether a read of the key must wait for an in-flight write (P2).
@@ -127,19 +148,30 @@ impl Txn {
 
     /// Waits until all in-flight writes are intents.
     pub(super) async fn await_pipelined_writes(&mut self) -> Result<(), TxnError> {
+        if self.commit.has_begun {
+            self.ensure_inserts_confirmed()?;
+        }
         let Some(flight) = &mut self.flight else { return Ok(()) };
         let report = match &mut flight.report {
             Some(report) => report.await.ok(),
             None => None,
         };
         flight.report = None;
-        let puts = flight.puts.clone();
+        let (puts, is_insert) = (flight.puts.clone(), flight.is_insert);
         // Without a report, any write may be missing, so resend all of them. Duplicates have no
         // effect (I2 of `command::put`).
         let Report { mut refused, write_ts } =
             report.unwrap_or_else(|| Report { refused: puts.to_vec(), ..Report::default() });
         self.state.forward_writes(write_ts);
         refused.retain(|put| !self.state.is_undone(put.sequence));
+        if is_insert {
+            // An ordinary write would not check its key. Such a key keeps its lock, if it has one.
+            if let Some(inserts) = &mut self.inserts {
+                inserts.unconfirmed = refused;
+            }
+            self.flight = None;
+            return Ok(());
+        }
         if !refused.is_empty() {
             // Writes never use a statement's snapshot (N1 of `snapshot`).
             let was_selected = self.snapshots.is_selected;

@@ -139,6 +139,18 @@ impl Intent {
     }
 }
 
+/// Returns the transaction ID of a stored intent, without decoding the rest.
+pub(crate) fn owner(stored: &[u8]) -> Result<&[u8], EngineError> {
+    /// Returns the contents of a message's first field, which must have tag 1 and a length.
+    fn first_field(message: &[u8]) -> Option<&[u8]> {
+        let mut rest = message.strip_prefix(&[0x0a])?;
+        let length = prost::decode_length_delimiter(&mut rest).ok()?;
+        rest.get(..length)
+    }
+    let id = stored.strip_prefix(&[FORMAT]).and_then(first_field).and_then(first_field);
+    id.ok_or_else(|| EngineError::Corrupt("undecodable intent".into()))
+}
+
 /// The intent on a key.
 pub fn get(snapshot: &RangeSnapshot, key: &[u8]) -> Result<Option<Intent>, EngineError> {
     snapshot.get(Space::Lock, key, &[])?.map(Intent::decode_stored).transpose()

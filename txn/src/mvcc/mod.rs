@@ -24,6 +24,7 @@ pub(crate) mod ingest;
 pub mod intent;
 mod layout;
 pub mod lock;
+mod merge;
 mod range_tombstone;
 mod read;
 pub mod record;
@@ -40,9 +41,11 @@ pub use layout::Order;
 pub(crate) use layout::{
     erased_at, has_older, newest, newest_ts_of_span, put as put_version_over, versions_above,
 };
+pub(crate) use merge::find_each;
 pub use range_tombstone::RangeTombstone;
-pub(crate) use range_tombstone::entries as range_tombstones;
+pub(crate) use range_tombstone::{RangeTombstones, entries as range_tombstones};
 pub use read::{Outcome, Reader, Uncertainty};
 pub(crate) use version::VERSION_HEADER_BYTES;
 pub use version::{Times, Version};
+pub(crate) use write::refresh_unwritten;
 pub use write::{Refreshed, put_version, refresh, resolve};

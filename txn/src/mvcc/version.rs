@@ -95,6 +95,11 @@ impl Version {
         out.freeze()
     }
 
+    /// Returns the timestamp of an encoded version, and whether it has a value.
+    pub(crate) fn peek(stored: &[u8]) -> Result<(Timestamp, bool), EngineError> {
+        VersionRef::of(stored).map(|seen| (seen.ts, seen.value.is_some()))
+    }
+
     /// The inverse of [`Version::encode`]; the payload shares the buffer.
     pub fn decode(mut stored: Bytes) -> Result<Self, EngineError> {
         let VersionRef { ts, local_ts, changed, value } = VersionRef::of(&stored)?;

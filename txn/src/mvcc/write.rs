@@ -90,6 +90,30 @@ pub fn refresh(
             return Ok(Refreshed::Changed(key));
         }
     }
+    refresh_intents(snapshot, (txn_id, owners), ((start, end), dead), from, to)
+}
+
+/// Like [`refresh`], for a span that is known to have no version above `from`.
+pub(crate) fn refresh_unwritten(
+    snapshot: &RangeSnapshot,
+    whose: (&[u8], &Owners),
+    ((start, end), dead): (Bounds<'_>, &[(Bytes, Bytes)]),
+    from: Timestamp,
+    to: Timestamp,
+) -> Result<Refreshed, EngineError> {
+    match RangeTombstones::over(snapshot, start, end)?.tombstones().any(|at| at.ts > from) {
+        true => refresh(snapshot, whose, ((start, end), dead), from, to),
+        false => refresh_intents(snapshot, whose, ((start, end), dead), from, to),
+    }
+}
+
+fn refresh_intents(
+    snapshot: &RangeSnapshot,
+    (txn_id, owners): (&[u8], &Owners),
+    ((start, end), dead): (Bounds<'_>, &[(Bytes, Bytes)]),
+    from: Timestamp,
+    to: Timestamp,
+) -> Result<Refreshed, EngineError> {
     let mut conflicts = Vec::new();
     let whole = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
     for entry in intent::scan_all(snapshot, &whole, dead, Order::Ascending) {

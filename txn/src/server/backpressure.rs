@@ -3,7 +3,7 @@
 //! The delay is bounded, because a split may be impossible for a while (the meta range allocates
 //! its id). Small writes, intent resolution and heartbeats are never delayed.
 //!
-//! Ingestion also waits for the engine: for compactions before a run, and for its application after.
+//! A sorted run also waits for the engine: for compactions before, and for its application after.
 
 use std::time::Duration;
 
@@ -82,6 +82,7 @@ pub(super) async fn wait_until_applied(latches: &Latches, clock: &Clock, batch: 
 fn run_of(batch: &BatchRequest) -> Option<&Run> {
     match &batch.requests.first()?.kind {
         Some(RequestKind::Ingest(ingest)) => Some(&ingest.run),
+        Some(RequestKind::PutRun(writes)) => Some(&writes.run),
         _ => None,
     }
 }

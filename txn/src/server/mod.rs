@@ -53,6 +53,7 @@ mod handoff;
 mod intents;
 mod joint;
 mod markers;
+mod newest;
 mod observed;
 mod pass;
 mod plan;
@@ -102,6 +103,7 @@ use self::evaluation::{Evaluation, Stop, committed_answers};
 use self::finished::FinishedTxns;
 use self::intents::Intents;
 use self::markers::{Creation, Markers};
+use self::newest::NewestVersions;
 use self::plan::Plan;
 use self::provisional::{Release, Succession};
 use self::quarantine::Quarantine;
@@ -160,6 +162,9 @@ struct ServerState {
     intents: Intents,
     /// Minimum run of deleted keys recorded in `dead`.
     dead_min: usize,
+    /// See [`CacheConfig::run_keys`].
+    run_keys: usize,
+    newest: NewestVersions,
     markers: Markers,
     quarantine: Quarantine,
     receipts: Receipts,
@@ -229,6 +234,8 @@ impl Server {
             scan_tasks: memory.scan_tasks,
             intents: Intents::new(memory.reads_unlooked),
             dead_min: memory.dead_keys,
+            run_keys: memory.run_keys,
+            newest: NewestVersions::default(),
             markers: Markers::new(),
             quarantine: Quarantine::default(),
             receipts: Receipts::default(),
@@ -319,6 +326,7 @@ impl RangeObserver for Server {
         if !inner.env.mutation(Mutant::ChunkSurvivesLease) {
             inner.columns.end_epoch(event);
         }
+        inner.newest.follow(event);
         match event {
             RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);

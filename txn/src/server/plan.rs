@@ -40,6 +40,8 @@ pub(super) struct Plan {
     pub(super) deleted_spans: usize,
     /// How many resolutions it has.
     pub(super) resolves: usize,
+    /// How many runs of writes it has.
+    pub(super) runs: usize,
 }
 
 /// Returns the key under which a transaction's record is stored, latched and marked.
@@ -56,6 +58,9 @@ impl Plan {
         }
         if self.resolves > 0 && self.resolves < requests {
             return Err("intent resolution combined with other requests".into());
+        }
+        if self.runs > 0 && self.runs < requests {
+            return Err("a run of writes combined with other requests".into());
         }
         let spans = self.deleted_spans;
         if spans > MAX_DELETED_SPANS || spans > 0 && !(self.one_phase && spans + 1 == requests) {

@@ -9,6 +9,7 @@
 //!
 //! The entries scanned per write, including unrelated ones, and the bytes kept are bounded.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
@@ -16,14 +17,11 @@ use bytes::Bytes;
 use kv::api::RangeSnapshot;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
-use prost::Message;
 
-use crate::mvcc::{Intent, Order, Version, intent};
+use crate::mvcc::{Intent, Version, find_each};
 
 /// Fewer writes are looked up one by one.
 const LEAST: usize = 32;
-/// Maximum entries scanned per write.
-const ENTRIES_PER_WRITE: usize = 4;
 /// Limit for a window's version bytes, which the last version may exceed. Including intents, the
 /// limit is twice this.
 const BYTES: usize = 1 << 20;
@@ -36,7 +34,7 @@ pub(super) type Prefetched = (Option<Intent>, Option<Version>);
 pub(super) struct Window {
     pub(super) start: Bytes,
     pub(super) end: Bytes,
-    /// Ascending. Omits keys with neither an intent nor a version.
+    /// Ascending.
     found: VecDeque<(Bytes, Prefetched)>,
     /// The span has no lock holders or waiters.
     pub(super) is_free: bool,
@@ -50,55 +48,34 @@ impl Window {
         snapshot: &RangeSnapshot,
         next: impl Iterator<Item = &'k Bytes>,
     ) -> Result<Window, EngineError> {
-        let mut ascending: Vec<&Bytes> = Vec::new();
+        let mut keys: Vec<&Bytes> = Vec::new();
         for key in next {
-            if ascending.last().is_some_and(|last| key < *last) {
-                break;
+            match keys.last().map(|last| key.cmp(last)) {
+                Some(Ordering::Less) => break,
+                Some(Ordering::Equal) => {}
+                Some(Ordering::Greater) | None => keys.push(key),
             }
-            ascending.push(key);
         }
-        if ascending.len() < LEAST {
+        if keys.len() < LEAST {
             return Ok(Window::default());
         }
-        let (start, whole) =
-            (ascending[0].clone(), keys::successor(ascending[ascending.len() - 1]));
-        let mut end = whole.clone();
-        let mut found: VecDeque<(Bytes, Prefetched)> = VecDeque::with_capacity(ascending.len());
-        let mut wanted = ascending.iter().copied().peekable();
-        let (mut left, mut bytes) = (ENTRIES_PER_WRITE * ascending.len(), 0);
-        snapshot.visit(Space::Data, (&start, &whole), false, &mut |key, stored| {
-            while wanted.next_if(|next| &next[..] < key).is_some() {}
-            if let Some(wanted) = wanted.peek().filter(|next| &next[..] == key) {
-                let version = Version::decode(Bytes::copy_from_slice(stored))?;
-                found.push_back(((*wanted).clone(), (None, Some(version))));
-                bytes += stored.len();
-            }
-            left -= 1;
-            if left > 0 && bytes < BYTES {
-                return Ok(ControlFlow::Continue(()));
-            }
-            end = keys::successor(key);
-            Ok(ControlFlow::Break(()))
+        let keys: Vec<Bytes> = keys.into_iter().cloned().collect();
+        let mut found: Vec<Prefetched> = vec![(None, None); keys.len()];
+        let mut bytes = 0;
+        let mut count = |stored: &[u8], limit: usize| {
+            bytes += stored.len();
+            if bytes < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        let examined = find_each(snapshot, Space::Data, &keys, |at, stored| {
+            found[at].1 = Some(Version::decode(Bytes::copy_from_slice(stored))?);
+            Ok(count(stored, BYTES))
         })?;
-        // Bound this scan too: the lock space may hold more entries than the data space.
-        let mut left = ENTRIES_PER_WRITE * ascending.len();
-        let mut at = 0;
-        for entry in intent::scan(snapshot, &start, &end.clone(), Order::Ascending) {
-            let (key, intent) = entry?;
-            left -= 1;
-            bytes += intent.encoded_len();
-            if left == 0 || bytes > 2 * BYTES {
-                end = key;
-                break;
-            }
-            while found.get(at).is_some_and(|(before, _)| *before < key) {
-                at += 1;
-            }
-            match found.get_mut(at).filter(|(same, _)| *same == key) {
-                Some((_, (place, _))) => *place = Some(intent),
-                None => found.insert(at, (key, (Some(intent), None))),
-            }
-        }
+        let examined = find_each(snapshot, Space::Lock, &keys[..examined], |at, stored| {
+            found[at].0 = Some(Intent::decode_stored(Bytes::copy_from_slice(stored))?);
+            Ok(count(stored, 2 * BYTES))
+        })?;
+        let (start, end) = (keys[0].clone(), keys::successor(&keys[examined - 1]));
+        let found = keys.into_iter().zip(found).take(examined).collect();
         Ok(Window { start, end, found, ..Window::default() })
     }
 
@@ -120,6 +97,11 @@ impl Window {
         self.start = key.clone();
         let front = self.found.front().filter(|(front, _)| front == key);
         Some(front.map(|(_, found)| found.clone()).unwrap_or_default())
+    }
+
+    /// Like [`Window::find`], for a caller that asks for each key once. Avoids the copy.
+    pub(super) fn take(&mut self, key: &Bytes) -> Option<Prefetched> {
+        self.found.pop_front_if(|(front, _)| front == key).map(|(_, found)| found)
     }
 
     /// True iff it is known that no other transaction locks the key.

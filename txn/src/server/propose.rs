@@ -156,6 +156,9 @@ impl ServerState {
         if !self.env.mutation(Mutant::DeadSpansStay) {
             self.dead.revive(batch.ops.iter().filter(is_written).map(|op| &op.key));
         }
+        if !self.env.mutation(Mutant::NewestVersionForgotten) {
+            self.newest.note(range, batch);
+        }
         let is_missed = self.env.mutation(Mutant::ChunkSurvivesWrite);
         let patched = self.columns.patch(if is_missed { &[] } else { &batch.ops });
         for op in &batch.ops {

@@ -1,31 +1,39 @@
 //! Resolves a large transaction's intents by span, in batches.
 //!
 //! Each step finds a batch of the transaction's intents in a snapshot, resolves them under latches
-//! on those keys only, and returns a resume key.
+//! on those keys, and returns a resume key. Background work takes larger batches, which latch the
+//! spans of their keys and become sorted runs.
 //!
 //! - I1. Every intent acknowledged before the transaction ended is in the snapshot or already
 //!   resolved. An acknowledged write may not be applied yet (I5 of `kv::store::core`) but holds its
 //!   latches until then, so the snapshot is taken under span latches.
-//! - I2. Each batch makes progress: it resolves at least one key or passes `VISITS` foreign
-//!   intents.
+//! - I2. Each batch makes progress: it resolves at least one key or passes its share of
+//!   foreign intents.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv::api::Access;
 use kv::ids::RangeId;
+use kv::keys::Space;
 use kv::rpc::{RangeError, RangeErrorReason};
+use kv::version::Gate;
 
-use super::{ServerState, refusal};
+use super::{ServerState, backpressure, refusal};
 use crate::api::{BatchError, BatchRequest, Request, RequestKind, Resolve, Span};
-use crate::concurrency::LatchSpan;
-use crate::mvcc::{Finished, Order, intent};
+use crate::concurrency::{LatchGuard, LatchSpan};
+use crate::mvcc::{Finished, intent};
 
 /// Maximum intents resolved per batch.
 const BATCH_SIZE: usize = 1_000;
-/// Maximum intents scanned per batch.
-const VISITS: usize = 4_000;
+/// Replaces that limit if no request waits for the batch.
+const RUN_SIZE: usize = 64_000;
+/// Maximum bytes of a batch's intents.
+const BATCH_BYTES: usize = 8 << 20;
+/// Maximum intents scanned for each that a batch may resolve.
+const VISITS_PER_KEY: usize = 4;
 /// Batches that a blocked request resolves before it retries.
 const CONCURRENT_BATCHES: usize = 10;
 /// Delay before background resolution, so that the owner's gateway can go first and the reader can
@@ -58,6 +66,20 @@ impl ServerState {
         range: RangeId,
         resolve: &Resolve,
     ) -> Result<Answer, RangeError> {
+        self.resolve_batch(range, resolve, self.background_size()).await
+    }
+
+    fn background_size(&self) -> usize {
+        if self.env.version.is_active(Gate::WriteRuns) { RUN_SIZE } else { BATCH_SIZE }
+    }
+
+    /// Like [`ServerState::resolve_spans`], for at most `size` intents.
+    async fn resolve_batch(
+        self: &Arc<Self>,
+        range: RangeId,
+        resolve: &Resolve,
+        size: usize,
+    ) -> Result<Answer, RangeError> {
         if let Err(message) = check(resolve) {
             return Ok(Err(BatchError { message, ..BatchError::default() }));
         }
@@ -69,12 +91,14 @@ impl ServerState {
         let spans: Vec<LatchSpan> = resolve.spans.iter().map(read).collect();
         // Wait until acknowledged writes are applied (I1).
         let latch = self.latch_in_time(&self.latches, &spans).await?;
-        let (mut keys, mut resume) = self.find_intents(range, resolve)?;
-        // The resolution below takes write latches on these keys, and would wait for this latch.
-        drop(latch);
+        let (mut keys, mut resume) = self.find_intents(range, resolve, size, latch)?;
         self.add_locked(resolve, &mut keys, &mut resume);
         if !keys.is_empty() {
-            let batch = Resolve { keys, spans: Vec::new(), ..resolve.clone() };
+            let is_run = size > BATCH_SIZE && keys.len() >= self.run_keys;
+            if is_run {
+                backpressure::wait_for_compactions(&*self.ranges, &self.env.clock).await;
+            }
+            let batch = Resolve { keys, spans: Vec::new(), is_run, ..resolve.clone() };
             let answer = self.run_boxed(range, &of_one(batch)).await?;
             if let Some(error) = answer.error {
                 return Ok(Err(error));
@@ -102,6 +126,8 @@ impl ServerState {
         &self,
         range: RangeId,
         resolve: &Resolve,
+        size: usize,
+        latch: LatchGuard,
     ) -> Result<(Vec<Bytes>, Bytes), RangeError> {
         let (Some(first), Some(last)) = (resolve.spans.first(), resolve.spans.last()) else {
             return Ok((Vec::new(), Bytes::new()));
@@ -112,22 +138,34 @@ impl ServerState {
         let access =
             Access { span, ts: now, oldest_read: None, min_write_ts: None, is_feed: false };
         let eval = self.ranges.begin(range, &access)?;
-        let mut keys = Vec::new();
-        let mut visits = 0;
-        for span in &resolve.spans {
-            for entry in intent::scan(&eval.snapshot, &span.start, &span.end, Order::Ascending) {
-                let (key, found) = entry
-                    .map_err(|error| refusal(RangeErrorReason::Unavailable, &error.to_string()))?;
-                if keys.len() == BATCH_SIZE || visits == VISITS {
-                    return Ok((keys, key));
-                }
-                visits += 1;
-                if found.txn.id == resolve.txn_id {
-                    keys.push(key);
-                }
+        // The snapshot has all acknowledged writes, so writers need not wait for the scan.
+        drop(latch);
+        let (mut keys, mut resume) = (Vec::new(), Bytes::new());
+        let (mut visits, mut bytes) = (0, 0);
+        for Span { start, end } in &resolve.spans {
+            let scanned =
+                eval.snapshot.visit(Space::Lock, (start, end), false, &mut |key, stored| {
+                    if keys.len() == size || visits == VISITS_PER_KEY * size || bytes >= BATCH_BYTES
+                    {
+                        resume = Bytes::copy_from_slice(key);
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    visits += 1;
+                    if visits == VISITS_PER_KEY * BATCH_SIZE {
+                        self.env.tasks.hand_over();
+                    }
+                    if intent::owner(stored)? == &resolve.txn_id[..] {
+                        keys.push(Bytes::copy_from_slice(key));
+                        bytes += key.len() + stored.len();
+                    }
+                    Ok(ControlFlow::Continue(()))
+                });
+            scanned.map_err(|error| refusal(RangeErrorReason::Unavailable, &error.to_string()))?;
+            if !resume.is_empty() {
+                break;
             }
         }
-        Ok((keys, Bytes::new()))
+        Ok((keys, resume))
     }
 
     /// Adds the keys of the transaction's replicated locks to a batch.
@@ -165,7 +203,7 @@ impl ServerState {
         span: Span,
     ) -> Result<(), RangeError> {
         self.deferred.note_wait(range);
-        self.resolve_batches(range, id, finished, span, CONCURRENT_BATCHES).await
+        self.resolve_batches(range, id, finished, span, (CONCURRENT_BATCHES, BATCH_SIZE)).await
     }
 
     /// Like [`ServerState::resolve_for`], in the background. The reader does not need this, but
@@ -189,7 +227,8 @@ impl ServerState {
         let sweep = async move {
             inner.env.clock.sleep(SWEEP_DELAY).await;
             // After a failure, the next reader that meets the intents starts again.
-            let _ = inner.resolve_batches(range, &id, &finished, span, SWEEP_BATCHES).await;
+            let limits = (SWEEP_BATCHES, inner.background_size());
+            let _ = inner.resolve_batches(range, &id, &finished, span, limits).await;
             inner.sweeps.lock().expect("lock poisoned").remove(&id);
         };
         self.env.tasks.spawn("resolve-met-intents", Box::pin(sweep));
@@ -201,7 +240,7 @@ impl ServerState {
         id: &Bytes,
         finished: &Finished,
         mut span: Span,
-        batches: usize,
+        (batches, size): (usize, usize),
     ) -> Result<(), RangeError> {
         for _ in 0..batches {
             let resolve = Resolve {
@@ -211,7 +250,7 @@ impl ServerState {
                 ignored: finished.ignored.clone(),
                 ..Resolve::default()
             };
-            match self.resolve_spans(range, &resolve).await? {
+            match self.resolve_batch(range, &resolve, size).await? {
                 Ok(resume) if !resume.is_empty() => span.start = resume,
                 Ok(_) => break,
                 // The intents remain. Refuse the request, so that it retries later instead of

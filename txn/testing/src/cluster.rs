@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::str::FromStr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -115,19 +115,42 @@ fn chunk_start(chunks: &Chunks, key: &[u8]) -> Bytes {
 
 /// An engine in memory.
 #[derive(Default)]
-pub struct TestEngine(Mutex<Arc<Chunks>>);
+pub struct TestEngine(Mutex<Arc<Chunks>>, Arc<WorkCounters>);
 
-struct TestSnapshot(Arc<Chunks>);
+struct TestSnapshot(Arc<Chunks>, Arc<WorkCounters>);
+
+/// What a cluster has read from its engine and proposed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Work<Count = usize> {
+    /// Point reads.
+    pub lookups: Count,
+    /// Entries that scans have returned.
+    pub scanned: Count,
+    /// Bytes of the commands, without copies.
+    pub log_bytes: Count,
+    /// Entries that commands change one by one.
+    pub single_entries: Count,
+    /// Entries that commands change in sorted runs.
+    pub run_entries: Count,
+}
+
+type WorkCounters = Work<AtomicUsize>;
+
+fn add(counter: &AtomicUsize, count: usize) {
+    counter.fetch_add(count, Ordering::Relaxed);
+}
 
 impl TestSnapshot {
     fn entries(&self, range: Range<Bytes>) -> impl DoubleEndedIterator<Item = (&Bytes, &Bytes)> {
         let chunks = self.0.range(chunk_start(&self.0, &range.start)..range.end.clone());
-        chunks.flat_map(move |(_, chunk)| chunk.range(range.clone()))
+        let entries = chunks.flat_map(move |(_, chunk)| chunk.range(range.clone()));
+        entries.inspect(|_| add(&self.1.scanned, 1))
     }
 }
 
 impl EngineSnapshot for TestSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        add(&self.1.lookups, 1);
         let mut below = self.0.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         Ok(below.next_back().and_then(|(_, chunk)| chunk.get(key)).cloned())
     }
@@ -167,7 +190,7 @@ impl Engine for TestEngine {
         Ok(())
     }
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
-        Arc::new(TestSnapshot(self.0.lock().unwrap().clone()))
+        Arc::new(TestSnapshot(self.0.lock().unwrap().clone(), self.1.clone()))
     }
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         async { Ok(()) }.boxed()
@@ -242,6 +265,7 @@ fn kind_of(batch: &BatchRequest) -> &'static str {
         Some(RequestKind::Get(_)) => "get",
         Some(RequestKind::Scan(_)) => "scan",
         Some(RequestKind::Put(_)) => "put",
+        Some(RequestKind::PutRun(_)) => "put run",
         Some(RequestKind::Refresh(_)) => "refresh",
         Some(RequestKind::EndTxn(end)) if end.commit => "commit",
         Some(RequestKind::EndTxn(_)) => "abort",
@@ -589,6 +613,15 @@ impl LocalCluster {
         Ok(sent(&answer))
     }
 
+    /// Returns the work since the last call.
+    pub fn take_work(&self) -> Work {
+        let Work { lookups, scanned, log_bytes, single_entries, run_entries } = &*self.engine.1;
+        let [lookups, scanned, log_bytes, single_entries, run_entries] =
+            [lookups, scanned, log_bytes, single_entries, run_entries]
+                .map(|counter| counter.swap(0, Ordering::Relaxed));
+        Work { lookups, scanned, log_bytes, single_entries, run_entries }
+    }
+
     /// Number of entries in a keyed space.
     pub fn count(&self, space: Space) -> usize {
         let span = keys::engine_span(space, b"\x01", b"\xff");
@@ -713,7 +746,7 @@ impl Ranges for LocalCluster {
     fn propose(
         &self,
         eval: Eval,
-        batch: WriteBatch,
+        mut batch: WriteBatch,
         write_ts: Timestamp,
         mut callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
@@ -737,6 +770,12 @@ impl Ranges for LocalCluster {
             let refused = refusal(RangeErrorReason::NotLeaseHolder);
             return async { Err(ProposeError::Rejected(refused)) }.boxed();
         }
+        let (work, unpacked) = (&self.engine.1, batch.ops.len());
+        batch.pack();
+        let single: usize = batch.ops.iter().map(Message::encoded_len).sum();
+        add(&work.log_bytes, single + batch.bulk.as_ref().map_or(0, |bulk| bulk.encoded_len()));
+        add(&work.single_entries, batch.ops.len());
+        add(&work.run_entries, unpacked - batch.ops.len());
         let mut changes = EngineBatch::default();
         batch.bulk.iter().for_each(|bulk| bulk.write_to(&mut changes));
         for op in &batch.ops {

@@ -6,9 +6,11 @@
 //!   not, also when two clients load one table.
 //! - B4. ANALYZE counts each row of a table with several ranges once.
 //! - B5. A search of a small vector index finds the same rows as a scan, although clients write.
+//! - B6. Large changes of a table in use are atomic and lose no other write ([`changes`]).
 //!
 //! After the faults, each kind of statement must succeed and must have used ingestion.
 
+mod changes;
 mod indexes;
 
 use std::cell::{Cell, RefCell};
@@ -102,6 +104,7 @@ impl Scenario {
         ] {
             self.retry_until_ok(text).await?;
         }
+        self.create_shelf().await?;
         let limits = Limits { last_phase: Duration::ZERO, ..Limits::new(FAULTS) };
         let plan = FaultPlan::generate(&self.rng, &NODES, &limits);
         let faults = async {
@@ -114,6 +117,7 @@ impl Scenario {
             faults,
             Box::pin(self.change()),
             Box::pin(self.load_tables()),
+            Box::pin(self.change_lots()),
             Box::pin(self.analyze())
         );
         writers.iter().for_each(|writer| writer.abort());

@@ -24,7 +24,7 @@ pub struct Batch {
     #[prost(message, optional, tag = "2")]
     pub growth: Option<Size>,
     /// A change to a whole span, which precedes `ops`.
-    #[prost(oneof = "Bulk", tags = "3, 4")]
+    #[prost(oneof = "Bulk", tags = "3, 4, 900")]
     pub bulk: Option<Bulk>,
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::engine::fjall::{FjallEngine, FjallOptions};
-use kv::engine::{BulkOp, Engine, EngineBatch, EngineSnapshot, RunBuilder};
+use kv::engine::{BulkOp, ChangeRunBuilder, Engine, EngineBatch, EngineSnapshot, RunBuilder};
 use kv::env::Rng;
 use kv::keys::{self, Space};
 use kv_sim::rng::Seeded;
@@ -55,6 +55,17 @@ fn ingest(batch: &mut EngineBatch, model: &mut Model, numbers: Range<u64>, rng: 
     batch.push_bulk(BulkOp::Ingest { run: run.finish().unwrap(), value_prefix: "prefix".into() });
 }
 
+fn change(batch: &mut EngineBatch, model: &mut Model, numbers: Range<u64>, rng: &Seeded) {
+    let mut run = ChangeRunBuilder::default();
+    for number in numbers {
+        let value = (rng.below(5) < 3).then(|| noise(rng));
+        assert!(run.push(&number.to_be_bytes(), &[], value.as_deref()));
+        model.remove(&key(number));
+        model.extend(value.map(|value| (key(number), value)));
+    }
+    batch.push_bulk(BulkOp::Change(run.finish(Space::Data).unwrap()));
+}
+
 fn clear(batch: &mut EngineBatch, model: &mut Model, numbers: Range<u64>) {
     let span = key(numbers.start)..key(numbers.end);
     model.retain(|key, _| !span.contains(key));
@@ -97,8 +108,9 @@ fn mixed_batches_match_a_model_in_scans_cached_reads_and_snapshots() {
             for _ in 0..=rng.below(4) {
                 let start = rng.below(40);
                 let numbers = start..start + 1 + rng.below(10);
-                match rng.below(4) {
+                match rng.below(5) {
                     0 => ingest(batch, &mut model, numbers, &rng),
+                    4 => change(batch, &mut model, numbers, &rng),
                     1 => clear(batch, &mut model, numbers),
                     _ => put(batch, &mut model, start, &rng),
                 }
@@ -133,6 +145,17 @@ fn an_ingestion_and_the_batches_before_it_do_not_need_the_journal() {
     });
     drop(engine);
     assert!(dir.path().join("0.jnl").exists());
+    std::fs::write(dir.path().join("0.jnl"), []).unwrap();
+    assert!(contents(&*open(dir.path()).snapshot()) == model);
+}
+
+#[test]
+fn change_runs_bypass_the_journal() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(2), Model::new());
+    let engine = open(dir.path());
+    apply(&engine, |batch| (0..20).for_each(|number| put(batch, &mut model, number, &rng)));
+    apply(&engine, |batch| change(batch, &mut model, 10..30, &rng));
+    drop(engine);
     std::fs::write(dir.path().join("0.jnl"), []).unwrap();
     assert!(contents(&*open(dir.path()).snapshot()) == model);
 }

@@ -8,18 +8,24 @@ use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 use txn::db::Txn;
 
+use super::inserter::Inserter;
 use super::writer::BulkWriter;
 
-/// Provides the staged indexes for a load.
+/// Chooses how a load writes its rows.
 pub trait Stager: Send + Sync {
-    /// Returns a writer for them, or `None` if the rows must be written as intents.
-    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Option<BulkWriter>>>;
+    /// Returns the phase that follows a large first batch.
+    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Phase>>;
 }
 
-pub(crate) enum Phase {
+/// How a load writes its rows.
+pub enum Phase {
     /// The size of the first batch will decide.
     Undecided,
+    /// Into staged indexes.
     Ingesting(Box<BulkWriter>),
+    /// Into the table's own indexes, as sorted runs.
+    Inserting(Box<Inserter>),
+    /// Row by row.
     Intents,
 }
 
@@ -27,7 +33,8 @@ pub(crate) enum Phase {
 pub struct Load {
     stager: Arc<dyn Stager>,
     threshold: usize,
-    pub(crate) phase: Phase,
+    /// How it writes its rows.
+    pub phase: Phase,
     /// The number of rows that the writer has received.
     pub(crate) rows: u64,
 }
@@ -46,23 +53,13 @@ impl Load {
         matches!(self.phase, Phase::Undecided).then_some(self.threshold)
     }
 
-    /// Returns the writer, if rows are being ingested.
-    pub fn writer(&mut self) -> Option<&mut BulkWriter> {
-        match &mut self.phase {
-            Phase::Ingesting(writer) => Some(writer),
-            Phase::Undecided | Phase::Intents => None,
-        }
-    }
-
     /// Chooses between ingestion and intents, if `batch` is the first.
     pub(crate) async fn decide(&mut self, batch: &[Row], txn: &mut Txn) -> SqlResult<()> {
         let Some(threshold) = self.first_batch() else { return Ok(()) };
         self.phase = Phase::Intents;
         let bytes: usize = batch.iter().map(|row| row_bytes(row)).sum();
-        if (batch.len() >= threshold || bytes >= Self::THRESHOLD_BYTES)
-            && let Some(writer) = self.stager.stage(txn).await?
-        {
-            self.phase = Phase::Ingesting(Box::new(writer));
+        if batch.len() >= threshold || bytes >= Self::THRESHOLD_BYTES {
+            self.phase = self.stager.stage(txn).await?;
         }
         Ok(())
     }

@@ -1,18 +1,22 @@
 //! Writes index entries by ingestion instead of intents.
 //!
 //! The target is always a *staged* index: a fresh index ID that no descriptor names yet
-//! (`sql_schema::staging`). Nobody else reads or writes its span, so entries need no locks.
+//! (`sql_schema::staging`). Nobody else reads or writes its span, so entries need no locks. The
+//! indexes of a table in use take sorted runs of intents instead (`sorted_writer`).
 //!
 //! - B1. A writer reports the duplicate that row-by-row insertion would have met first.
 //! - B2. A writer succeeds only if the leaseholders acknowledged exactly the entries that its rows
 //!   produced, by count and checksum.
 
 mod index_writer;
+mod inserter;
 mod load;
 mod read_back;
+mod sorted_writer;
 mod sorter;
 mod writer;
 
-pub(crate) use load::Phase;
-pub use load::{Load, Stager};
+pub use inserter::Inserter;
+pub use load::{Load, Phase, Stager};
+pub(crate) use sorted_writer::SortedWriter;
 pub use writer::{BulkWriter, Duplicate, Written, entries, row_of_entry};

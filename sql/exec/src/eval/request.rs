@@ -117,6 +117,7 @@ impl Run<'_> {
         if !self.shared.writes {
             return self.ctx.routines.call(self.txn, call, None).await;
         }
+        self.shared.pending.send_deferred(self.txn, self.ctx.eval.interrupt).await?;
         let mut unwritten = self.shared.pending.lend(None);
         let values = self.ctx.routines.call(self.txn, call, Some(&mut unwritten)).await;
         self.reclaim_writes(unwritten, values).await
@@ -127,6 +128,7 @@ impl Run<'_> {
         if !self.shared.writes {
             return self.ctx.routines.next_of_set(self.txn, set, None).await;
         }
+        self.shared.pending.send_deferred(self.txn, self.ctx.eval.interrupt).await?;
         let mut unwritten = self.shared.pending.lend(None);
         let values = self.ctx.routines.next_of_set(self.txn, set, Some(&mut unwritten)).await;
         self.reclaim_writes(unwritten, values).await

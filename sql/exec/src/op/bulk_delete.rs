@@ -1,29 +1,26 @@
 //! Deletes many rows of one table without locking them first.
 //!
 //! A DELETE starts row by row. Once it has proved large, it starts over with a plain scan that
-//! decodes only the columns of the filter and the keys, and sends the deletions while it scans.
+//! decodes only the columns of the filter and the keys, and sends the deletions as sorted runs.
 //!
 //! - K1. This applies only to a retryable single-statement transaction. The commit validates the
 //!   scan at every isolation level. After a conflict, the statement is retried with locks.
 //! - K2. The filter reads only its own row, and the scan has passed every deleted row. The
 //!   deletions therefore need not be hidden from the statement.
 
-use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Node, node};
-use sql_rows::OrSql;
+use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::Input;
-use crate::bulk::entries;
+use crate::bulk::{SortedWriter, entries};
 use crate::context::Run;
 use crate::store;
 
-/// Deletions that are sent together.
-const SENT_KEYS: usize = 25_000;
-/// Approximate memory of a deferred key, excluding its bytes.
-const KEY_OVERHEAD: usize = 80;
+/// Rows and search index entries between two checks of the memory.
+const CHECKED_KEYS: usize = 1_000;
 
 /// Runs the whole DELETE and returns its row count, or returns `None` without effect. `deleted` is
 /// the number of rows whose deletions are buffered.
@@ -86,64 +83,39 @@ async fn delete_all(
     let places: Vec<_> = scan.columns.iter().map(|id| table.position(*id)).collect();
     let scan = Node::Scan(scan);
     let (mut input, mut row) = (Input::new(&scan), vec![Datum::Null; table.columns.len()]);
-    let (mut count, mut deleter) = (0, Deleter::default());
-    // Leaseholders handle neighbouring keys much faster, so secondary keys are sorted first.
-    let (mut deferred, mut held) = (Vec::new(), run.shared.pool.reserve());
+    let indexes = table.indexes.iter().map(|index| (index, false));
+    let (mut count, mut writer) = (0, SortedWriter::new(table, indexes, &run.shared.pool));
+    let prefix = |index: &IndexDescriptor| row::index_prefix(table.place(), index.id);
+    let prefixes: Vec<_> = table.indexes.iter().map(prefix).collect();
+    let (mut key, mut value, mut unchecked) = (Vec::new(), Vec::new(), 0);
     while let Some(values) = input.next(&scan, run).await? {
         for (at, value) in places.iter().zip(values) {
             if let Some(at) = at {
                 row[*at] = value;
             }
         }
-        let mut bytes = 0;
-        for index in &table.indexes {
+        for (at, index) in table.indexes.iter().enumerate() {
             if table.holds_rows(index) {
-                deleter.delete(store::entry_key(table, index, &row)?, run).await?;
-                continue;
-            }
-            for entry in entries(table, index, &row)? {
-                bytes += KEY_OVERHEAD + entry.key.len();
-                deferred.push(entry.key);
+                writer.push(at, (&store::entry_key(table, index, &row)?, None), count)?;
+            } else if index.is_ordered() {
+                key.clone_from(&prefixes[at]);
+                value.clear();
+                row::append_index_entry(table, index, &row, (&mut key, &mut value))?;
+                writer.push(at, (&key, None), count)?;
+            } else {
+                for entry in entries(table, index, &row)? {
+                    writer.push(at, (&entry.key, None), count)?;
+                    unchecked += 1;
+                }
             }
         }
-        count += 1;
-        if held.grow(bytes).is_err() || run.shared.pool.should_spill(held.bytes()) {
-            deleter.delete_sorted(std::mem::take(&mut deferred), run).await?;
-            held.clear();
+        (count, unchecked) = (count + 1, unchecked + 1);
+        if unchecked >= CHECKED_KEYS {
+            unchecked = 0;
+            // The first intent ends the scan's pushdown, so hold the deletions back if possible.
+            writer.limit_memory(run.txn, run.ctx.eval.interrupt).await?;
         }
     }
-    deleter.delete_sorted(deferred, run).await?;
+    writer.finish(run.txn, run.ctx.eval.interrupt).await?;
     Ok(count)
-}
-
-/// Counts the buffered deletions, and sends them in the background.
-#[derive(Default)]
-struct Deleter {
-    keys: usize,
-    bytes: usize,
-    has_sent: bool,
-}
-
-impl Deleter {
-    async fn delete(&mut self, key: Bytes, run: &mut Run<'_>) -> SqlResult<()> {
-        (self.keys, self.bytes) = (self.keys + 1, self.bytes + key.len());
-        run.txn.delete(key).or_sql()?;
-        // A statement that fits the buffer may still commit in one phase.
-        let (keys, bytes) = run.txn.room();
-        if self.keys >= keys || self.bytes >= bytes || self.has_sent && self.keys >= SENT_KEYS {
-            *self = Deleter { has_sent: true, ..Deleter::default() };
-            run.txn.send_buffered().await.or_sql()?;
-            // Otherwise the sending task may wait on this thread until the next buffer is full.
-            run.ctx.eval.interrupt.give_way().await?;
-        }
-        Ok(())
-    }
-
-    async fn delete_sorted(&mut self, mut keys: Vec<Bytes>, run: &mut Run<'_>) -> SqlResult<()> {
-        keys.sort_unstable();
-        for key in keys {
-            self.delete(key, run).await?;
-        }
-        Ok(())
-    }
 }

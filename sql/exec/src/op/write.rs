@@ -1,12 +1,13 @@
 //! The operator for INSERT, UPDATE, DELETE and MERGE. It writes its input in batches.
 
-use sql_plan::Node;
+use sql_catalog::descriptor::IndexDescriptor;
+use sql_plan::{Node, node};
 use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 
 use super::{Input, bulk_delete};
 use crate::batch::Batch;
-use crate::bulk::Load;
+use crate::bulk::{Load, SortedWriter};
 use crate::context::Run;
 use crate::write::{WriteResult, input_of, try_delete_range};
 
@@ -39,7 +40,7 @@ impl Write {
     ) -> SqlResult<Option<Batch>> {
         if self.done.is_none() {
             let mut written = WriteResult::new(run);
-            let mut may_erase = true;
+            let (mut may_erase, mut may_defer) = (true, true);
             run.begin_write(node).await?;
             let singly = run.shared.pace.writes_singly(node, input_of(node)?);
             let most = if singly { 1 } else { batch_rows(node) };
@@ -66,7 +67,13 @@ impl Write {
                 if !more {
                     break;
                 }
+                if may_defer && shared.pending.has_written_through() {
+                    may_defer = false;
+                    defer_indexes(node, run);
+                }
+                run.shared.pending.limit_deferred(run.txn, run.ctx.eval.interrupt).await?;
             }
+            run.shared.pending.send_deferred(run.txn, run.ctx.eval.interrupt).await?;
             run.end_write(node).await?;
             self.done = Some(written);
         }
@@ -111,6 +118,29 @@ impl Write {
         written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
         end
     }
+}
+
+/// Lets a statement that has flushed its writes sort the further entries of secondary indexes. Each
+/// flush would otherwise scatter them over the whole index.
+fn defer_indexes(node: &Node, run: &mut Run<'_>) {
+    let (Node::Insert(node::Insert { table, leaves: None, .. })
+    | Node::Update(node::Update { table, leaves: None, .. })
+    | Node::Delete(node::Delete { table, leaves: None, .. })
+    | Node::Merge(node::Merge { table, leaves: None, .. })) = node
+    else {
+        return;
+    };
+    // Another write of the statement, or code that it calls, may look for any entry.
+    if run.shared.has_ctes || run.shared.pending.is_touched() || run.shared.pending.has_entries() {
+        return;
+    }
+    // Only a DELETE checks no unique key (W2 of `write`).
+    let is_unread = |index: &&IndexDescriptor| {
+        let is_checked = index.unique && !matches!(node, Node::Delete(_));
+        index.is_ordered() && !index.is_exclusion() && !is_checked && !table.holds_rows(index)
+    };
+    let indexes = table.indexes.iter().filter(is_unread).map(|index| (index, false));
+    run.shared.pending.defer(SortedWriter::new(table, indexes, &run.shared.pool));
 }
 
 /// Returns the rows of a batch. A row may have thousands of entries in an inverted index, and the

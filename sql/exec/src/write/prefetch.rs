@@ -39,17 +39,12 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
             prefetch_conflicts(run, table, conflict, rows).await
         }
-        // A scan yields each row once, and nothing else in the statement writes.
-        Node::Delete(node::Delete { input, .. })
-            if matches!(**input, Node::Scan(_))
-                && !run.shared.has_ctes
-                && !run.shared.pending.is_touched() =>
-        {
-            Ok(())
-        }
+        Node::Delete(node::Delete { input, .. }) if yields_rows_once(input, run) => Ok(()),
         Node::Delete(node::Delete { table, .. }) => prefetch_written(run, table, rows).await,
-        Node::Update(node::Update { table, assignments, .. }) => {
-            prefetch_written(run, table, rows).await?;
+        Node::Update(node::Update { table, input, assignments, .. }) => {
+            if !yields_rows_once(input, run) {
+                prefetch_written(run, table, rows).await?;
+            }
             if rows.len() < 2 {
                 return Ok(());
             }
@@ -59,6 +54,11 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Merge(node::Merge { table, .. }) => prefetch_written(run, table, rows).await,
         _ => Ok(()),
     }
+}
+
+/// True if the input is a scan, which yields each row once, and nothing else in the statement writes.
+fn yields_rows_once(input: &Node, run: &Run<'_>) -> bool {
+    matches!(input, Node::Scan(_)) && !run.shared.has_ctes && !run.shared.pending.is_touched()
 }
 
 /// Prefetches for inserted rows that are routed to leaf tables.

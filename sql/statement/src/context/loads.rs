@@ -1,6 +1,7 @@
-//! Loads: large INSERT and COPY statements into an empty table, which ingest their rows.
+//! Loads: large INSERT and COPY statements. A load into a table in use writes sorted runs of intents
+//! (`sql_exec::bulk::Inserter`). A load into an empty table ingests its rows.
 //!
-//! A load fills staged indexes (`sql_schema::staging`) and takes no lock on the table. It is then
+//! The latter fills staged indexes (`sql_schema::staging`) and takes no lock on the table. It is then
 //! *pending* until its transaction applies it in one of two ways:
 //!
 //! | Way | When |
@@ -13,7 +14,7 @@
 //! - L2. Publishing locks the table until the transaction ends. It therefore waits for the commit,
 //!   a schema change or ANALYZE, unless others cannot use the table anyway.
 //! - L3. Nothing reads the table's new rows while a load runs: statements with triggers, volatile
-//!   user-defined functions or constraints that query the table use intents.
+//!   user-defined functions or constraints that query the table go row by row.
 //! - L4. Publishing reads that the table is empty, and the commit validates that read.
 
 use std::sync::{Arc, OnceLock};
@@ -21,7 +22,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_exec::bulk::{self, BulkWriter, Load, Stager};
+use sql_exec::bulk::{self, BulkWriter, Inserter, Load, Phase, Stager};
 use sql_exec::store;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::pages::{Pages, snapshot};
@@ -30,7 +31,7 @@ use sql_schema::staging::Staging;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy};
+use txn::db::{RowLock, Savepoint, Txn, TxnOptions, WaitPolicy};
 use txn::mvcc::Order;
 use txn::version::Gate;
 use txn::{Mutant, Timestamp};
@@ -62,25 +63,50 @@ struct Target {
     table: Arc<TableDescriptor>,
     pool: Pool,
     staging: OnceLock<Arc<Staging>>,
+    /// The statement reads tables between its writes, which must be hidden from it.
+    reads_tables: bool,
+    /// The savepoint that hides them.
+    hidden_since: OnceLock<Savepoint>,
+}
+
+impl Target {
+    /// Returns a writer for staged indexes, if the table is empty and in one piece.
+    async fn try_stage(&self, txn: &mut Txn) -> SqlResult<Option<BulkWriter>> {
+        let Target { engine, table, pool, .. } = self;
+        if !looks_empty(txn, table).await? {
+            return Ok(None);
+        }
+        let ids: Vec<_> = table.indexes.iter().map(|index| index.id).collect();
+        for id in &ids {
+            // Staged indexes would lose the boundaries that SPLIT AT has set.
+            if engine.db.ranges(row::index_span(table.place(), *id)).await.or_sql()?.len() > 1 {
+                return Ok(None);
+            }
+        }
+        let staging = Staging::begin(&engine.leases, table, ids).await?;
+        let Staging { table, staged, .. } = &**self.staging.get_or_init(|| staging);
+        Ok(Some(BulkWriter::new(&engine.db, table.clone(), staged, pool.clone())))
+    }
 }
 
 impl Stager for Target {
-    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Option<BulkWriter>>> {
+    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Phase>> {
         Box::pin(async move {
-            let Target { engine, table, pool, .. } = self;
-            if !looks_empty(txn, table).await? {
-                return Ok(None);
+            if let Some(writer) = self.try_stage(txn).await? {
+                return Ok(Phase::Ingesting(Box::new(writer)));
             }
-            let ids: Vec<_> = table.indexes.iter().map(|index| index.id).collect();
-            for id in &ids {
-                // Staged indexes would lose the boundaries that SPLIT AT has set.
-                if engine.db.ranges(row::index_span(table.place(), *id)).await.or_sql()?.len() > 1 {
-                    return Ok(None);
-                }
+            if !txn.version().is_active(Gate::WriteRuns)
+                || !self.table.layout.change_logs.is_empty()
+                || !self.table.indexes.iter().all(IndexDescriptor::is_ordered)
+            {
+                return Ok(Phase::Intents);
             }
-            let staging = Staging::begin(&engine.leases, table, ids).await?;
-            let Staging { table, staged, .. } = &**self.staging.get_or_init(|| staging);
-            Ok(Some(BulkWriter::new(&engine.db, table.clone(), staged, pool.clone())))
+            if self.reads_tables {
+                let savepoint = txn.savepoint().or_sql()?;
+                self.hidden_since.get_or_init(|| savepoint);
+                txn.pin();
+            }
+            Ok(Phase::Inserting(Box::new(Inserter::new(self.table.clone(), &self.pool))))
         })
     }
 }
@@ -120,6 +146,9 @@ impl Loader {
             table: table.clone(),
             pool: cx.memory(),
             staging: OnceLock::new(),
+            // COPY runs each batch as a statement of one row.
+            reads_tables: !sql_exec::is_single_row(plan),
+            hidden_since: OnceLock::new(),
         });
         Some(Loader { load: Some(Load::new(target.clone(), threshold)), target })
     }
@@ -136,7 +165,13 @@ impl Loader {
         plan: &Plan,
         params: &[Datum],
     ) -> SqlResult<u64> {
-        let count = match cx.execute(params, plan, RunMode::Load(&mut self.load)).await {
+        let result = cx.execute(params, plan, RunMode::Load(&mut self.load)).await;
+        if let Some(savepoint) = self.target.hidden_since.get() {
+            cx.open.txn.unpin();
+            // This fails only if the transaction has, which its next use reports.
+            let _ = cx.open.txn.release(*savepoint);
+        }
+        let count = match result {
             Ok(RunResult::Count(count)) => count,
             Ok(_) => return Err(SqlError::internal("expected a row count")),
             Err(error) => return Err(self.first_error(cx, error).await.1),
@@ -156,8 +191,13 @@ impl Loader {
         rows: &[Row],
     ) -> Result<u64, (usize, SqlError)> {
         let count = cx.run_each(plan, rows, &mut self.load).await;
-        cx.open.constraints.loading = self.target.staging.get().map(|staging| staging.table.id);
+        let is_loading = matches!(self.phase(), Some(Phase::Ingesting(_) | Phase::Inserting(_)));
+        cx.open.constraints.loading = is_loading.then_some(self.target.table.id);
         count
+    }
+
+    fn phase(&mut self) -> Option<&mut Phase> {
+        self.load.as_mut().map(|load| &mut load.phase)
     }
 
     /// Returns the error to report for a statement that failed with `error`. An earlier row may
@@ -169,23 +209,33 @@ impl Loader {
     ) -> LoadError {
         cx.open.constraints.loading = None;
         let is_of_row = matches!(error.state.as_str().get(..2), Some("22" | "23"));
-        if let Some(writer) = self.load.as_mut().and_then(|load| load.writer())
-            && is_of_row
-            && writer.may_have_duplicate()
-            && let Ok(Err(first)) = writer.finish(&mut cx.open.txn, cx.session.interrupt).await
-        {
-            let error = duplicate(cx, &self.target.table, &first.index, &first.row).await;
-            return (Some(first.number), error);
-        }
-        (None, error)
+        let (txn, interrupt) = (&mut cx.open.txn, cx.session.interrupt);
+        let first = match self.phase().filter(|_| is_of_row) {
+            Some(Phase::Ingesting(writer)) if writer.may_have_duplicate() => {
+                writer.finish(txn, interrupt).await.ok().and_then(Result::err).map(|first| *first)
+            }
+            Some(Phase::Inserting(inserter)) => {
+                inserter.first_duplicate(txn, interrupt).await.ok().flatten()
+            }
+            _ => None,
+        };
+        let Some(first) = first else { return (None, error) };
+        (Some(first.number), duplicate(cx, &self.target.table, &first.index, &first.row).await)
     }
 
-    /// Ingests the remaining rows, checks uniqueness and makes the load pending.
+    /// Writes the remaining rows and checks uniqueness. Makes an ingested load pending.
     pub async fn finish(mut self, cx: &mut StatementContext<'_>) -> Result<(), LoadError> {
         cx.open.constraints.loading = None;
-        let writer = self.load.as_mut().and_then(|load| load.writer());
-        let (Some(writer), Some(staging)) = (writer, self.target.staging.get()) else {
-            return Ok(());
+        let target = self.target.clone();
+        let (writer, staging) = match (self.phase(), target.staging.get()) {
+            (Some(Phase::Ingesting(writer)), Some(staging)) => (writer, staging),
+            (Some(Phase::Inserting(inserter)), _) => {
+                let first = inserter.finish(&mut cx.open.txn, cx.session.interrupt).await;
+                let Some(first) = first.map_err(|error| (None, error))? else { return Ok(()) };
+                let error = duplicate(cx, &target.table, &first.index, &first.row).await;
+                return Err((Some(first.number), error));
+            }
+            _ => return Ok(()),
         };
         let written = match cx.open.txn.mutation(Mutant::LoadPublishedEarly) {
             true => Ok(Ok(cx.session.engine.env.clock.now())),

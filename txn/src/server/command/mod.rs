@@ -17,6 +17,7 @@ mod modify_row;
 mod process_scan;
 mod push_txn;
 mod put;
+mod put_run;
 mod query_txn;
 mod query_writes;
 mod recover;

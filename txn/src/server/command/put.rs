@@ -15,12 +15,21 @@ use kv::mutant::Mutant;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use super::{BatchContext, Command};
-use crate::api::{ErrorKind, LOCK_LOST, LockStrength, Put, Response};
+use crate::api::{ErrorKind, HeldLock, LOCK_LOST, LockStrength, Put, Response};
 use crate::mvcc::{self, Intent, intent};
 use crate::server::evaluation::{
     Conflict, Evaluation, Mode, NewVersion, Stop, error, refresh_failed,
 };
 use crate::server::plan::Plan;
+
+/// Returns the strength with which a write waits. The removal of a key must wait for FOR KEY SHARE
+/// even if its own lock was lost, or was never taken.
+pub(super) fn write_strength(is_removal: bool, lock: Option<HeldLock>) -> LockStrength {
+    match is_removal || lock.is_some_and(|lock| lock.strength() == LockStrength::Update) {
+        true => LockStrength::Update,
+        false => Mode::WRITE.strength,
+    }
+}
 
 impl Put {
     /// Rejects writes on a nearly full disk, except system keys and, at `DiskStatus::Short`,
@@ -33,16 +42,6 @@ impl Put {
         }
         let message = format!("could not write rows: the disk of {node} is nearly full");
         Err(error(ErrorKind::DiskFull, Timestamp::ZERO, &message))
-    }
-
-    /// Returns the mode in which the write waits. The removal of a key must wait for FOR KEY SHARE
-    /// even if its own lock was lost, or was never taken.
-    fn mode(&self) -> Mode {
-        let held = self.lock.map(|lock| lock.strength());
-        match self.value.is_none() || held == Some(LockStrength::Update) {
-            true => Mode { strength: LockStrength::Update, ..Mode::WRITE },
-            false => Mode::WRITE,
-        }
     }
 
     /// Enforces I3 for a key that was last changed at `changed`, if it has a version.
@@ -77,7 +76,8 @@ impl Command for Put {
             evaluation.not_ended(txn)?;
         }
         self.fits_disk(evaluation.shortage)?;
-        let mode = self.mode();
+        let strength = write_strength(self.value.is_none(), self.lock);
+        let mode = Mode { strength, ..Mode::WRITE };
         if !evaluation.ahead.is_free(&self.key)
             && !evaluation.server.env.mutation(Mutant::WriteOverLocks)
             && !evaluation.server.locks.admits(&self.key, &txn.id, mode.strength, evaluation.place)

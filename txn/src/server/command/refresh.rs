@@ -97,7 +97,11 @@ impl Refresh {
         let whose = (&txn.id[..], evaluation.owners);
         let span = (&start[..], &end[..]);
         let dead = evaluation.server.dead.within(span, from);
-        match mvcc::refresh(snapshot, whose, (span, &dead), from, until)? {
+        let refreshed = match evaluation.server.newest.bound(evaluation.eval) <= from {
+            true => mvcc::refresh_unwritten(snapshot, whose, (span, &dead), from, until)?,
+            false => mvcc::refresh(snapshot, whose, (span, &dead), from, until)?,
+        };
+        match refreshed {
             Refreshed::Unchanged => {
                 // Record the read at its new timestamp, or a later write could slip below it and
                 // invalidate the refresh.

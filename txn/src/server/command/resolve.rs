@@ -9,10 +9,11 @@
 use bytes::Bytes;
 use kv::api::WriteBatch;
 use kv::clock::Timestamp;
+use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
-use crate::api::{Resolve, Response, TxnRecord};
+use crate::api::{Resolve, Response, Span, TxnRecord};
 use crate::mvcc::{self, Finished};
 use crate::server::evaluation::{Effect, Evaluation, Stop};
 use crate::server::plan::{Plan, check_id, check_ts};
@@ -22,6 +23,10 @@ use crate::server::records::answer;
 /// Size limit for a resolution command, since other commands queue behind it. A single key may
 /// exceed it.
 const RESOLVED_BYTES: usize = 2 << 20;
+/// Replaces that limit for a sorted run, which replicas ingest.
+const RUN_BYTES: usize = 12 << 20;
+/// Keys that are prefetched together.
+const WINDOW_KEYS: usize = 1_024;
 
 impl Command for Resolve {
     fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
@@ -33,7 +38,17 @@ impl Command for Resolve {
         plan.resolves += 1;
         plan.acts = plan.acts.max(Some(Timestamp::ZERO));
         plan.writes = true;
-        self.keys.iter().try_for_each(|key| plan.key(key, true))
+        if !self.is_run {
+            return self.keys.iter().try_for_each(|key| plan.key(key, true));
+        }
+        if !self.keys.is_sorted_by(|a, b| a < b) {
+            return Err("the keys of a run must ascend".into());
+        }
+        // One latch for many keys. It also covers the keys between them, until the run is applied.
+        self.keys.chunks(WINDOW_KEYS).try_for_each(|keys| {
+            let (start, end) = (keys[0].clone(), successor(&keys[keys.len() - 1]));
+            plan.span(&Span { start, end }, true)
+        })
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
@@ -45,8 +60,14 @@ impl Command for Resolve {
             evaluation.effects.push(Effect::RollBack { id, keys, numbers });
             return Ok(Response::default());
         }
-        let resolved =
-            evaluation.resolve(&self.txn_id, Finished::of_resolution(self), &self.keys)?;
+        if self.is_run {
+            // The resolution cannot yield.
+            evaluation.server.env.tasks.hand_over();
+            evaluation.batch.prefer_runs();
+        }
+        let limit = if self.is_run { RUN_BYTES } else { RESOLVED_BYTES };
+        let finished = Finished::of_resolution(self);
+        let resolved = evaluation.resolve(&self.txn_id, finished, &self.keys, limit)?;
         // Keys that did not fit still have intents, so their waiters stay blocked.
         let keys = self.keys[..resolved].to_vec();
         evaluation.effects.push(Effect::Release { id: self.txn_id.clone(), keys });
@@ -56,25 +77,29 @@ impl Command for Resolve {
 }
 
 impl Evaluation<'_> {
-    /// Resolves latched keys until the command is full, and returns their number.
-    pub(super) fn resolve(
+    /// Resolves latched keys until the command has `limit` bytes, and returns their number.
+    fn resolve(
         &mut self,
         id: &Bytes,
         mut finished: Finished,
         keys: &[Bytes],
+        limit: usize,
     ) -> Result<usize, Stop> {
         if self.server.env.mutation(Mutant::UndoneWritesCommitted) {
             finished.ignored.clear();
         }
         let mut resolved = keys.len();
-        let mut ahead = Window::over(&self.eval.snapshot, keys.iter())?;
+        let mut ahead = Window::default();
         for (at, key) in keys.iter().enumerate() {
+            if at % WINDOW_KEYS == 0 {
+                ahead = Window::over(&self.eval.snapshot, keys[at..].iter().take(WINDOW_KEYS))?;
+            }
             let mut changes = WriteBatch::default();
             if !mvcc::resolve(
                 &self.eval.snapshot,
                 &mut changes,
                 key,
-                ahead.find(key),
+                ahead.take(key),
                 id,
                 &finished,
             )? && !self.server.locks.is_replicated(key, id)
@@ -82,7 +107,7 @@ impl Evaluation<'_> {
                 continue;
             }
             // The first key always fits, so that each command makes progress.
-            if !self.batch.is_empty() && self.batch.bytes() + changes.bytes() > RESOLVED_BYTES {
+            if !self.batch.is_empty() && self.batch.bytes() + changes.bytes() > limit {
                 resolved = at;
                 break;
             }
@@ -110,7 +135,7 @@ impl Evaluation<'_> {
         near: &[Bytes],
     ) -> Result<Response, Stop> {
         let finished = Finished::of_record(&record).expect("it was just finished");
-        let resolved = self.resolve(id, finished, near)?;
+        let resolved = self.resolve(id, finished, near, RESOLVED_BYTES)?;
         let mut keys = std::mem::take(&mut record.keys);
         if !record.spans.is_empty() {
             // A record with spans may not list these keys.

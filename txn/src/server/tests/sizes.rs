@@ -121,10 +121,12 @@ async fn spans_are_resolved_in_batches_without_touching_foreign_intents() {
     let (mut txn, mut other) = (TestTxn::new(&cluster, 1), TestTxn::new(&cluster, 2));
     txn.anchor("k0000");
     other.anchor("k0000x");
+    // Together they exceed the bytes of one batch.
+    let value = "v".repeat(4_500);
     for (n, at) in names(3_000).into_iter().enumerate() {
         let at = if n % 3 == 2 { at + "x" } else { at };
         let whose = if n % 3 == 2 { &mut other } else { &mut txn };
-        whose.send(&at, vec![put(&at, "v", n as u32 + 1)]).await.unwrap();
+        whose.send(&at, vec![put(&at, &value, n as u32 + 1)]).await.unwrap();
     }
     // A lock without an intent, and one beyond the spans.
     txn.lock("k0500y").await.unwrap();

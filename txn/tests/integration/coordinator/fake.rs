@@ -167,6 +167,7 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::CheckVersion(_) => "check",
         RequestKind::Ingest(_) => "ingest",
         RequestKind::Amend(_) => "amend",
+        RequestKind::PutRun(_) => "put run",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",
         RequestKind::Stage(_) => "stage",

@@ -25,6 +25,7 @@ mod large;
 mod lifetimes;
 mod passing;
 mod reads;
+mod runs;
 mod server;
 mod span_batches;
 mod waits;

@@ -170,6 +170,7 @@ impl State {
             | RequestKind::CheckVersion(_)
             | RequestKind::Ingest(_)
             | RequestKind::Amend(_)
+            | RequestKind::PutRun(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")
             }

@@ -1,0 +1,161 @@
+//! Writes that a caller has sorted. They bypass the buffer and go in flight at once
+//! ([`super::pipeline`]), under one sequence number.
+//!
+//! - S1. The buffer is sent first, so it never hides a later write.
+//! - S2. An insert that its run has not written is *unconfirmed*. [`Txn::confirm_inserts`] locks
+//!   and reads its key, and then either writes it or reports it as a duplicate. A transaction cannot
+//!   commit with an unconfirmed insert.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::keys::successor;
+
+use super::Txn;
+use super::error::TxnError;
+use super::pipeline::Inserts;
+use super::row_lock::RowLock;
+use crate::api::{MAX_VALUE_BYTES, Put};
+
+/// Unconfirmed inserts that are locked and read together.
+const CONFIRMED_KEYS: usize = 1_000;
+
+/// An insert whose key has a value.
+pub struct TakenKey {
+    /// Its position among the entries of [`Txn::insert_sorted`].
+    pub position: usize,
+    /// The key.
+    pub key: Bytes,
+    /// The value that was not written.
+    pub value: Bytes,
+}
+
+impl Txn {
+    /// Returns whether this many writes are enough for sorted runs, and the cluster accepts those.
+    pub fn sends_runs(&self, writes: usize) -> bool {
+        self.sender.sends_runs(writes)
+    }
+
+    /// Returns the keys and bytes that one call of [`Txn::write_sorted`] should have, if the
+    /// transaction has not locked those keys.
+    pub fn sorted_room(&self) -> (usize, usize) {
+        let config = &self.sender.config;
+        (config.flush_keys.max(config.memory.run_keys), config.flush_bytes)
+    }
+
+    /// Sends writes in the background. Their keys must strictly ascend, and a missing value
+    /// deletes. An error may come from an earlier flush.
+    #[kv::boxed]
+    pub async fn write_sorted(
+        &mut self,
+        writes: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<(), TxnError> {
+        let puts = self.prepare_sorted(writes).await;
+        if let Some(puts) = self.settle(puts)? {
+            self.send_in_background(puts, false);
+        }
+        Ok(())
+    }
+
+    /// Like [`Txn::write_sorted`], but writes only the keys that have no value.
+    /// [`Txn::confirm_inserts`] must follow before the next such call, and before any of the keys is
+    /// read or written.
+    #[kv::boxed]
+    pub async fn insert_sorted(&mut self, entries: Vec<(Bytes, Bytes)>) -> Result<(), TxnError> {
+        self.ensure_inserts_confirmed()?;
+        let writes = entries.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        let puts = self.prepare_sorted(writes).await;
+        let Some(puts) = self.settle(puts)? else { return Ok(()) };
+        let mut unconfirmed = Vec::new();
+        match self.sends_runs(puts.len()) {
+            true => self.send_in_background(puts.clone(), true),
+            false => unconfirmed = puts.to_vec(),
+        }
+        self.inserts = Some(Box::new(Inserts { puts, unconfirmed }));
+        Ok(())
+    }
+
+    /// Completes the last [`Txn::insert_sorted`], and returns its duplicates in key order (S2).
+    #[kv::boxed]
+    pub async fn confirm_inserts(&mut self) -> Result<Vec<TakenKey>, TxnError> {
+        self.ensure_open()?;
+        let taken = self.confirm_each_insert().await;
+        self.settle(taken)
+    }
+
+    async fn confirm_each_insert(&mut self) -> Result<Vec<TakenKey>, TxnError> {
+        let mut taken = Vec::new();
+        if self.inserts.is_some() {
+            self.await_pipelined_writes().await?;
+        }
+        let Some(Inserts { puts, mut unconfirmed }) = self.inserts.as_deref().cloned() else {
+            return Ok(taken);
+        };
+        unconfirmed.retain(|put| !self.state.is_undone(put.sequence));
+        for chunk in unconfirmed.chunks(CONFIRMED_KEYS) {
+            let keys: Vec<Bytes> = chunk.iter().map(|put| put.key.clone()).collect();
+            self.set_visible_sequence(None);
+            let read = self.read_keys(&keys, Some(RowLock::UPDATE), None).await?;
+            for (put, found) in chunk.iter().zip(read.values) {
+                // An unanswered delivery of the run may have written the key. It is written again,
+                // because only a response reveals the intent's timestamp.
+                let is_own = read.own.binary_search(&(put.key.clone(), put.sequence)).is_ok();
+                if found.is_none() || is_own {
+                    self.buffer.put(put.key.clone(), put.value.clone())?;
+                } else {
+                    let position = puts.partition_point(|other| other.key < put.key);
+                    let value = put.value.clone().unwrap_or_default();
+                    taken.push(TakenKey { position, key: put.key.clone(), value });
+                }
+                let (keys, bytes) = self.room();
+                if self.buffer.exceeds(keys, bytes) {
+                    self.confirm_all().await?;
+                    self.pipeline_buffer().await?;
+                }
+            }
+        }
+        // Clear this last, so that the commit fails if this future does or is dropped.
+        self.inserts = None;
+        Ok(taken)
+    }
+
+    /// Validates and numbers the writes, and waits until they may be sent. Returns `None` if there
+    /// are none.
+    async fn prepare_sorted(
+        &mut self,
+        writes: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<Option<Arc<[Put]>>, TxnError> {
+        self.ensure_writes()?;
+        for (key, value) in &writes {
+            super::check_key(key)?;
+            if let Some(value) = value.as_ref().filter(|value| value.len() > MAX_VALUE_BYTES) {
+                return Err(TxnError::RowTooLarge { bytes: value.len() });
+            }
+        }
+        if !writes.is_sorted_by(|a, b| a.0 < b.0)
+            || writes.iter().any(|(key, _)| self.buffer.is_withheld(key))
+        {
+            return Err(TxnError::Invalid("sorted writes are out of order or withheld".into()));
+        }
+        let Some((first, _)) = writes.first() else { return Ok(None) };
+        self.ready(first)?;
+        self.confirm_all().await?;
+        self.pipeline_buffer().await?;
+        self.await_pipelined_writes().await?;
+        let sequence = self.buffer.number_sent_writes()?;
+        self.requests.note_write();
+        self.hold(first);
+        let config = &self.sender.config;
+        for writes in writes.chunks(config.batch_requests.max(1)) {
+            let (first, last) = (&writes[0].0, &writes[writes.len() - 1].0);
+            self.sent_spans.insert(first.clone(), successor(last));
+        }
+        self.sent_spans.cover(&[], config);
+        self.flushed = true;
+        (self.state.meta.sequence, self.state.meta.keep) = (sequence, self.buffer.kept());
+        let put = |(key, value)| Put { key, value, sequence, lock: None };
+        let mut puts: Vec<Put> = writes.into_iter().map(put).collect();
+        self.locks.attach(&mut puts);
+        Ok(Some(puts.into()))
+    }
+}
