@@ -9,6 +9,9 @@
 //! - H2. A job's columns are committed, and writers fill them. The job computes a row's values only
 //!   if all are NULL, and builds the entries from stored values. A function that is wrongly marked
 //!   IMMUTABLE therefore cannot make an entry differ from its row.
+//! - H3. A writer may have read a row before a job amended it, and would then not delete the row's
+//!   entry. Only a job that repairs its entries from a change log may therefore amend. One that works
+//!   in batches rewrites the rows, unless its statement has stored the values while it excluded writers.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
@@ -18,16 +21,17 @@ use sql_rows::{OrSql, Row, row};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::Timestamp;
 use txn::api::Amend;
 use txn::db::Txn;
 use txn::version::Gate;
 
 use crate::change::{self, Table};
-use crate::{computed, rows};
+use crate::{computed, ingestion, rows};
 
 /// The first reserved ID (H1).
 const RESERVED: u16 = 0x8000;
+/// The most rows whose values a statement stores for its job, while writers wait (H3).
+const MAX_ROWS_BEFORE_JOB: usize = 10_000;
 /// The attempts of a job before it locks the rows that writers keep changing, and in all.
 const UNLOCKED_ATTEMPTS: usize = 2;
 const MAX_ATTEMPTS: usize = 5;
@@ -38,12 +42,26 @@ pub(crate) fn can_amend(txn: &Txn) -> bool {
 }
 
 /// Returns the hidden columns that hold an index's expressions and predicate.
-pub(crate) fn columns_of(table: &TableDescriptor, index: &IndexDescriptor) -> Vec<ColumnId> {
+fn columns_of(table: &TableDescriptor, index: &IndexDescriptor) -> Vec<ColumnId> {
     let is_computed = |id: &ColumnId| {
         let column = table.position(*id).map(|at| &table.columns[at]);
         column.is_some_and(|column| column.hidden && column.generated.is_some())
     };
     index.key.iter().map(|(id, _)| *id).filter(is_computed).collect()
+}
+
+/// Returns whether the statement that starts a job should call [`add_columns`] (H3).
+pub(crate) async fn precede_job(cx: &mut StatementContext<'_>, table: &Table) -> SqlResult<bool> {
+    Ok(can_amend(&cx.open.txn)
+        && !ingestion::is_worthwhile(cx, table).await?
+        && !rows::has_more_rows_than(&mut cx.open.txn, table, MAX_ROWS_BEFORE_JOB).await?)
+}
+
+/// Returns those of an index's hidden columns that its statement has not given to all rows.
+pub(crate) fn left_to_job(table: &TableDescriptor, index: &IndexDescriptor) -> Vec<ColumnId> {
+    let mut columns = columns_of(table, index);
+    columns.retain(|id| table.layout.stored(*id).0 < RESERVED);
+    columns
 }
 
 /// Gives all rows the columns that `new` adds to `old`, while the schema lock excludes writers.
@@ -101,23 +119,21 @@ async fn amend_all(
     Ok(())
 }
 
-/// Gives a job's `columns` to the rows that `source` has read (H2). Returns a timestamp at which
-/// they all have their values, and which the local clock has reached.
+/// Gives a job's `columns` to the rows that `source` has read (H2). All later snapshots on this node
+/// see the values.
 #[txn::boxed]
 pub(crate) async fn fill(
     cx: &mut StatementContext<'_>,
     (table, columns): (&Table, &[ColumnId]),
     mut source: Txn,
     mut found: Vec<(Bytes, Bytes)>,
-) -> SqlResult<Timestamp> {
-    let (engine, mut filled) = (cx.session.engine, Timestamp::ZERO);
+) -> SqlResult<()> {
+    let engine = cx.session.engine;
     for attempt in 1..=MAX_ATTEMPTS {
         let amends = amendments(cx, (table, columns), found).await?;
-        let (written, refused) = source.amend(amends).await.or_sql()?;
-        // The snapshot may have rows that another runner has amended.
-        filled = filled.max(written).max(source.read_ts());
+        let (_, refused) = source.amend(amends).await.or_sql()?;
         if refused.is_empty() {
-            return Ok(engine.env.clock.reach(filled).await);
+            return Ok(());
         }
         let keys: Vec<Bytes> = refused.into_iter().map(|amend| amend.key).collect();
         if attempt >= UNLOCKED_ATTEMPTS {

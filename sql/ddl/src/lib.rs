@@ -39,10 +39,11 @@ mod object_address;
 mod rights;
 mod rows;
 
-mod index_values;
 mod ingestion;
 mod recursion;
 pub mod zone;
+
+mod index_values;
 
 mod access;
 pub mod definition;

@@ -542,3 +542,28 @@ async fn a_first_child_keeps_an_earlier_lock_of_its_parent() {
         ok(changer, "rollback").await;
     }
 }
+
+/// The DELETE reads its rows while the job runs, and commits after the job has passed them.
+#[tokio::test(start_paused = true)]
+async fn a_slow_delete_leaves_no_entry_in_a_new_expression_index() {
+    for (threshold, delay) in [(0, 0), (0, 20), (0, 60), (50, 0), (50, 20), (50, 60)] {
+        let cluster = txn_testing::LocalCluster::new();
+        let node = super::engine(&cluster);
+        let [builder, user] = &mut *Box::new([super::session(&node), super::session(&node)]);
+        let setup = format!(
+            "create table t (id int primary key, n int); set ingest_threshold = {threshold};
+            insert into t select g, g from generate_series(1, 600) g"
+        );
+        ok(builder, &setup).await;
+        cluster.set_apply_delay(std::time::Duration::from_millis(5));
+        let delete = async {
+            pause(20 + delay).await;
+            ok(user, "delete from t where id = 590 and pg_sleep(n / 590) is not null").await;
+        };
+        let build = outcome(builder, "create index on t ((-n))", 60_000);
+        assert_eq!(tokio::join!(Box::pin(build), Box::pin(delete)).0, "00000");
+        ok(builder, "set enable_seqscan = off").await;
+        let found = ok(builder, "select count(n) from t where -n < -500").await;
+        assert_eq!(found[0], "99", "{threshold}, {delay}");
+    }
+}

@@ -11,7 +11,7 @@
 //!   handled by its writer.
 //! - U2. An index entry is written by a transaction that has locked its row, or whose commit depends
 //!   on its read of the row. The entry is therefore current, and overwrites no concurrent update.
-//!   The row has the index's expression values by then, or gets them in that transaction.
+//!   It also stores the row's expression values, unless the statement has (H3 of `index_values`).
 //! - U3. Another row's entry under a unique key is current, and so a true duplicate. Writers delete
 //!   only their own rows' entries from an index being built (`sql_exec::write`).
 //! - U4. Validation reads all rows at one timestamp after the first step. With a timestamp per
@@ -114,22 +114,16 @@ pub async fn write_batch(
     let mut beside = cx.session.engine.db.begin(TxnOptions::default());
     let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
     let transition = transition_of(job, &table);
-    let (indexes, mut columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
+    let (indexes, columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
         (Some(at), _) => {
-            (&table.building[at..=at], index_values::columns_of(&table, &table.building[at]))
+            (&table.building[at..=at], index_values::left_to_job(&table, &table.building[at]))
         }
         (None, Some(transition)) => {
             (&table.building[..], shadow_columns(transition).chain([MARK]).collect())
         }
         (None, None) => return Err(gone(job)),
     };
-    let keys: Vec<Bytes> = found.iter().map(|(key, _)| key.clone()).collect();
-    if transition.is_none() && !columns.is_empty() && index_values::can_amend(&cx.open.txn) {
-        let filled = index_values::fill(cx, (&table, &columns), beside, found).await?;
-        cx.open.txn.commit_after(filled);
-        cx.open.txn.catch_up().await.or_sql()?;
-        columns.clear();
-    }
+    let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
     let found = match waits || transition.is_some() || !columns.is_empty() {
         true => cx.open.txn.get_many_for_update(&keys).await.or_sql()?,
         false => read_beside_locks(&mut cx.open.txn, &keys).await?,

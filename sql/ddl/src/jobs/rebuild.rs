@@ -86,7 +86,7 @@ impl Recipe {
             return Some(Recipe { replaced, computed });
         }
         let index = &table.building[backfill::building_of(job, table)?];
-        let mut computed = index_values::columns_of(table, index);
+        let mut computed = index_values::left_to_job(table, index);
         if index_values::can_amend(txn) {
             computed.clear();
         }
@@ -167,7 +167,7 @@ impl Rebuild {
         table: &Table,
     ) -> SqlResult<bool> {
         let index = backfill::building_of(job, table).map(|at| &table.building[at]);
-        let columns = index.map(|it| index_values::columns_of(table, it)).unwrap_or_default();
+        let columns = index.map(|it| index_values::left_to_job(table, it)).unwrap_or_default();
         if columns.is_empty() || !index_values::can_amend(&cx.open.txn) {
             return Ok(true);
         }

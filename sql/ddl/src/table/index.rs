@@ -248,7 +248,8 @@ async fn key_of_parts(
             _ => error,
         }
     })?;
-    if !may_use_job || !online::needs_job(cx, &old).await? {
+    let has_job = may_use_job && online::needs_job(cx, &old).await?;
+    if !has_job || Box::pin(index_values::precede_job(cx, &old)).await? {
         let mut values = rows::values_of_rows(&old, &table)?;
         for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
             let text = column.generated.as_deref().unwrap_or_default();
@@ -258,7 +259,7 @@ async fn key_of_parts(
         let restriction = Restriction::begin(cx, old.rights.own.owner).await?;
         let owner = &mut cx.as_role(Some(restriction.role()));
         // Ingestion is faster, but moves the rows to a span where other readers would not find them.
-        if owner.open.catalog.has_exclusive_use(old.id) {
+        if !has_job && owner.open.catalog.has_exclusive_use(old.id) {
             let source = crate::xmin::carry(&owner.open.txn, &old, &mut values);
             ingestion::rewrite(owner, &source, &mut table, values).await?;
         } else {
