@@ -87,14 +87,17 @@ impl Recipe {
         }
         let index = &table.building[backfill::building_of(job, table)?];
         let mut computed = index_values::left_to_job(table, index);
+        // Another build may be reading the rows, or may overwrite their amendments.
+        if !computed.is_empty() && table.building.len() > 1 {
+            return None;
+        }
         if index_values::can_amend(txn) {
             computed.clear();
         }
         // Without amendments, the job copies the rows to give them the values of index expressions.
-        // Another build may be reading those rows.
         replaced.extend((!computed.is_empty()).then(|| table.primary_id()));
         replaced.push(index.id);
-        (computed.is_empty() || table.building.len() == 1).then_some(Recipe { replaced, computed })
+        Some(Recipe { replaced, computed })
     }
 }
 
