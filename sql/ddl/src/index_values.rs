@@ -21,8 +21,8 @@ use sql_rows::{OrSql, Row, row};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::api::Amend;
-use txn::db::Txn;
+use txn::api::{Amend, MAX_VALUE_BYTES};
+use txn::db::{Txn, TxnError};
 use txn::version::Gate;
 
 use crate::change::{self, Table};
@@ -173,7 +173,12 @@ async fn amendments(
     // An absent column reads as NULL, so the rows outside a partial index stay as they are.
     for ((key, value), row) in entries.into_iter().zip(rows).filter(|(_, row)| !is_empty(row)) {
         let values: Vec<Datum> = places.iter().map(|at| row[*at].clone()).collect();
-        amends.push(Amend::new(key, &value, row::with_columns(&value, &stored, &values)?));
+        let amended = row::with_columns(&value, &stored, &values)?;
+        // Its amendment would be refused at every attempt.
+        if amended.len() > MAX_VALUE_BYTES {
+            return Err(TxnError::RowTooLarge { bytes: amended.len() }).or_sql();
+        }
+        amends.push(Amend::new(key, &value, amended));
     }
     Ok(amends)
 }
