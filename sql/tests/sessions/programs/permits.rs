@@ -28,8 +28,8 @@ async fn two_nodes() -> (Arc<LocalCluster>, Arc<SqlEngine>, Session) {
 /// Prepares a query as `q`, and repeats it until it has a permit.
 async fn warm_up(client: &mut Session, query: &str) {
     client.close_statement("q");
-    client.parse("q", query, &[]).await.unwrap();
-    client.sync().await.unwrap();
+    client.parse("q", query, &[]).await.expect("accepted");
+    client.sync().await.expect("accepted");
     for _ in 0..4 {
         pause(10).await;
         assert_eq!(execute(client, "q", 1).await[1], "SELECT 1", "{query}");
