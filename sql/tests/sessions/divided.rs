@@ -315,7 +315,8 @@ async fn a_divided_build_reports_the_first_error_in_key_order() {
             (error.state.as_str(), error.detail.as_deref().unwrap_or("")),
             (expected, detail)
         );
-        assert!(world.invited() > 0);
+        // The coordinator computes the expression before it divides the scan.
+        assert_eq!(world.invited() > 0, expected == "23505");
         world.assert_clean().await;
     }
 }

@@ -141,7 +141,9 @@ impl SortedWriter {
     ) -> SqlResult<()> {
         loop {
             let bytes = self.indexes.iter().map(|index| index.sorter.bytes()).sum();
-            if !self.pool.should_spill(bytes) && self.held.set(bytes).is_ok() {
+            // The statement's next batch needs memory too.
+            let fits = bytes <= self.pool.buffer_limit() / 2 && !self.pool.should_spill(bytes);
+            if fits && self.held.set(bytes).is_ok() {
                 return Ok(());
             }
             let largest = (0..self.indexes.len()).max_by_key(|at| self.indexes[*at].sorter.bytes());

@@ -108,9 +108,9 @@ async fn observed_timestamps_are_the_first_of_each_node() {
     let log = std::mem::take(&mut world.state.lock().expect("no panic").log);
     let seen: Vec<Vec<u64>> =
         log.iter().map(|(_, batch)| batch.observed.iter().map(|o| o.node_id).collect()).collect();
-    assert_eq!(seen, [vec![99], vec![1, 99], vec![1, 2, 99], vec![1, 2, 99]]);
-    assert_eq!(log[3].1.observed[2].ts, begun);
-    assert_eq!(log[2].1.observed[0], log[3].1.observed[0]);
+    assert_eq!(seen, [vec![99], vec![99, 1], vec![99, 1, 2], vec![99, 1, 2]]);
+    assert_eq!(log[3].1.observed[0].ts, begun);
+    assert_eq!(log[2].1.observed[1], log[3].1.observed[1]);
     assert!(log.iter().all(|(_, batch)| batch.observed_ts == 0));
     assert!(log[0].1.can_forward && !log[1].1.can_forward);
 }
