@@ -22,8 +22,10 @@ const ZONES: u64 = 3;
 /// Longest pause between two operations of a client.
 const REST: Duration = Duration::from_millis(800);
 
-/// Expected errors: a change that has been made already, a pending detach, or a violated domain.
-pub(super) const REFUSALS: &[&str] = &["42P01", "42809", "42710", "22023", "55000", "23514"];
+/// Expected errors: a change that has been made already, a pending detach, a violated domain, or
+/// a partition that lacks the constraint which its parent gained while it was detached.
+pub(super) const REFUSALS: &[&str] =
+    &["42P01", "42809", "42710", "22023", "55000", "23514", "42804"];
 
 /// The setup SQL.
 pub(super) const CREATION: [&str; 11] = [
