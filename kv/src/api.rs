@@ -71,6 +71,11 @@ impl RangeSnapshot {
         RangeSnapshot { spans, ..self }
     }
 
+    /// True iff `key` lies within the declared span, and may therefore be read.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.start <= key && key < &self.end[..]
+    }
+
     /// Counts the span entries of the entire range.
     pub fn span_entries(&self) -> usize {
         self.spans.len()
@@ -99,7 +104,7 @@ impl RangeSnapshot {
         key: &[u8],
         suffix: &[u8],
     ) -> Result<Option<Bytes>, EngineError> {
-        assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+        assert!(self.covers(key), "read of an undeclared key");
         keys::with_engine_key(space, key, suffix, |key| self.engine.get(key))
     }
 
@@ -116,7 +121,7 @@ impl RangeSnapshot {
         let (mut one, mut all) = (Vec::new(), Vec::new());
         let mut places = Vec::with_capacity(wanted.len());
         for &key in wanted {
-            assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+            assert!(self.covers(key), "read of an undeclared key");
             keys::engine_key_into(space, key, &mut one);
             places.push(all.len()..all.len() + one.len());
             all.extend_from_slice(&one);
@@ -135,7 +140,7 @@ impl RangeSnapshot {
         key: &[u8],
         from_suffix: &[u8],
     ) -> impl Iterator<Item = Result<(Bytes, Bytes), EngineError>> + use<'s> {
-        assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+        assert!(self.covers(key), "read of an undeclared key");
         let low = keys::engine_key(space, key, from_suffix);
         let high = keys::engine_key(space, &keys::successor(key), &[]);
         self.entries(low..high).map(|entry| entry.map(|(_, suffix, value)| (suffix, value)))

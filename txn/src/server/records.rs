@@ -57,7 +57,8 @@ impl Evaluation<'_> {
         let is_refused = mode.is_some_and(|mode| mode.is_async)
             // The batch's first lock has passed this check.
             && self.owner.is_none()
-            && self.eval.descriptor.contains_key(&txn.anchor)
+            // The first lock chooses the anchor. A later one cannot read the record, and relies on A5.
+            && self.eval.snapshot.covers(&txn.anchor)
             && creation(txn.min_ts) == Creation::Refused
             && creation(self.now.raw()) == Creation::Allowed
             && record::get(&self.eval.snapshot, &txn.anchor, &txn.id)?.is_none();

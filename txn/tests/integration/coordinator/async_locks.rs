@@ -377,3 +377,15 @@ async fn a_first_lock_under_a_lease_that_is_newer_than_the_transaction_excludes_
         assert_eq!(get(&db, "a").await, 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_later_lock_on_the_range_of_the_anchor_is_granted_after_a_lease_change() {
+    let (cluster, db) = start(None).await;
+    set(&db, "b", Some(1)).await;
+    let mut txn = block(&db, &[("a", RowLock::UPDATE)]).await;
+    cluster.change_lease(b"a");
+    txn.begin_statement().await.unwrap();
+    txn.get_for_update("b".into()).await.unwrap();
+    commit(txn, &["a", "b"]).await.unwrap();
+    assert_eq!((get(&db, "a").await, get(&db, "b").await), (2, 2));
+}
