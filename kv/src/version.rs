@@ -81,6 +81,7 @@ gates! {
     CopiedValues = 3, "log entries that refer to stored values";
     Amendments = 3, "index values that are added to locked rows";
     WriteRuns = 3, "large changes as sorted runs";
+    LogicalReplication = 3, "publications, replica identities and replication slots";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 
