@@ -180,6 +180,8 @@ fn a_copy_of_other_bytes_is_reported_and_never_read() {
 #[test]
 fn short_entries_that_copy_large_values_do_not_share_a_batch() {
     let (mut replica, large) = (Replica::new(None), Bytes::from(vec![1; 1 << 20]));
+    // The engine rewrites its journal at three times this size, which the test stays below.
+    replica.apply(&[insert("ballast", vec![1; 4 << 20].into())]);
     let names = ["a", "b", "c"];
     replica.apply(&names.map(|key| insert(key, large.clone())));
     let deletions = names.map(|key| replace(key, large.clone(), "gone".into()));

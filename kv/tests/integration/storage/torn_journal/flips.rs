@@ -52,10 +52,10 @@ fn write(engine: &FjallEngine, changes: impl IntoIterator<Item = (u16, Option<By
     engine.apply(batch).unwrap();
 }
 
-/// Flushes the memtable, and then writes a table with one key.
-fn ingest(engine: &FjallEngine, number: u16, value: &[u8]) {
+/// Flushes the memtable, and then writes a table with these keys.
+fn ingest(engine: &FjallEngine, numbers: Range<u16>, value: &[u8]) {
     let (mut run, mut batch) = (RunBuilder::default(), EngineBatch::default());
-    run.push(&number.to_be_bytes(), value);
+    numbers.for_each(|number| run.push(&number.to_be_bytes(), value));
     batch.push_bulk(BulkOp::Ingest { run: run.finish().unwrap(), value_prefix: Bytes::new() });
     batch.mark_bulk_load();
     let tables = engine.stats().tables;
@@ -116,7 +116,7 @@ fn every_flipped_byte_of_a_journal_or_a_manifest_is_noticed_or_harmless() {
     let engine = open(store.path()).unwrap();
     let mut states = Vec::new();
     write(&engine, [(1, Some("a".into())), (2, Some("b".into()))]);
-    ingest(&engine, 1, b"ingested");
+    ingest(&engine, 1..2, b"ingested");
     states.push(contents(&engine).unwrap());
     // The last three batches have no link.
     let changes = [(2, ""), (3, "c"), (3, "d"), (4, "e"), (3, "f"), (4, "")];
@@ -154,10 +154,10 @@ fn every_flipped_byte_of_a_journal_or_a_manifest_is_noticed_or_harmless() {
 fn layered() -> (tempfile::TempDir, Model, PathBuf) {
     let store = tempfile::tempdir().unwrap();
     let (engine, mut numbers) = (open(store.path()).unwrap(), Numbers(3));
-    write(&engine, (0..200).map(|number| (number, Some("old".into()))));
-    ingest(&engine, 300, b"");
+    // With a fourth table, a compaction could replace the table before a slow test damages it.
+    ingest(&engine, 0..200, b"old");
     write(&engine, (0..200).map(|number| (number, (number % 3 > 0).then(|| numbers.bytes(40)))));
-    ingest(&engine, 301, b"");
+    ingest(&engine, 301..302, b"");
     let model = contents(&engine).unwrap();
     drop(engine);
     let table = files(&store.path().join("keyspaces/1/tables")).remove(0);
