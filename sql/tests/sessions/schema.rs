@@ -366,8 +366,13 @@ async fn a_build_that_is_cancelled_is_undone() {
     let (mut one, mut two) = (session(&here), session(&there));
     large(&mut one).await;
     ok(&mut two, "begin; select * from t where a = 1").await;
-    // Its build waits for this row.
-    let lock = lock_row(&cluster, &mut one, 1300).await;
+    // Its build waits for this row's writer. It would pass a lock, and then wait in its commit.
+    let oid = ok(&mut one, "select 't'::regclass::oid").await[0].parse().unwrap();
+    let mut key = index_prefix(DatabaseId::FIRST.place(TableId(oid)), FIRST_INDEX);
+    encode_key_datum(&mut key, SqlType::Int4, &Datum::Int4(1300), false).unwrap();
+    let mut lock = lock_row(&cluster, &mut one, 1300).await;
+    lock.delete(key.into()).unwrap();
+    lock.send_buffered().await.unwrap();
     ok(&mut one, "set statement_timeout = '4s'").await;
     let (built, ()) = futures::join!(run(&mut one, "create index t_b on t (b)"), async {
         pause(1_000).await;

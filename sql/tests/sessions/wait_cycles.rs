@@ -107,12 +107,13 @@ async fn a_cycle_through_a_job_and_an_advisory_lock_has_one_victim() {
     let index = "create index on t ((case n when 1 then slow(n) end))";
     let rewrite = "alter table t alter n type text using case n when 1 then slow(n) end";
     let mut failures = Vec::new();
-    // The first case needs a row in the job's second batch.
+    // The first case needs a row in the job's second batch. With fewer rows, the statement would
+    // compute the index's expression before its job.
     for (rows, threshold, change, obstacle, ways) in [
-        (510, 0, index, "select from t where id = 510 for update", &[false][..]),
-        (110, 0, index, "insert into t values (0)", &[true, false]),
-        (110, 0, index, "grant select on t to public", &[true]),
-        (110, 0, index, "lock t", &[false]),
+        (10_010, 0, index, "select from t where id = 510 for update", &[false][..]),
+        (10_010, 0, index, "insert into t values (0)", &[true, false]),
+        (10_010, 0, index, "grant select on t to public", &[true]),
+        (10_010, 0, index, "lock t", &[false]),
         (110, 0, rewrite, "select from t", &[true]),
         (110, 50, index, "insert into t values (0)", &[true]),
         (110, 50, rewrite, "select from t", &[false]),

@@ -57,7 +57,7 @@ impl Evaluation<'_> {
         let is_refused = mode.is_some_and(|mode| mode.is_async)
             // The batch's first lock has passed this check.
             && self.owner.is_none()
-            // The first lock chooses the anchor. A later one cannot read the record, and relies on A5.
+            // The first lock chooses the anchor. A later one cannot read the record.
             && self.eval.snapshot.covers(&txn.anchor)
             && creation(txn.min_ts) == Creation::Refused
             && creation(self.now.raw()) == Creation::Allowed

@@ -77,7 +77,8 @@ async fn tpcb_on_three_nodes_waits_for_consensus_only_at_its_commit() {
             }
             waits.push(fastest.as_millis() / SYNC.as_millis());
         }
-        assert!(waits[1] <= waits[0] && waits[2] >= waits[1] + 4, "{waits:?}");
+        // The transaction locks three rows.
+        assert!(waits[1] <= waits[0] && waits[2] >= waits[1] + 3, "{waits:?}");
         cluster.stop().await;
     })
     .await;
