@@ -27,6 +27,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 
+use crate::apply_signal::ApplySignal;
 use crate::clock::Timestamp;
 use crate::engine::{EngineError, EngineSnapshot, FoundValue, Visit};
 use crate::failure::Failure;
@@ -70,6 +71,11 @@ impl RangeSnapshot {
         RangeSnapshot { spans, ..self }
     }
 
+    /// True iff `key` lies within the declared span, and may therefore be read.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.start <= key && key < &self.end[..]
+    }
+
     /// Counts the span entries of the entire range.
     pub fn span_entries(&self) -> usize {
         self.spans.len()
@@ -98,8 +104,8 @@ impl RangeSnapshot {
         key: &[u8],
         suffix: &[u8],
     ) -> Result<Option<Bytes>, EngineError> {
-        assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
-        self.engine.get(&keys::engine_key(space, key, suffix))
+        assert!(self.covers(key), "read of an undeclared key");
+        keys::with_engine_key(space, key, suffix, |key| self.engine.get(key))
     }
 
     /// Like [`EngineSnapshot::get_each`], with user keys, for a space without suffixes.
@@ -115,7 +121,7 @@ impl RangeSnapshot {
         let (mut one, mut all) = (Vec::new(), Vec::new());
         let mut places = Vec::with_capacity(wanted.len());
         for &key in wanted {
-            assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+            assert!(self.covers(key), "read of an undeclared key");
             keys::engine_key_into(space, key, &mut one);
             places.push(all.len()..all.len() + one.len());
             all.extend_from_slice(&one);
@@ -134,7 +140,7 @@ impl RangeSnapshot {
         key: &[u8],
         from_suffix: &[u8],
     ) -> impl Iterator<Item = Result<(Bytes, Bytes), EngineError>> + use<'s> {
-        assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+        assert!(self.covers(key), "read of an undeclared key");
         let low = keys::engine_key(space, key, from_suffix);
         let high = keys::engine_key(space, &keys::successor(key), &[]);
         self.entries(low..high).map(|entry| entry.map(|(_, suffix, value)| (suffix, value)))
@@ -196,14 +202,12 @@ impl RangeSnapshot {
         assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
         let mut key = Vec::new();
         let span = keys::engine_span(space, start, end);
-        self.engine.visit(
-            span,
-            reverse,
-            &mut |engine_key, value| match keys::decode_engine_key_into(engine_key, &mut key) {
-                Some([]) => visit(&key, value),
-                _ => Err(EngineError::Corrupt(format!("undecodable key {engine_key:?}"))),
-            },
-        )
+        self.engine.visit(span, reverse, &mut |engine_key, value| match keys::user_key(
+            engine_key, &mut key,
+        ) {
+            Some(key) => visit(key, value),
+            None => Err(EngineError::Corrupt(format!("undecodable key {engine_key:?}"))),
+        })
     }
 
     fn entries(
@@ -330,6 +334,16 @@ pub trait ProposalCallbacks: Send {
     fn required_term(&self) -> Option<u64> {
         None
     }
+    /// After [`Self::appended`], returns whether other transactions can use the time of the batch's
+    /// sync, which then must not block their thread (W3 of `store::writer`).
+    fn has_successors(&self) -> bool {
+        false
+    }
+    /// Returns whether only latches depend on [`Self::settled`] once the batch is acknowledged. A
+    /// request that meets them must then use [`Ranges::apply_signal`].
+    fn may_defer_apply(&self) -> bool {
+        false
+    }
     /// Signals that the batch will apply but is not yet visible. Called at most once, before the
     /// proposer is notified.
     fn certain(&mut self);
@@ -411,6 +425,10 @@ pub trait Ranges: Send + Sync {
     /// Returns true while bulk writers should wait for this node's compactions.
     fn is_congested(&self) -> bool {
         false
+    }
+    /// Returns the signal that ends the [deferral](ProposalCallbacks::may_defer_apply) of commits.
+    fn apply_signal(&self) -> Arc<ApplySignal> {
+        Arc::default()
     }
 
     /// Returns the range of the local replica that holds `key`.

@@ -8,9 +8,11 @@ use txn::api::{
     LockMode, PushTxn, Put, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
 };
 use txn::observer::{Evaluated, Outcome, TxnEvent};
+use txn::rows::Rows;
 
 use super::model::{Fate, Model, TxnId, time, txn_id};
 use super::paths::Path;
+use super::runs::writes_of;
 use super::span_map::{Span, bounds};
 use super::versions::{decide, fingerprint, surviving};
 use super::{Check, fault_free, locks, proposals};
@@ -181,7 +183,7 @@ fn answered(
                 let proposed = state.one_phase.range(..=refresh.from_ts).next_back();
                 follows_proposal |= proposed.map(|it| it.0) > newest.map(|it| it.0);
                 require!(
-                    newest.is_none_or(|(written, _)| *written <= refresh.from_ts),
+                    state.changed_until(ts).is_none_or(|written| written <= refresh.from_ts),
                     "T2 of coordinator::state",
                     "a refresh missed a write to {}",
                     key.escape_ascii()
@@ -213,6 +215,18 @@ fn answered(
             }
             if batch.is_one_phase {
                 model.key(&put.key).one_phase.insert(ts, id);
+            }
+        }
+        RequestKind::PutRun(run) => {
+            let left = Rows::unpack(response.rows.clone()).ok_or("a run's answer is malformed")?;
+            model.reach(
+                batch.node,
+                if left.is_empty() { Path::RunWritten } else { Path::RunLeftKeys },
+            );
+            for put in writes_of(run)? {
+                if left.iter().all(|(key, _)| key != put.key) {
+                    answered(model, batch, &RequestKind::Put(put), response)?;
+                }
             }
         }
         RequestKind::ModifyRow(call) if response.record.is_some() => {

@@ -15,8 +15,10 @@
 
 mod batch;
 mod bulk;
+mod change_run;
 mod copy;
 pub mod fjall;
+mod fjall_block;
 mod fjall_compactor;
 mod fjall_hot;
 mod fjall_ingest;
@@ -27,6 +29,7 @@ mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
+mod fjall_scan;
 mod fjall_spans;
 mod fjall_suspects;
 mod fjall_table;
@@ -43,6 +46,7 @@ use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
 pub use bulk::BulkOp;
+pub use change_run::{ChangeRun, ChangeRunBuilder};
 pub use copy::{CopySource, FailedCopy};
 pub use read_pool::ReadPool;
 pub use run::{Run, RunBuilder};

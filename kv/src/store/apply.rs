@@ -31,6 +31,7 @@ use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, Staging, check};
 use crate::store::{copies, damage, merge_tombstone};
+use crate::version::Gate;
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
@@ -62,11 +63,12 @@ pub struct ApplyTask {
 }
 
 impl ApplyTask {
-    /// Returns false if the task has only batches without local waiters.
+    /// Returns false if the task has only batches whose application may wait.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.entries
-            .iter()
-            .any(|(entry, waiter)| waiter.is_some() || !Command::is_batch(&entry.data))
+        self.entries.iter().any(|(entry, waiter)| match waiter {
+            Some(waiter) => !waiter.may_defer_apply(),
+            None => !Command::is_batch(&entry.data),
+        })
     }
 }
 
@@ -163,18 +165,21 @@ impl Applier {
                 return Next::Portion;
             }
         }
-        if self.has_batches() {
-            return match self.tasks.try_recv() {
-                Ok(work) => Next::Work(work),
-                Err(TryRecvError::Empty) => Next::Portion,
-                Err(TryRecvError::Disconnected) => Next::Over,
-            };
-        }
-        match select(pin!(self.tasks.recv()), pin!(self.stages.recv())).await {
-            Either::Left((Some(work), _)) => Next::Work(work),
-            Either::Right((Some(stage), _)) => Next::Stage(stage),
-            // All handles were dropped, or the consensus loop ended.
-            Either::Left((None, _)) | Either::Right((None, _)) => Next::Over,
+        loop {
+            match self.tasks.try_recv() {
+                Ok(work) => return Next::Work(work),
+                // The consensus loop has ended.
+                Err(TryRecvError::Disconnected) => return Next::Over,
+                Err(TryRecvError::Empty) if self.has_batches() => return Next::Portion,
+                Err(TryRecvError::Empty) => {}
+            }
+            // Queuing work does not wake this loop (`store::apply_queue`).
+            match select(pin!(self.shared.apply_signal.woken()), pin!(self.stages.recv())).await {
+                Either::Left(_) => {}
+                Either::Right((Some(stage), _)) => return Next::Stage(stage),
+                // All handles were dropped.
+                Either::Right((None, _)) => return Next::Over,
+            }
         }
     }
 
@@ -384,6 +389,10 @@ impl Applier {
     /// Writes the accumulated batch with the applied states.
     fn write(&mut self, pass: &mut Pass) -> Result<(), EngineError> {
         let Pass { mut batch, touched } = std::mem::take(pass);
+        if batch.has_change_run() {
+            let readable = self.env.version.check_readable(Gate::WriteRuns);
+            readable.map_err(|error| EngineError::Corrupt(error.to_string()))?;
+        }
         copies::fill(&self.env, &*self.engine, &self.shared, &mut batch)?;
         // The applied index goes into the same batch as the changes, so that a crash replays each
         // entry exactly once.
@@ -416,7 +425,10 @@ impl Applier {
         };
         let mut created = Vec::new();
         for (entry, waiter) in task.entries {
-            if pass.batch.copied_bytes() >= copies::COPIED_BYTES_MAX {
+            // The engine cannot ingest a change run that other changes of its batch overlap.
+            let is_apart = pass.batch.has_change_run()
+                || entry.data.len() >= BYTES_PER_BATCH_MAX && !pass.batch.ops().is_empty();
+            if is_apart || pass.batch.copied_bytes() >= copies::COPIED_BYTES_MAX {
                 self.write(pass)?;
                 pass.touched.insert(range);
             }

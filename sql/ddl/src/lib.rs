@@ -43,6 +43,8 @@ mod ingestion;
 mod recursion;
 pub mod zone;
 
+mod index_values;
+
 mod access;
 pub mod definition;
 

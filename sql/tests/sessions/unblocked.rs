@@ -263,13 +263,7 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
                 let build = if is_block { "commit" } else { index };
                 assert_eq!(outcome(builder, build, 20_000).await, "00000", "{case}");
                 assert_eq!(ok(reader, find).await[0], (rows / 10).to_string(), "{case}");
-                // The rows that an old snapshot has read were rewritten.
-                let write = "update t set n = 17 where id = 1; commit";
-                if level != "read committed" {
-                    assert_eq!(state(reader, write).await, "40001", "{case}");
-                    ok(reader, "rollback; begin").await;
-                }
-                ok(reader, write).await;
+                ok(reader, "update t set n = 17 where id = 1; commit").await;
                 ok(builder, "set enable_seqscan = off").await;
                 assert_eq!(ok(builder, find).await[0], (rows / 10 + 1).to_string(), "{case}");
             }
@@ -277,22 +271,41 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
     }
 }
 
+/// Small tables are indexed by the statement, larger ones by a job in batches or by ingestion.
 #[tokio::test(start_paused = true)]
-async fn an_expression_index_lets_a_reader_with_a_row_lock_write_first() {
-    let block = "begin; select 1; create index on t ((-n)); commit";
-    let parts = "partition by list (id); create table a partition of t for values in (1)";
-    for (variant, build) in [("", "create index on t ((-n))"), ("", block), (parts, block)] {
-        let setup = format!(
-            "create table t (id int primary key, n int) {variant}; insert into t values (1, 1)"
-        );
-        let [builder, user] = &mut *pair(&setup).await;
-        ok(user, "begin isolation level read committed; select from t for update").await;
-        let write = async {
-            pause(3_000).await;
-            outcome(user, "update t set n = 2; commit", 5_000).await
-        };
-        assert_eq!(tokio::join!(outcome(builder, build, 15_000), write), ("00000", "00000"));
-        assert_eq!(ok(builder, "select id from t where -n = -2").await[0], "1");
+async fn an_index_build_neither_waits_for_row_locks_nor_fails_their_holders() {
+    let parts = "partition by list (id); create table a partition of t default";
+    let indexes = ["create index on t ((-n))", "create unique index on t (n, id) where n > 0"];
+    let cases = [("", 3, 0), (parts, 3, 0), ("", 120, 0), ("", 120, 50), (parts, 120, 50)];
+    for (number, (variant, rows, threshold)) in cases.into_iter().enumerate() {
+        for (at, level) in LEVELS.into_iter().enumerate() {
+            for is_block in [false, true] {
+                let index = indexes[(number + at + usize::from(is_block)) % 2];
+                let case = (variant, rows, threshold, level, is_block);
+                let setup = format!(
+                    "create table t (id int primary key, n int) {variant};
+                    insert into t select g, g from generate_series(1, {rows}) g;
+                    set ingest_threshold = {threshold}"
+                );
+                let [builder, user] = &mut *pair(&setup).await;
+                ok(user, &format!("begin isolation level {level}")).await;
+                ok(user, "select from t where id < 3 for update").await;
+                let build = if is_block { format!("begin; {index}") } else { index.to_owned() };
+                assert_eq!(outcome(builder, &build, 1_900).await, "00000", "{case:?}");
+                let lock = "select from t where id = 3 for update nowait";
+                assert_eq!(outcome(user, lock, 500).await, "00000", "{case:?}");
+                if is_block {
+                    ok(builder, "commit").await;
+                }
+                ok(user, "update t set n = 500 where id = 1; delete from t where id = 3").await;
+                assert_eq!(outcome(user, "commit", LONG).await, "00000", "{case:?}");
+                ok(builder, "set enable_seqscan = off").await;
+                let find = "select string_agg(n::text, ' ' order by n) from t where ";
+                for only in ["-n in (-1, -2, -3, -500)", "n > 0 and n in (1, 2, 3, 500)"] {
+                    assert_eq!(ok(builder, &format!("{find}{only}")).await[0], "2 500", "{case:?}");
+                }
+            }
+        }
     }
 }
 
@@ -316,7 +329,8 @@ async fn an_ingested_expression_index_admits_readers() {
                 create index on t ((-n))";
             assert_eq!(outcome(builder, build, 5_000).await, "00000", "{case:?}");
             assert_eq!(outcome(reader, "select from t where id = 1", 100).await, "00000");
-            ok(builder, "commit; update t set n = 5 where id = 60").await;
+            // The change of the row that it has read keeps the reader at its snapshot.
+            ok(builder, "commit; update t set n = 5 where id in (1, 60)").await;
             assert_eq!(ok(reader, find).await[0], last, "{case:?}");
             ok(reader, "commit; update t set n = 70 where id < 3; set enable_seqscan = off").await;
             assert_eq!(ok(reader, find).await[0], "11", "{case:?}");
@@ -326,7 +340,7 @@ async fn an_ingested_expression_index_admits_readers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_expression_index_excludes_readers_only_from_a_very_large_table() {
+async fn an_expression_index_admits_readers_of_a_very_large_table() {
     let parts = "partition by list (id); create table rest partition of t default";
     for variant in ["", parts] {
         let setup = format!(
@@ -334,16 +348,29 @@ async fn an_expression_index_excludes_readers_only_from_a_very_large_table() {
             insert into t select g, g from generate_series(1, 120) g"
         );
         let [builder, reader] = &mut *pair(&setup).await;
-        for (threshold, expected) in [(0, "00000"), (3, "00000"), (2, "waits")] {
+        for threshold in [0, 2] {
             ok(builder, &format!("set ingest_threshold = {threshold}")).await;
             ok(builder, "begin; create index on t ((-n))").await;
-            assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{threshold}");
+            assert_eq!(outcome(reader, "select from t", LONG).await, "00000", "{threshold}");
             assert_eq!(ok(builder, "select id from t where -n = -7; rollback").await[0], "7");
         }
     }
 }
 
-/// A rolled-back build must leave no value behind, because the next one reuses its column's ID.
+/// A rolled-back build leaves its values in the rows, and the next column gets the same ID.
+#[tokio::test(start_paused = true)]
+async fn a_new_column_finds_no_value_of_a_failed_build() {
+    let setup = "create table t (id int primary key, n int); insert into t values (1, 1)";
+    let [builder, _] = &mut *pair(setup).await;
+    let before = ok(builder, "select xmin, t from t").await;
+    ok(builder, "begin; update t set n = 2; create index on t ((-n)); rollback").await;
+    ok(builder, "begin; create index on t ((-n)); rollback").await;
+    assert_eq!(ok(builder, "select xmin, t from t").await, before);
+    ok(builder, "alter table t add m int").await;
+    assert_eq!(ok(builder, "select count(*) from t where m is null").await[0], "1");
+}
+
+/// The next build stores its values under the same ID as the one that was rolled back.
 #[tokio::test(start_paused = true)]
 async fn a_partial_index_finds_no_value_of_a_failed_build() {
     let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 0)";
@@ -514,4 +541,39 @@ async fn a_first_child_keeps_an_earlier_lock_of_its_parent() {
         assert_eq!(outcome(user, "insert into t values (1)", LONG).await, "waits", "{change}");
         ok(changer, "rollback").await;
     }
+}
+
+/// The DELETE reads its rows while the job runs, and commits after the job has passed them.
+#[tokio::test(start_paused = true)]
+async fn a_slow_delete_leaves_no_entry_in_a_new_expression_index() {
+    for (threshold, delay) in [(0, 0), (0, 20), (0, 60), (50, 0), (50, 20), (50, 60)] {
+        let cluster = txn_testing::LocalCluster::new();
+        let node = super::engine(&cluster);
+        let [builder, user] = &mut *Box::new([super::session(&node), super::session(&node)]);
+        let setup = format!(
+            "create table t (id int primary key, n int); set ingest_threshold = {threshold};
+            insert into t select g, g from generate_series(1, 600) g"
+        );
+        ok(builder, &setup).await;
+        cluster.set_apply_delay(std::time::Duration::from_millis(5));
+        let delete = async {
+            pause(20 + delay).await;
+            ok(user, "delete from t where id = 590 and pg_sleep(n / 590) is not null").await;
+        };
+        let build = outcome(builder, "create index on t ((-n))", 60_000);
+        assert_eq!(tokio::join!(Box::pin(build), Box::pin(delete)).0, "00000");
+        ok(builder, "set enable_seqscan = off").await;
+        let found = ok(builder, "select count(n) from t where -n < -500").await;
+        assert_eq!(found[0], "99", "{threshold}, {delay}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_job_fails_on_a_row_that_its_value_makes_too_large() {
+    let setup = "create table t (id int primary key, n int); set ingest_threshold = 50;
+        insert into t select g, case g when 1 then 4000000 else 1 end from generate_series(1, 120) g;
+        alter table t add body text; update t set body = repeat('x', n)";
+    let [builder, _] = &mut *pair(setup).await;
+    let build = "create index on t using gin ((array[body || ''])) where id > 0";
+    assert_eq!(outcome(builder, build, 20_000).await, "54000");
 }

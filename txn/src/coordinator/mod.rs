@@ -8,7 +8,7 @@
 //!
 //! 1. `buffer` holds writes until the commit, which makes savepoints cheap. A transaction that
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
-//!    their spans.
+//!    their spans. Many writes travel as `runs`, and `sorted` ones bypass the buffer.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
 //!    wait at the leaseholder (`locks`, `async_locks`, `wait`), and plain reads pass idle writers
 //!    (`passing`). `scan_stream` has leaseholders compute on long scans. `provisional` lets an update
@@ -17,7 +17,7 @@
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write. `row_call` sends a change
-//!    of one key with the commit, as a whole transaction.
+//!    of one key with the commit, as a whole transaction. `amend` writes outside the transaction.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
@@ -47,6 +47,7 @@
 //!
 //! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
 
+mod amend;
 mod async_locks;
 mod buffer;
 mod certainty;
@@ -74,10 +75,12 @@ mod refresh;
 mod row_call;
 mod row_lock;
 mod running;
+mod runs;
 mod scan_stream;
 pub(crate) mod sender;
 mod session;
 mod snapshot;
+mod sorted;
 mod spans;
 mod state;
 mod wait;
@@ -106,6 +109,7 @@ pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
 pub(crate) use session::list_locks;
 pub use snapshot::{SnapshotScope, StatementSnapshot};
+pub use sorted::TakenKey;
 pub(crate) use state::new_id;
 pub use wait::LockWaitObserver;
 pub(crate) use wait::report_wait;
@@ -121,7 +125,7 @@ use cleanup::{Outcome, Unresolved};
 use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
 use locks::HeldLocks;
-use pipeline::InFlightWrites;
+use pipeline::{InFlightWrites, Inserts};
 use provisional::ProvisionalReads;
 use running::RunningGuard;
 use sender::Sender;
@@ -178,6 +182,8 @@ pub struct Txn {
     sent_spans: SpanSet,
     /// Pipelined writes that are not yet confirmed as intents.
     flight: Option<InFlightWrites>,
+    /// The last sorted inserts, until they are confirmed.
+    inserts: Option<Box<Inserts>>,
     /// Intents may exist: in `sent_spans`, and for the buffered writes.
     flushed: bool,
     /// Plain reads see the transaction's own writes only up to this sequence number. See
@@ -230,6 +236,7 @@ impl Txn {
             erased: Vec::new(),
             sent_spans: SpanSet::default(),
             flight: None,
+            inserts: None,
             flushed: false,
             pinned: None,
             heartbeater: None,
@@ -379,13 +386,17 @@ impl Txn {
     pub fn get_unlocked(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         self.ready(key)?;
-        // Only SERIALIZABLE validates a read without a lock at commit. The fast path does not see
-        // buffered writes.
-        if self.isolation != Isolation::Serializable || self.buffer.get(key).is_some() {
+        let is_allowed = self.isolation == Isolation::Serializable || self.locks.are_optional;
+        // The fast path does not see buffered writes.
+        if !is_allowed || self.buffer.get(key).is_some() {
             return Ok(None);
         }
         self.set_visible_sequence(self.pinned);
-        Ok(self.fast_read(key, true))
+        // The commit validates the read in place of a lock, at every level (V1 of `isolation`).
+        let relied = self.rely(true);
+        let read = self.fast_read(key, true);
+        self.rely(relied);
+        Ok(read)
     }
 
     /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.
@@ -694,13 +705,7 @@ impl Txn {
     fn ready(&mut self, key: &Bytes) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        if key.is_empty() {
-            return Err(TxnError::Invalid("a key must not be empty".into()));
-        }
-        if key.len() > MAX_KEY_BYTES {
-            return Err(TxnError::KeyTooLarge { bytes: key.len() });
-        }
-        Ok(())
+        check_key(key)
     }
 
     fn ensure_open(&mut self) -> Result<(), TxnError> {
@@ -803,6 +808,16 @@ impl Txn {
         let limit = self.sender.deadline_in(self.sender.config.op_timeout);
         self.deadline.map_or(limit, |deadline| limit.min(deadline))
     }
+}
+
+fn check_key(key: &Bytes) -> Result<(), TxnError> {
+    if key.is_empty() {
+        return Err(TxnError::Invalid("a key must not be empty".into()));
+    }
+    if key.len() > MAX_KEY_BYTES {
+        return Err(TxnError::KeyTooLarge { bytes: key.len() });
+    }
+    Ok(())
 }
 
 /// Truncates an overlong span bound without changing which valid keys the span contains.

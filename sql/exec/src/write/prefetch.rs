@@ -26,6 +26,12 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Update(node::Update { leaves: Some(_), .. })
         | Node::Delete(node::Delete { leaves: Some(_), .. })
         | Node::Merge(node::Merge { leaves: Some(_), .. }) => Ok(()),
+        // A single key is read on demand.
+        Node::Insert(node::Insert { table, on_conflict: None, .. })
+            if rows.len() == 1 && table.maintained().filter(|it| it.unique).nth(1).is_none() =>
+        {
+            Ok(())
+        }
         Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
             let keys = keys_of(table, table.maintained(), rows);
             run.prefetch(keys).await
@@ -33,17 +39,12 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
             prefetch_conflicts(run, table, conflict, rows).await
         }
-        // A scan yields each row once, and nothing else in the statement writes.
-        Node::Delete(node::Delete { input, .. })
-            if matches!(**input, Node::Scan(_))
-                && !run.shared.has_ctes
-                && !run.shared.pending.is_touched() =>
-        {
-            Ok(())
-        }
+        Node::Delete(node::Delete { input, .. }) if yields_rows_once(input, run) => Ok(()),
         Node::Delete(node::Delete { table, .. }) => prefetch_written(run, table, rows).await,
-        Node::Update(node::Update { table, assignments, .. }) => {
-            prefetch_written(run, table, rows).await?;
+        Node::Update(node::Update { table, input, assignments, .. }) => {
+            if !yields_rows_once(input, run) {
+                prefetch_written(run, table, rows).await?;
+            }
             if rows.len() < 2 {
                 return Ok(());
             }
@@ -53,6 +54,11 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Merge(node::Merge { table, .. }) => prefetch_written(run, table, rows).await,
         _ => Ok(()),
     }
+}
+
+/// True if the input is a scan, which yields each row once, and nothing else in the statement writes.
+fn yields_rows_once(input: &Node, run: &Run<'_>) -> bool {
+    matches!(input, Node::Scan(_)) && !run.shared.has_ctes && !run.shared.pending.is_touched()
 }
 
 /// Prefetches for inserted rows that are routed to leaf tables.

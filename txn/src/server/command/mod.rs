@@ -3,6 +3,7 @@
 //!
 //! `declare` validates all network input, and evaluation relies on that.
 
+mod amend;
 mod break_wait;
 mod changes;
 mod check_version;
@@ -16,6 +17,7 @@ mod modify_row;
 mod process_scan;
 mod push_txn;
 mod put;
+mod put_run;
 mod query_txn;
 mod query_writes;
 mod recover;

@@ -7,9 +7,11 @@ mod chunks;
 mod commits;
 mod delete_span;
 mod leases;
+mod lock_rounds;
 mod locks;
 mod prefetch;
 mod reads;
+mod release;
 mod sizes;
 mod threads;
 

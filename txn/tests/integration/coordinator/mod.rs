@@ -9,6 +9,7 @@
     reason = "the tests play the outside world, on tokio's paused clock"
 )]
 
+mod amend;
 mod async_locks;
 mod commits;
 mod crashes;
@@ -24,6 +25,7 @@ mod large;
 mod lifetimes;
 mod passing;
 mod reads;
+mod runs;
 mod server;
 mod span_batches;
 mod waits;

@@ -169,6 +169,8 @@ impl State {
             | RequestKind::ModifyRow(_)
             | RequestKind::CheckVersion(_)
             | RequestKind::Ingest(_)
+            | RequestKind::Amend(_)
+            | RequestKind::PutRun(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")
             }
