@@ -57,18 +57,30 @@ pub struct RangeSnapshot {
     start: Bytes,
     end: Bytes,
     spans: Arc<SpanEntries>,
+    write_bound: Option<Timestamp>,
 }
 
 impl RangeSnapshot {
     /// Creates a view of a half-open user span, without range tombstones.
     pub fn new(engine: Arc<dyn EngineSnapshot>, start: Bytes, end: Bytes) -> Self {
-        RangeSnapshot { engine, start, end, spans: Arc::default() }
+        RangeSnapshot { engine, start, end, spans: Arc::default(), write_bound: None }
     }
 
     /// Attaches range tombstones. They may predate the engine snapshot if none in this span changed
     /// since.
     pub fn with_spans(self, spans: Arc<SpanEntries>) -> Self {
         RangeSnapshot { spans, ..self }
+    }
+
+    /// Attaches the range's stored bound for the timestamps of its versions.
+    pub fn with_write_bound(self, write_bound: Option<Timestamp>) -> Self {
+        RangeSnapshot { write_bound, ..self }
+    }
+
+    /// Returns a timestamp that no version is above, if the range stores one. In an [`Eval`], it
+    /// covers only the keys that have no write in flight.
+    pub fn write_bound(&self) -> Option<Timestamp> {
+        self.write_bound
     }
 
     /// True iff `key` lies within the declared span, and may therefore be read.
@@ -533,6 +545,11 @@ pub trait RangeObserver: Send + Sync {
     /// Summarizes a drained range for a lease transfer. Resolves once all earlier requests to its
     /// keys are recorded, including those begun on another range.
     fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState>;
+    /// Returns whether two neighbours may merge now. The result has the higher of their GC
+    /// thresholds, which the other one may still need to stay below.
+    fn may_merge(&self, _neighbours: [&RangeDescriptor; 2]) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(true))
+    }
 }
 
 /// The upper layer's request and response types. Opaque to kv, and encoded only between nodes.

@@ -81,6 +81,9 @@ gates! {
     CopiedValues = 3, "log entries that refer to stored values";
     Amendments = 3, "index values that are added to locked rows";
     WriteRuns = 3, "large changes as sorted runs";
+    WriteBounds = 3, "stored bounds for the timestamps of each range's versions";
+    NodeFeeds = 3, "change feeds that ask each node once";
+    SpanProtections = 3, "protections from garbage collection that cover spans";
     LogicalReplication = 3, "publications, replica identities and replication slots";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }

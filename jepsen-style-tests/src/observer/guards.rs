@@ -76,7 +76,7 @@ fn lease_changes(state: &RangeState, old: &Lease) -> Vec<LeaseChange> {
         previous: Some(old.clone()),
         next,
         handed_over_by,
-        summary: Bytes::new(),
+        ..LeaseChange::default()
     };
     let next = |start| Lease {
         sequence: old.sequence + 1,

@@ -27,7 +27,7 @@ use ::raft::eraftpb::{Entry, EntryType};
 
 use crate::engine::{EngineBatch, EngineError};
 use crate::mutant::Mutant;
-use crate::range::command::{Command, SideEffects};
+use crate::range::command::{Command, CommandKind, SideEffects};
 use crate::range::merge::Merging;
 use crate::range::mutations;
 use crate::range::rejection::Rejection;
@@ -89,6 +89,11 @@ impl RangeState {
             false => self.applied.closed_ts.max(command.closed_ts),
         };
         let kind = command.kind.expect("decoding checked it");
+        if let (CommandKind::Batch(changes), Some(bound)) = (&kind, &mut self.applied.write_bound)
+            && changes.may_write_versions()
+        {
+            *bound = command.write_ts.max(*bound);
+        }
         mutations::apply(kind, self, batch, mutation).map(Ok)
     }
 

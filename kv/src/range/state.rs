@@ -60,6 +60,10 @@ pub struct AppliedState {
     /// The merge with a neighbour that is under way.
     #[prost(oneof = "Merging", tags = "8, 9")]
     pub merging: Option<Merging>,
+    /// No version of the range is above this timestamp. Range tombstones and intents do not count.
+    /// A new lease starts it ([`crate::range::command::LeaseChange::starts_write_bound`]).
+    #[prost(fixed64, optional, tag = "11")]
+    pub write_bound: Option<u64>,
 }
 
 /// A range's replicated metadata.
@@ -96,6 +100,7 @@ impl RangeState {
             size: Size::default(),
             is_counted: true,
             merging: None,
+            write_bound: None,
         };
         let (nodes, spans) = (Arc::default(), Arc::default());
         RangeState { descriptor, lease, applied, next_id: 0, directory: None, nodes, spans }
@@ -146,15 +151,14 @@ impl RangeState {
         }
     }
 
-    /// Reads a range's GC threshold from an engine snapshot. Fails if the range is absent.
-    pub(crate) fn gc_threshold_in(
+    /// Reads a range's applied state from an engine snapshot. Fails if the range is absent.
+    pub(crate) fn applied_in(
         engine: &dyn EngineSnapshot,
         range: RangeId,
-    ) -> Result<Timestamp, EngineError> {
+    ) -> Result<AppliedState, EngineError> {
         let applied = engine.get(&keys::range_id_key(range, APPLIED))?;
         let applied = applied.ok_or_else(|| damaged("missing applied state", range))?;
-        let applied: AppliedState = decode(&applied, range)?;
-        Ok(Timestamp::from_raw(applied.gc_threshold))
+        decode(&applied, range)
     }
 
     /// A range's state in the engine, if it has one.
@@ -250,6 +254,8 @@ impl RangeState {
         }
         let applied = &mut self.applied;
         applied.gc_threshold = applied.gc_threshold.max(right.applied.gc_threshold);
+        applied.write_bound =
+            applied.write_bound.zip(right.applied.write_bound).map(|(left, right)| left.max(right));
         applied.size += right.applied.size;
         applied.is_counted &= right.applied.is_counted;
         self.spans = Arc::new(self.spans.with(&right.spans));

@@ -101,17 +101,19 @@ impl StoreHandle {
         if !is_same || self.shared.hidden() != hidden {
             return Ok(None);
         }
-        let gc_threshold = RangeState::gc_threshold_in(&*view, range).map_err(|error| {
+        let applied = RangeState::applied_in(&*view, range).map_err(|error| {
             self.shared.read_failed(&error);
             self.refuse(range, Some(&published), RangeErrorReason::Unavailable)
         })?;
-        if ts <= gc_threshold {
+        if ts.raw() <= applied.gc_threshold {
             return Err(self.refuse(range, Some(&published), RangeErrorReason::BelowFloor));
         }
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let spans = published.spans.clone();
         self.env.observe(|| Event::ReadClosed { range, index: published.applied_index, ts });
-        Ok(Some(RangeSnapshot::new(view, start, end).with_spans(spans)))
+        // The published bound would miss an intent that was resolved just before the snapshot.
+        let bound = applied.write_bound.map(Timestamp::from_raw);
+        Ok(Some(RangeSnapshot::new(view, start, end).with_spans(spans).with_write_bound(bound)))
     }
 }
 

@@ -727,9 +727,10 @@ impl StoreHandle {
         let Admitted { published, hidden, lease, slot } = admitted;
         let (range, (start, end)) = (published.descriptor.id(), access.span);
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-        // The earlier span entries suffice: their writers hold latches until publication.
+        // The earlier span entries and bound suffice: writers hold latches until publication.
         let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
-            .with_spans(published.spans.clone());
+            .with_spans(published.spans.clone())
+            .with_write_bound(published.write_bound);
         if self.shared.hidden() != hidden {
             // The snapshot may show a replaced replica (S7 of `store::snapshot`).
             return Err(self.refuse(range, Some(&published), RangeErrorReason::Unavailable));

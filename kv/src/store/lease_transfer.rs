@@ -38,6 +38,7 @@ use crate::store::core::Input;
 use crate::store::handle::StoreHandle;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Published;
+use crate::version::Gate;
 
 /// Timeout for a lease offer.
 const ASK_TIMEOUT: Duration = Duration::from_millis(300);
@@ -204,6 +205,7 @@ impl StoreHandle {
                 previous: Some(previous),
                 next,
                 summary: summary.0.clone(),
+                starts_write_bound: self.env.version.is_active(Gate::WriteBounds),
             };
             let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
             let (waiter, result) = Waiter::new(None);

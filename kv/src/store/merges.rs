@@ -140,6 +140,12 @@ impl StoreHandle {
         }
         let elsewhere = || MergeError::Served((*right.descriptor).clone());
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
+        let observer = self.shared.observer().ok_or(MergeError::Later("the store is stopping"))?;
+        if !observer.may_merge([&left.descriptor, &right.descriptor]).await {
+            return Err(MergeError::Later(
+                "a protection from garbage collection may cover one side",
+            ));
+        }
         // A frozen range cannot log its lease's true end, so log it now
         // (Q4 of `store::store_liveness`).
         let right = self.with_logged_expiration(right).await?;

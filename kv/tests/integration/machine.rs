@@ -119,6 +119,7 @@ impl goldenscript::Runner for World {
                     applied.closed_ts
                 ));
             }
+            "bound" => return Ok(format!("{:?}\n", self.state.applied.write_bound)),
             "size" => {
                 let applied = &self.state.applied;
                 let Size { data, history, .. } = applied.size;
@@ -153,7 +154,10 @@ impl goldenscript::Runner for World {
                 let handed_over_by = args.take_key("by").map(str::parse).transpose()?;
                 let summary = args.take_key("summary").unwrap_or_default().to_owned().into();
                 let next = lease(first)?;
-                CommandKind::Lease(LeaseChange { previous, next, handed_over_by, summary })
+                let starts_write_bound = args.take_key("bound").is_some();
+                let change =
+                    LeaseChange { previous, next, handed_over_by, summary, starts_write_bound };
+                CommandKind::Lease(change)
             }
             // Write a span entry. Arguments: start and end.
             "span" => {

@@ -42,6 +42,12 @@ impl Batch {
         let bulk = batch.bulk.clone();
         Batch { ops: batch.into_copying_ops(has_followers), growth, bulk }
     }
+
+    /// Returns true if the batch may replace a key's newest version.
+    pub fn may_write_versions(&self) -> bool {
+        self.ops.iter().any(|op| op.space == Space::Data as u32 && op.value.is_some())
+            || self.bulk.as_ref().is_some_and(Bulk::may_write_versions)
+    }
 }
 
 impl Kind for Batch {

@@ -30,6 +30,10 @@ pub struct LeaseChange {
     /// For a transfer, the read summary encoded by the transaction layer.
     #[prost(bytes = "bytes", tag = "4")]
     pub summary: Bytes,
+    /// If the lease is a new one, a range without a write bound gets one. Requires
+    /// `Gate::WriteBounds`.
+    #[prost(bool, tag = "5")]
+    pub starts_write_bound: bool,
 }
 
 impl Kind for LeaseChange {
@@ -80,6 +84,14 @@ impl Kind for LeaseChange {
         state: &mut RangeState,
         batch: &mut EngineBatch,
     ) -> Result<SideEffects, EngineError> {
+        let Lease { sequence, start, expiration, .. } = change.next;
+        let is_new = state.lease.as_ref().is_none_or(|old| old.sequence != sequence);
+        if change.starts_write_bound && is_new {
+            // Earlier writes are below their lease's end. A takeover starts after that end, and a
+            // transfer keeps it.
+            let bound = if change.handed_over_by.is_some() { expiration } else { start };
+            state.applied.write_bound.get_or_insert(bound);
+        }
         let previous = state.lease.replace(change.next);
         state.save_lease(batch);
         let summary = change.handed_over_by.map(|_| ReadSummary(change.summary));

@@ -59,6 +59,7 @@ impl Kind for Split {
         let mut right = RangeState::initial(split.right, state.lease.clone(), gc_threshold);
         // Both sides continue from this command's closed timestamp.
         right.applied.closed_ts = state.applied.closed_ts;
+        right.applied.write_bound = state.applied.write_bound;
         // Counting would scan the range during apply. Each side takes half until its leaseholder
         // recounts.
         let size = state.applied.size;

@@ -10,6 +10,7 @@ use crate::range::command::{Command, CommandKind, LeaseChange};
 use crate::range::lease::Lease;
 use crate::store::proposal::{Proposal, Waiter};
 use crate::store::shared::Published;
+use crate::version::Gate;
 
 impl Core {
     /// Acquires or extends the lease as leader, or transfers leadership to the leaseholder.
@@ -98,7 +99,8 @@ impl Core {
             },
         };
         let previous = state.lease.clone();
-        let change = LeaseChange { previous, next, ..LeaseChange::default() };
+        let starts_write_bound = self.env.version.is_active(Gate::WriteBounds);
+        let change = LeaseChange { previous, next, starts_write_bound, ..LeaseChange::default() };
         let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
         let (waiter, result) = Waiter::new(None);
         replica.lease_in_flight = Some(result);

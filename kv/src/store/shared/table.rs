@@ -38,6 +38,7 @@ pub struct Published {
     pub lease_index: u64,
     /// The closed timestamp as of the last applied command.
     pub(crate) closed_ts: Timestamp,
+    pub(crate) write_bound: Option<Timestamp>,
     pub(crate) size: Size,
     pub(crate) is_counted: bool,
     pub(crate) merging: Option<Merging>,
@@ -270,6 +271,7 @@ impl Table {
             applied_term: state.applied.term,
             lease_index: state.applied.lease_index,
             closed_ts: Timestamp::from_raw(state.applied.closed_ts),
+            write_bound: state.applied.write_bound.map(Timestamp::from_raw),
             size: state.applied.size,
             is_counted: state.applied.is_counted,
             merging: state.applied.merging.clone(),
