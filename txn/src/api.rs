@@ -253,6 +253,11 @@ pub struct BatchRequest {
     /// `Gate::EarlyRelease`.
     #[prost(bool, tag = "820")]
     pub takes_provisional: bool,
+    /// `Changes` requests for several ranges of one node, addressed to the first
+    /// (`server::node_feed`). If they wait, they only report by a resume key that there may be
+    /// changes. Requires `Gate::NodeFeeds`.
+    #[prost(bool, tag = "580")]
+    pub is_node_wide: bool,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.

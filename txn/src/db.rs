@@ -20,6 +20,7 @@ use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
+pub use crate::coordinator::spill::{SpillFile, SpillStorage};
 pub use crate::coordinator::{
     BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RetryCause, RowLock,
     Savepoint, ScanStream, SessionLocks, SnapshotScope, StatementSnapshot, Suspended, Txn,
@@ -103,6 +104,12 @@ impl Db {
         self.sender.is_single_node.get_or_init(|| Box::new(test));
     }
 
+    /// Lets feeds sort a backlog in temporary files. Without them, a feed reads a backlog again for
+    /// every half of [`Config::feed_bytes`].
+    pub fn set_spill_storage(&self, storage: Arc<dyn SpillStorage>) {
+        self.sender.spill.get_or_init(|| storage);
+    }
+
     /// Creates an empty set of session locks. `connection` is for diagnostics. Sends nothing.
     pub fn session_locks(&self, connection: i32) -> SessionLocks {
         SessionLocks::new(self.sender.clone(), connection)
@@ -136,7 +143,7 @@ impl Db {
         self.subscribe_spans(vec![span], from, options)
     }
 
-    /// Like [`Db::subscribe`], for a few ascending, disjoint spans. Before
+    /// Like [`Db::subscribe`], for ascending, disjoint spans. Before
     /// `Gate::NotificationBuckets`, a leaseholder may answer a long poll of several spans at once.
     pub fn subscribe_spans(
         &self,

@@ -11,8 +11,9 @@
 //! ```
 //!
 //! A batch is read like a scan: it waits for intents and prevents writes below its timestamp
-//! (F1 of `server::command::changes`). An idle feed long-polls the leaseholders, then reads all
-//! ranges at one timestamp. On a single range, one request does both.
+//! (F1 of `server::command::changes`). It costs as much as its changes while the leaseholders list
+//! their recent writes (`server::recent_writes`). An idle feed waits on each node for a write, then
+//! reads all ranges at one timestamp. On a single range, one request does both.
 //!
 //! - D1. `resolved` advances only when all changes up to it are returned, so a cancelled call has
 //!   no effect.
@@ -24,39 +25,40 @@
 //! present pushes long-running writers. A feed that lags by a few seconds ([`FeedOptions::behind`])
 //! does not, and any replica can serve it. A subscriber that returns after more than the GC age
 //! gets [`TxnError::TooOld`].
-//!
-//! Not implemented: pushing changes as they apply. Each batch scans the newest version of every key
-//! in the spans.
 
+mod backlog;
 mod history;
+mod reader;
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::select_all;
-use kv::api::SendError;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use kv::clock::Timestamp;
-use kv::range::descriptor::RangeDescriptor;
-use kv::version::Gate;
+use kv::keys::successor;
 
+use self::backlog::{Backlog, Sorter};
 pub use self::history::History;
+use self::reader::{Call, Holders, Reader, found_in};
 pub use crate::api::Change;
-use crate::api::{
-    BatchRequest, BatchResponse, Changes as Asked, ErrorKind, RequestKind, Span, TxnMeta,
-};
-use crate::coordinator::sender::{FanOutDeadline, Sender, request};
-use crate::coordinator::{TxnError, new_id};
+use crate::api::Span;
+use crate::coordinator::TxnError;
+use crate::coordinator::sender::{Backoff, Sender};
 
-/// Approximate memory limit for one batch of changes.
-const CHUNK_BYTES: usize = 16 << 20;
-/// Maximum ranges to long-poll. A wider feed polls periodically.
+/// Maximum ranges to long-poll one by one. A wider feed polls periodically if it cannot ask nodes.
 const WATCHED_MAX: usize = 16;
+/// Maximum concurrent reads. Each may return a few megabytes.
+const READS_MAX: usize = 16;
 /// Maximum interval between resolved timestamps of an idle feed.
 const QUIET: Duration = Duration::from_secs(1);
 /// Poll interval of a feed that does not long-poll.
 const LOOK: Duration = Duration::from_millis(100);
+/// Writers queue behind a read's latches. A busy feed therefore pauses this many times as long as
+/// its last read took, and at most [`PAUSE_MAX`].
+const PAUSE_FACTOR: u32 = 8;
+const PAUSE_MAX: Duration = Duration::from_millis(25);
 
 /// How a feed is to be read.
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,19 +80,21 @@ pub struct FeedBatch {
 
 /// A subscription to the committed changes of some spans.
 pub struct Feed {
-    sender: Sender,
-    /// The transaction ID used for the feed's reads.
-    id: Bytes,
+    reader: Reader,
     options: FeedOptions,
     /// Ascending, disjoint and not empty.
     spans: Vec<Span>,
     resolved: Timestamp,
     /// The timestamp and resume key of a commit that is being delivered in parts.
     part: Option<(Timestamp, Bytes)>,
+    /// Changes after `resolved` that have been read already.
+    backlog: Option<Backlog>,
+    /// A commit that was found too large to sort, and must be read in parts.
+    large_commit: Option<Timestamp>,
+    holders: Holders,
+    /// The monotonic time before which [`Feed::next`] does not read several ranges again.
+    paused_until: Duration,
 }
-
-/// Changes, and the unread remainders of the requested spans.
-type Changed = (Vec<Change>, Vec<Span>);
 
 impl Feed {
     pub(crate) fn new(
@@ -99,8 +103,17 @@ impl Feed {
         from: Timestamp,
         options: FeedOptions,
     ) -> Self {
-        let id = new_id(&sender.env);
-        let mut feed = Feed { sender, id, options, spans: Vec::new(), resolved: from, part: None };
+        let mut feed = Feed {
+            reader: Reader::new(sender, !options.behind.is_zero()),
+            options,
+            spans: Vec::new(),
+            resolved: from,
+            part: None,
+            backlog: None,
+            large_commit: None,
+            holders: Holders::new(),
+            paused_until: Duration::ZERO,
+        };
         feed.restart(spans, from);
         feed
     }
@@ -111,7 +124,8 @@ impl Feed {
         let spans = spans.into_iter().filter(|span| span.start < span.end);
         self.spans = spans.map(|Range { start, end }| Span { start, end }).collect();
         // Nothing is committed at timestamp zero.
-        (self.resolved, self.part) = (from.max(Timestamp::from_raw(1)), None);
+        self.resolved = from.max(Timestamp::from_raw(1));
+        (self.part, self.backlog, self.large_commit) = (None, None, None);
     }
 
     /// Returns the timestamp up to which all changes have been delivered.
@@ -124,16 +138,18 @@ impl Feed {
     /// [`TxnError::TooOld`] is permanent.
     #[kv::boxed]
     pub async fn next(&mut self) -> Result<FeedBatch, TxnError> {
-        if let Some((ts, start)) = self.part.clone() {
-            return self.next_part(ts, start).await;
-        }
-        let began = self.sender.env.clock.monotonic();
+        let clock = self.reader.sender.env.clock.clone();
+        let due = clock.monotonic() + QUIET;
+        let mut misses = 0;
         loop {
-            let chunk = self.look().await?;
-            let waited = self.sender.env.clock.monotonic().saturating_sub(began);
-            if !chunk.changes.is_empty() || self.part.is_some() || waited >= QUIET {
-                return Ok(chunk);
+            let batch = match self.part.is_some() || self.backlog.is_some() {
+                true => self.catch_up(Timestamp::MAX).await?,
+                false => self.look(due, misses).await?,
+            };
+            if !batch.changes.is_empty() || self.part.is_some() || clock.monotonic() >= due {
+                return Ok(batch);
             }
+            misses += 1;
         }
     }
 
@@ -141,9 +157,10 @@ impl Feed {
     /// first batch if there are many changes.
     #[kv::boxed]
     pub async fn catch_up(&mut self, to: Timestamp) -> Result<FeedBatch, TxnError> {
-        match self.part.clone() {
-            Some((ts, start)) => self.next_part(ts, start).await,
-            None => self.read_to(to).await,
+        match (self.backlog.take(), self.part.clone()) {
+            (Some(backlog), _) => self.take_from(backlog, to),
+            (None, Some((ts, start))) => self.next_part(ts, start).await,
+            (None, None) => self.read_to(to).await,
         }
     }
 
@@ -153,145 +170,179 @@ impl Feed {
         Some(Span { start: span.start.clone().max(key.clone()), end: span.end.clone() })
     }
 
-    /// Waits briefly for possible changes, then reads them.
-    async fn look(&mut self) -> Result<FeedBatch, TxnError> {
-        let clock = self.sender.env.clock.clone();
+    /// Waits for possible changes, at most until shortly after `due`, then reads them. `misses`
+    /// counts the preceding reads that found none.
+    async fn look(&mut self, due: Duration, misses: u32) -> Result<FeedBatch, TxnError> {
+        let clock = self.reader.sender.env.clock.clone();
         if !self.options.behind.is_zero() {
             clock.sleep(LOOK.max(self.options.behind / 16)).await;
             let to = clock.now().saturating_sub(self.options.behind);
             return self.read_to(to).await;
         }
-        let ranges = self.ranges().await?;
-        if let [range] = &ranges[..] {
+        let calls = self.reader.by_range(&self.spans).await?;
+        if let [call] = &calls[..] {
             // With one range, the response's read timestamp can serve as the resolved timestamp.
-            return match self.poll_range(range).await? {
+            return match self.poll_range(call).await? {
                 Some((changes, to)) => Ok(self.give(changes, to)),
                 None => self.read_to(clock.now()).await,
             };
         }
-        if ranges.len() > WATCHED_MAX {
+        // A node that has no room to list a span's writes reports possible changes every time.
+        let backoff = Duration::from_millis((1 << misses.min(10)) / 4).min(LOOK);
+        let pause = self.paused_until.saturating_sub(clock.monotonic()).max(backoff);
+        if !pause.is_zero() {
+            clock.sleep(pause).await;
+        }
+        if calls.is_empty() || !self.reader.asks_nodes() && calls.len() > WATCHED_MAX {
             clock.sleep(LOOK).await;
+        } else if self.reader.asks_nodes() {
+            let calls = self.reader.by_node(&calls, &self.holders);
+            // Only a read finds a range's leaseholder.
+            let are_known = calls.iter().all(|call| call.is_node_wide);
+            while are_known && clock.monotonic() < due && self.stay_quiet(&calls).await {}
         } else {
-            let mut waits: Vec<_> = ranges.iter().map(|it| Box::pin(self.poll_range(it))).collect();
-            while !waits.is_empty() {
-                let (first_result, _, others) = select_all(waits).await;
-                // The full read below reports any errors.
-                if first_result.is_ok_and(|found| found.is_some_and(|(all, _)| all.is_empty())) {
-                    waits = others;
-                    continue;
-                }
-                break;
+            self.stay_quiet(&calls).await;
+        }
+        let began = clock.monotonic();
+        let batch = self.read_to(clock.now()).await?;
+        if !batch.changes.is_empty() {
+            let now = clock.monotonic();
+            self.paused_until = now + (now.saturating_sub(began) * PAUSE_FACTOR).min(PAUSE_MAX);
+        }
+        Ok(batch)
+    }
+
+    /// Long-polls with all calls. Returns false as soon as one may have found changes, or has failed.
+    async fn stay_quiet(&self, calls: &[Call]) -> bool {
+        let mut polls: FuturesUnordered<_> = calls.iter().map(|it| self.poll_range(it)).collect();
+        while let Some(result) = polls.next().await {
+            // The full read reports any errors.
+            if !result.is_ok_and(|found| found.is_some_and(|(changes, _)| changes.is_empty())) {
+                return false;
             }
         }
-        self.read_to(clock.now()).await
+        true
     }
 
-    /// Returns the spans' ranges, at most `WATCHED_MAX + 1`.
-    async fn ranges(&self) -> Result<Vec<RangeDescriptor>, TxnError> {
-        let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
-        let (mut ranges, mut next) = (Vec::new(), Bytes::new());
-        while let Some(span) = self.span_from(&next)
-            && ranges.len() <= WATCHED_MAX
-        {
-            let range = self.sender.lookup(&span.start, deadline).await;
-            let range = range.map_err(TxnError::from_send)?;
-            next = range.end.clone();
-            ranges.push(range);
-        }
-        Ok(ranges)
-    }
-
-    /// Long-polls a range for changes since `resolved`. Returns all of them with the timestamp that
-    /// it read at, or `None` if that takes a full read.
-    async fn poll_range(
-        &self,
-        range: &RangeDescriptor,
-    ) -> Result<Option<(Vec<Change>, Timestamp)>, TxnError> {
-        let sender = &self.sender;
-        let clipped = self.spans.iter().map(|span| Span {
-            start: span.start.clone().max(range.start.clone()),
-            end: span.end.clone().min(range.end.clone()),
-        });
-        let spans: Vec<Span> = clipped.filter(|span| span.start < span.end).collect();
-        let asked = spans.iter().map(|span| self.asked(span, sender.config.lock_poll));
-        let batch = Arc::new(self.batch(asked.collect(), sender.env.clock.now()));
-        let deadline = sender.deadline_in(sender.config.op_timeout);
-        let answer = match sender.send(range.clone(), batch, true, deadline).await {
-            Ok(answer) => answer.response,
-            // The full read looks the range up again.
-            Err(SendError::Moved) => return Ok(None),
-            Err(error) => return Err(TxnError::from_send(error)),
-        };
-        let to = Timestamp::from_raw(answer.read_ts);
-        // The full read waits for intents and fetches further pages.
-        let found = found_in(answer, &spans)?.filter(|(_, rest)| rest.is_empty());
+    /// Long-polls for changes since `resolved`. Returns all of them with the timestamp that the
+    /// range read at, or `None` if that takes a full read.
+    async fn poll_range(&self, call: &Call) -> Result<Option<(Vec<Change>, Timestamp)>, TxnError> {
+        let sender = &self.reader.sender;
+        let interval = (self.resolved, sender.env.clock.now());
+        let answer = self.reader.send(call, interval, sender.config.lock_poll).await?;
+        // The full read looks the range up again, waits for intents and fetches further pages.
+        let Some(answer) = answer else { return Ok(None) };
+        let to = Timestamp::from_raw(answer.response.read_ts);
+        let found = found_in(answer.response, &call.spans)?.filter(|(_, rest)| rest.is_empty());
         Ok(found.map(|(changes, _)| (changes, to)))
     }
 
     /// Returns the changes up to `to`, or up to an earlier timestamp if there are too many.
     async fn read_to(&mut self, to: Timestamp) -> Result<FeedBatch, TxnError> {
-        let mut to = to.max(self.resolved);
-        loop {
-            if to == self.resolved {
-                return Ok(FeedBatch { changes: Vec::new(), resolved: to });
+        while self.resolved < to {
+            if self.large_commit == Some(self.resolved.next()) {
+                return self.next_part(self.resolved.next(), Bytes::new()).await;
             }
-            match self.read(to).await? {
-                Some(changes) => return Ok(self.give(changes, to)),
-                None if to.raw() - self.resolved.raw() > 1 => {
-                    let half = (to.raw() - self.resolved.raw()) / 2;
-                    to = Timestamp::from_raw(self.resolved.raw() + half);
-                }
-                None => return self.next_part(to, Bytes::new()).await,
+            let sorter = self.read(to).await?;
+            self.large_commit = sorter.precedes_large_commit.then(|| sorter.to.next());
+            if sorter.to > self.resolved {
+                return self.take_from(sorter.finish()?, to);
             }
         }
+        Ok(FeedBatch { changes: Vec::new(), resolved: self.resolved })
     }
 
     /// Advances `resolved`. Must be the last step, with no await after it (D1).
     fn give(&mut self, mut changes: Vec<Change>, resolved: Timestamp) -> FeedBatch {
         changes.sort_by(|a, b| (a.ts, &a.key).cmp(&(b.ts, &b.key)));
-        self.resolved = self.resolved.max(resolved);
+        (self.resolved, self.part) = (self.resolved.max(resolved), None);
         FeedBatch { changes, resolved: self.resolved }
     }
 
-    /// All changes of the spans up to a time; none if they are too many.
-    async fn read(&self, to: Timestamp) -> Result<Option<Vec<Change>>, TxnError> {
-        let (mut changes, mut bytes) = (Vec::new(), 0);
-        let mut pending = self.spans.clone();
-        while !pending.is_empty() {
-            let Some(found) = self.ask(std::mem::take(&mut pending), to).await? else {
-                return Ok(None);
-            };
-            let len = |change: &Change| {
-                size_of::<Change>() + change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
-            };
-            bytes += found.0.iter().map(len).sum::<usize>();
-            if bytes > CHUNK_BYTES {
-                return Ok(None);
+    /// Delivers a backlog's next batch, and keeps the rest. After an error, the feed reads that
+    /// rest again, from `resolved` or `part`.
+    fn take_from(&mut self, mut backlog: Backlog, to: Timestamp) -> Result<FeedBatch, TxnError> {
+        // The last part of a commit comes without later commits.
+        let (changes, complete) = backlog.next(self.part.as_ref().map_or(to, |(ts, _)| *ts))?;
+        let batch = match complete {
+            Some(complete) => self.give(changes, complete),
+            None => {
+                let last = changes.last().expect("a part is not empty");
+                self.part = Some((Timestamp::from_raw(last.ts), successor(&last.key)));
+                FeedBatch { changes, resolved: self.resolved }
             }
-            changes.extend(found.0);
-            pending = found.1;
+        };
+        self.backlog = Some(backlog).filter(|backlog| self.resolved < backlog.to);
+        Ok(batch)
+    }
+
+    /// Reads the changes after `resolved` once, up to `to` or as far as there is room for them.
+    async fn read(&mut self, to: Timestamp) -> Result<Sorter, TxnError> {
+        let (reader, from) = (&self.reader, self.resolved);
+        let mut sorter = Sorter::new(&reader.sender, to);
+        let mut calls = reader.by_range(&self.spans).await?;
+        let known = |call: &Call| Some((call.range.id(), *self.holders.get(&call.range.id())?));
+        self.holders = calls.iter().filter_map(known).collect();
+        if reader.asks_nodes() && calls.len() > 1 {
+            calls = reader.by_node(&calls, &self.holders);
         }
-        Ok(Some(changes))
+        let (env, patience) = (&reader.sender.env, reader.sender.config.op_timeout);
+        let mut moves = None;
+        while !calls.is_empty() && from < sorter.to {
+            let interval = (from, sorter.to);
+            let send = |call: Call| async move {
+                let answer = reader.send(&call, interval, Duration::ZERO).await;
+                (call, answer)
+            };
+            let sends: Vec<_> = calls.into_iter().map(send).collect();
+            let mut answers = futures::stream::iter(sends).buffer_unordered(READS_MAX);
+            let (mut unread, mut crowded, mut is_answered) = (Vec::new(), Vec::new(), false);
+            while from < sorter.to
+                && let Some((call, answer)) = answers.next().await
+            {
+                let Some(answer) = answer? else {
+                    unread.extend(call.spans);
+                    continue;
+                };
+                is_answered = true;
+                self.holders.insert(call.range.id(), answer.node);
+                match found_in(answer.response, &call.spans)? {
+                    Some((changes, rest)) => {
+                        sorter.extend(changes);
+                        unread.extend(rest);
+                    }
+                    None => crowded.extend(call.spans),
+                }
+            }
+            // A key with more versions than a response holds must be read in several intervals.
+            let mut history = History::of(reader.clone(), &crowded, interval);
+            while let Some(changes) = history.next_page().await? {
+                sorter.extend(changes);
+                history.end_at(sorter.to);
+            }
+            if is_answered {
+                moves = None;
+            } else {
+                let new = || (Backoff::new(), reader.sender.deadline_in(patience));
+                let (backoff, deadline) = moves.get_or_insert_with(new);
+                if !backoff.pause(env, *deadline).await {
+                    return Err(TxnError::Unavailable);
+                }
+            }
+            unread.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+            calls = reader.by_range(&unread).await?;
+        }
+        Ok(sorter)
     }
 
     /// The next part of a commit that is too large to be given out at once.
     async fn next_part(&mut self, ts: Timestamp, start: Bytes) -> Result<FeedBatch, TxnError> {
         let (mut changes, mut rest) = (Vec::new(), self.span_from(&start));
-        while let Some(first) = rest.clone()
-            && changes.is_empty()
-        {
-            // Read ranges sequentially, so that parts arrive in key order.
-            let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
-            let range = self.sender.lookup(&first.start, deadline).await;
-            let end = first.end.min(range.map_err(TxnError::from_send)?.end);
-            let here = Span { start: first.start, end: end.clone() };
-            let (found, unread) = self.ask(vec![here], ts).await?.ok_or(TxnError::TooLarge)?;
-            // Several ranges answer if this one has just split.
-            let resume = unread.into_iter().map(|span| span.start).min().unwrap_or(end);
-            changes = found;
-            changes.retain(|change| change.key < resume);
-            changes.sort_by(|a, b| a.key.cmp(&b.key));
-            rest = self.span_from(&resume);
+        // Read ranges sequentially, so that parts arrive in key order.
+        while let Some(first) = rest.take_if(|_| changes.is_empty()) {
+            let page = self.reader.page(first, (self.resolved, ts)).await?;
+            let (found, resume) = page.ok_or(TxnError::TooLarge)?;
+            (changes, rest) = (found, self.span_from(&resume));
         }
         self.part = rest.map(|rest| (ts, rest.start));
         Ok(match self.part {
@@ -299,82 +350,4 @@ impl Feed {
             None => self.give(changes, ts),
         })
     }
-
-    /// Fetches one response per range with changes up to `to`, and the unread remainders. Returns
-    /// `None` if one key has too many versions.
-    async fn ask(&self, spans: Vec<Span>, to: Timestamp) -> Result<Option<Changed>, TxnError> {
-        let bound = FanOutDeadline { each: self.sender.config.op_timeout, end: Duration::MAX };
-        let batch_of = |spans: &[Span]| {
-            let asked = spans.iter().map(|span| self.asked(span, Duration::ZERO));
-            self.batch(asked.collect(), to)
-        };
-        let answers = self.sender.fan_out(spans, bound, batch_of).await;
-        let (mut changes, mut rest) = (Vec::new(), Vec::new());
-        for (spans, answer) in answers.map_err(TxnError::from_send)? {
-            let is_too_much =
-                |error: &crate::api::BatchError| error.kind == ErrorKind::TooLarge as i32;
-            if answer.response.error.as_ref().is_some_and(is_too_much) {
-                return Ok(None);
-            }
-            match found_in(answer.response, &spans)? {
-                Some(found) => {
-                    changes.extend(found.0);
-                    rest.extend(found.1);
-                }
-                None => rest.extend(spans),
-            }
-        }
-        Ok(Some((changes, rest)))
-    }
-
-    fn asked(&self, span: &Span, wait: Duration) -> RequestKind {
-        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-        let (span, from_ts) = (span.clone(), self.resolved.raw());
-        RequestKind::Changes(Asked { span, from_ts, wait_ms })
-    }
-
-    fn batch(&self, kinds: Vec<RequestKind>, to: Timestamp) -> BatchRequest {
-        let (id, ts) = (self.id.clone(), to.raw());
-        let txn = TxnMeta {
-            id,
-            min_ts: ts,
-            read_ts: ts,
-            write_ts: ts,
-            global_limit: ts,
-            ..TxnMeta::default()
-        };
-        BatchRequest {
-            txn: Some(txn),
-            requests: kinds.into_iter().map(request).collect(),
-            max_wait_ms: Some(self.sender.config.lock_poll.as_millis() as u32),
-            packs_rows: true,
-            may_pass: self.sender.env.version.is_active(Gate::ReaderPush),
-            of_past: !self.options.behind.is_zero(),
-            ..BatchRequest::default()
-        }
-    }
-}
-
-/// Extracts the changes and unread remainders from a response. Returns `None` for `Waiting`.
-fn found_in(answer: BatchResponse, spans: &[Span]) -> Result<Option<Changed>, TxnError> {
-    match &answer.error {
-        Some(error) if error.kind == ErrorKind::Waiting as i32 => return Ok(None),
-        Some(error) => return Err(TxnError::from_server(error)),
-        None => {}
-    }
-    if answer.responses.len() != spans.len() {
-        return Err(TxnError::Invalid("a span of a feed has no response".into()));
-    }
-    let (mut changes, mut rest) = (Vec::new(), Vec::new());
-    for (span, response) in spans.iter().zip(answer.responses) {
-        changes.extend(response.changes);
-        let resume = response.resume;
-        if !resume.is_empty() {
-            if resume < span.start || span.end <= resume {
-                return Err(TxnError::Invalid("changes resume outside of their span".into()));
-            }
-            rest.push(Span { start: resume, end: span.end.clone() });
-        }
-    }
-    Ok(Some((changes, rest)))
 }

@@ -4,10 +4,11 @@
 //! ([`crate::zone_config`]) or the node's default. Periodically:
 //!
 //! 1. Each gateway with a long-running transaction publishes its oldest timestamp as a
-//!    *protection*: an expiring entry in the system range. Jobs write their own ([`protect`]).
+//!    *protection*: an expiring entry in the system range. Jobs write their own, for the spans that
+//!    they read ([`protect_spans`]).
 //! 2. Each leaseholder finds its ranges with old versions and reads the protections. It raises
-//!    their GC threshold to the GC age before now, but below all protections, and then
-//!    collects ([`Server::collect`]).
+//!    their GC threshold to the GC age before now, but below the protections that overlap them, and
+//!    then collects ([`Server::collect`]).
 //! 3. It cleans up long-inactive intents and records, whose gateways are gone. A range without any
 //!    is rechecked only after it applies new commands.
 //!
@@ -24,22 +25,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::api::{HeldRange, Ranges};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::RangeId;
-use kv::range::bootstrap::SYSTEM_PREFIX;
 
-use crate::db::{Db, Txn, TxnError, TxnOptions};
+use crate::db::{Db, TxnError, TxnOptions};
 use crate::mvcc::erased_spans::erased_by;
+use crate::protection::{Protection, gateway_key};
+pub use crate::protection::{protect, protect_spans, release};
 use crate::server::Server;
-
-/// The span of the system range that stores protections.
-const PROTECTIONS: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 1], [SYSTEM_PREFIX, 2]];
-const VERSION: u8 = 1;
-/// More gateways than any cluster has.
-const PROTECTIONS_MAX: usize = 100_000;
 
 /// Garbage collection settings.
 #[derive(Clone, Debug)]
@@ -119,8 +114,12 @@ impl Collector {
             };
             if held.iter().any(|range| due(range, None).is_some()) {
                 // Collecting is unsafe without the protections.
-                let Ok(protected) = self.protected(now).await else { continue };
+                let Ok(protections) = Protection::load(&self.db, now).await else { continue };
+                let own = self.db.oldest_running();
                 for range in &held {
+                    let overlapping =
+                        protections.iter().filter(|it| it.overlaps(&range.descriptor));
+                    let protected = overlapping.map(|it| it.ts).chain(own).min();
                     if let Some((target, is_whole)) = due(range, protected) {
                         self.collect(range, target, is_whole).await;
                     }
@@ -179,11 +178,9 @@ impl Collector {
         if old.as_ref().map_or(oldest.is_none(), is_good) {
             return old;
         }
-        let new = oldest.map(|ts| Protection { ts, until: now.saturating_add(lasts) });
+        let new = oldest.map(|ts| Protection { ts, until: now.saturating_add(lasts), spans: None });
         let value = new.as_ref().map(Protection::encode);
-        let mut key = BytesMut::from(&PROTECTIONS[0][..]);
-        key.put_u64(self.env.node_id.0);
-        let key = key.freeze();
+        let key = gateway_key(self.env.node_id);
         let written: Result<(), TxnError> = self
             .db
             .run(TxnOptions::default(), |txn| {
@@ -198,25 +195,6 @@ impl Collector {
             .await;
         // After a failed write, return a placeholder that forces a rewrite.
         if written.is_ok() { new } else { Some(Protection::default()) }
-    }
-
-    /// Returns the earliest protected timestamp in the cluster.
-    async fn protected(&self, now: Timestamp) -> Result<Option<Timestamp>, TxnError> {
-        let [start, end] = PROTECTIONS.map(|bound| Bytes::copy_from_slice(&bound));
-        let rows = self
-            .db
-            .run(TxnOptions::default(), |txn| {
-                let (start, end) = (start.clone(), end.clone());
-                Box::pin(async move { txn.scan(start, end, PROTECTIONS_MAX).await })
-            })
-            .await?;
-        let own = self.db.oldest_running();
-        let others = rows.into_iter().filter_map(|row| match Protection::decode(row.value) {
-            Some(other) => (now < other.until).then_some(other.ts),
-            // Unknown format from a newer build: protect everything.
-            None => Some(Timestamp::ZERO),
-        });
-        Ok(others.chain(own).min())
     }
 }
 
@@ -234,67 +212,4 @@ fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
     let is_much = range.size.history >= range.size.data / 8;
     let pause_ms = if is_much { age_ms / 8 } else { age_ms.saturating_mul(4) };
     has_garbage && behind_ms > pause_ms
-}
-
-/// Keeps every range readable at `ts` until `until`, unless it is already too late for that.
-/// Replaces the owner's earlier protection.
-pub fn protect(
-    txn: &mut Txn,
-    owner: &[u8],
-    ts: Timestamp,
-    until: Timestamp,
-) -> Result<(), TxnError> {
-    txn.put(owner_key(owner), Protection { ts, until }.encode())
-}
-
-/// Removes what [`protect`] wrote.
-pub fn release(txn: &mut Txn, owner: &[u8]) -> Result<(), TxnError> {
-    txn.delete(owner_key(owner))
-}
-
-/// No node ID starts with `ff`.
-fn owner_key(owner: &[u8]) -> Bytes {
-    [&PROTECTIONS[0][..], &[0xff], owner].concat().into()
-}
-
-/// Protects reads at or above `ts`. Expires at `until`.
-#[derive(Clone, Copy, Debug, Default)]
-struct Protection {
-    ts: Timestamp,
-    until: Timestamp,
-}
-
-impl Protection {
-    /// Encodes a version byte and both timestamps.
-    fn encode(&self) -> Bytes {
-        let mut value = BytesMut::with_capacity(17);
-        value.put_u8(VERSION);
-        value.put_u64(self.ts.raw());
-        value.put_u64(self.until.raw());
-        value.freeze()
-    }
-
-    fn decode(mut value: Bytes) -> Option<Protection> {
-        if value.try_get_u8().ok()? != VERSION {
-            return None;
-        }
-        let mut read = || value.try_get_u64().map(Timestamp::from_raw).ok();
-        Some(Protection { ts: read()?, until: read()? })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kv_sim::damage::damaged;
-
-    use super::*;
-
-    #[test]
-    fn truncated_or_unknown_version_protection_is_rejected() {
-        let whole = Protection::default().encode();
-        for bytes in damaged(&whole) {
-            let is_whole = bytes.len() >= whole.len() && bytes[0] == VERSION;
-            assert_eq!(Protection::decode(bytes).is_some(), is_whole);
-        }
-    }
 }

@@ -11,6 +11,7 @@
 //! - The gateway side: transactions ([`coordinator`]), change feeds ([`feed`]) and the entry point
 //!   ([`db`]).
 //! - Bulk loads, which bypass transactions: [`ingest`].
+//! - The records that hold back garbage collection: `protection`.
 //! - The leaseholder side: the [`server`] evaluates batches. The two sides communicate only through
 //!   [`api`].
 //! - Background tasks that load zone configurations ([`zone_config`]) and collect [`garbage`].
@@ -43,6 +44,8 @@ pub mod feed;
 pub mod ingest;
 
 pub mod db;
+
+mod protection;
 
 pub mod server;
 

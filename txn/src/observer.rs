@@ -8,7 +8,7 @@ use kv::env::{Env, Event};
 use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
 
-use crate::api::{BatchRequest, Response, Span, TxnMeta};
+use crate::api::{BatchRequest, Change, Response, Span, TxnMeta};
 use crate::rows::Rows;
 
 /// A step of a transaction.
@@ -40,6 +40,15 @@ pub enum TxnEvent {
         is_cached: bool,
         /// They were read at a closed timestamp, without latches.
         is_closed: bool,
+    },
+    /// A replica found a span's changes without scanning all of it.
+    ChangesListed {
+        /// The span that the response covers.
+        span: Span,
+        /// The response's changes.
+        listed: Vec<Change>,
+        /// What a scan of the same snapshot finds. `None` if it cannot answer without waiting.
+        scanned: Option<Vec<Change>>,
     },
     /// A lease holder added a deferred request to another write's command.
     Carried,

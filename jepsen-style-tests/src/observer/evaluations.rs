@@ -55,6 +55,19 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
                 answered(model, &batch, kind, response)?;
             }
         }
+        TxnEvent::ChangesListed { span, listed, scanned } => {
+            require!(
+                scanned.as_ref() == Some(listed),
+                "F2 of command::changes",
+                "a request from {} found {} changes, and a scan {:?}",
+                span.start.escape_ascii(),
+                listed.len(),
+                scanned.as_ref().map(Vec::len)
+            );
+            if !listed.is_empty() {
+                model.reach(node, Path::ChangesListed);
+            }
+        }
         TxnEvent::Carried => model.reach(node, Path::CleanupCarried),
         TxnEvent::HandedOff => model.reach(node, Path::IntentHandedOff),
         TxnEvent::DeferredAnswered(range, request, responses) => {

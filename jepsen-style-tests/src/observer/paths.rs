@@ -36,6 +36,7 @@ paths! {
     FellAsleep "range fell asleep",
     FollowerRead "follower read at a closed timestamp",
     CachedChunkRead "read from the column cache",
+    ChangesListed "changes found without a scan",
     Split "range split",
     MergePrepared "merge prepared",
     FreezeProposed "freeze proposed",

@@ -134,6 +134,11 @@ pub(super) fn txn_config(seed: u64) -> Config {
         config.memory.chunk_rows = 2 + chunks.below(7) as u32;
         config.memory.column_bytes = 8 << (10 + chunks.below(8));
     }
+    let list = SeedRng::stream(seed, "recent writes", 0);
+    if list.below(2) == 0 {
+        // Evict listed writes, and drop spans that have several intents.
+        config.memory.recent_write_bytes = 1 << (10 + list.below(3));
+    }
     let runs = SeedRng::stream(seed, "sorted runs", 0);
     if runs.below(3) > 0 {
         // Send flushed writes, and resolve their intents, as sorted runs.

@@ -288,7 +288,16 @@ pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<(
     }
     let key = chain_key(&repository, &header.scope);
     match state.plan.protect_ms.map(Duration::from_millis) {
-        Some(time) => garbage::protect(txn, &key, header.end(), header.end().saturating_add(time)),
+        Some(time) => {
+            let spans: Vec<_> = header.spans.iter().map(spans::Span::range).collect();
+            garbage::protect_spans(
+                txn,
+                &key,
+                &spans,
+                header.end(),
+                header.end().saturating_add(time),
+            )
+        }
         None => garbage::release(txn, &key),
     }
     .or_sql()?;

@@ -34,7 +34,7 @@ async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec
     let mut past = db.begin(TxnOptions::default());
     past.look_back(source.at).or_sql()?;
     let (mut image, mut seen, mut moved) = (Image::default(), BTreeSet::new(), BTreeSet::new());
-    for span in spans {
+    for span in &spans {
         let feed = db.subscribe(span.range(), source.at, FeedOptions::default());
         let mut history = History::new(feed, present);
         while let Some(changes) = Box::pin(history.next_page()).await.or_sql()? {
@@ -44,7 +44,12 @@ async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec
                     continue;
                 };
                 if seen.insert(id) {
-                    let keys = image::sequence_keys(id);
+                    let [descriptor, state, state_with_data] = image::sequence_keys(id);
+                    let mut keys = vec![descriptor, state];
+                    // The job protects no other data from garbage collection.
+                    keys.extend(
+                        Some(state_with_data).filter(|key| spans::overlap(&spans, key, key)),
+                    );
                     let found = past.get_many(&keys).await.or_sql()?;
                     let records = keys.into_iter().zip(found);
                     image.0.extend(records.filter_map(|(key, value)| Some((key, value?))));
@@ -74,7 +79,8 @@ pub(crate) async fn for_manifest(source: &Source<'_>, spans: &[Span]) -> SqlResu
             states.extend(source.image(vec![catalog]).await?.state_spans(database.id)?);
         }
     }
-    later_positions(source, states.iter().flat_map(|all| spans::within(spans, all)).collect()).await
+    let states = states.iter().flat_map(|all| spans::within(spans, all)).map(|span| span.range());
+    later_positions(source, spans::merged(states.collect())).await
 }
 
 /// Returns the spans of the states among the data that a plan needs. Each may cost a file.

@@ -1,11 +1,13 @@
 //! The records that let any node resume a job. SQL cannot read them, and backups omit them.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
-use sql_rows::row::prefix_span;
+use sql_rows::row::{self, prefix_span};
 use sql_schema::division::{Part, Round, Work};
 use sql_schema::jobs::{self, Job};
 use sql_schema::{codec, keys};
@@ -18,6 +20,7 @@ use txn::{Timestamp, garbage};
 use crate::encryption::Cipher;
 use crate::manifest::{FileList, Header, Scope, checksum};
 use crate::repository::Repository;
+use crate::spans::Span;
 
 /// How long a job without checkpoints, such as a paused one, holds back garbage collection.
 const PROTECTION: Duration = Duration::from_secs(24 * 3_600);
@@ -157,6 +160,15 @@ impl Plan {
         };
         Some(Timestamp::from_raw(raw))
     }
+
+    /// The spans that the job may read at that timestamp or later: the catalog, and its rows.
+    fn read_spans(&self) -> Vec<Range<Bytes>> {
+        let backups = self.header.iter().chain(&self.successor);
+        let backed_up = backups.flat_map(|header| &header.spans).map(Span::range);
+        let databases = self.restore.iter().flat_map(|copy| &copy.databases);
+        let copied = databases.map(|it| prefix_span(&row::database_prefix(DatabaseId(it.source))));
+        backed_up.chain(copied).chain([prefix_span(&[row::SYSTEM_PREFIX])]).collect()
+    }
 }
 
 fn key(kind: u8, job: u32) -> Bytes {
@@ -223,7 +235,8 @@ impl<'e> JobState<'e> {
     pub(crate) fn put_job(&self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(ts) = self.plan.oldest_read() {
             let until = self.engine.env.clock.now().saturating_add(PROTECTION);
-            garbage::protect(txn, &key(PLAN, self.job.id), ts, until).or_sql()?;
+            let (owner, spans) = (key(PLAN, self.job.id), self.plan.read_spans());
+            garbage::protect_spans(txn, &owner, &spans, ts, until).or_sql()?;
         }
         jobs::put(txn, &Job { modified: self.engine.now(), ..self.job.clone() }).or_sql()
     }

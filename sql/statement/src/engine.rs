@@ -18,8 +18,9 @@ use sql_schema::sequence_queue::SequenceQueues;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
+use sql_values::temp::{TempFile, TempSpace};
 use txn::Env;
-use txn::db::{Db, TxnOptions};
+use txn::db::{Db, SpillFile, SpillStorage, TxnOptions};
 
 use crate::admission::{Admission, SessionScheduler};
 use crate::node_blocks::NodeBlocks;
@@ -35,6 +36,29 @@ pub const EPOCH_MS: i64 = 946_684_800_000;
 
 /// Validates a cluster setting's name and value.
 pub type SettingCheck = fn(&str, &str) -> SqlResult<()>;
+
+/// The node's temporary files, for the backlogs of feeds.
+struct FeedSpace(TempSpace);
+
+struct FeedFile(TempFile, TempSpace);
+
+impl SpillStorage for FeedSpace {
+    fn create(&self) -> Option<Box<dyn SpillFile>> {
+        Some(Box::new(FeedFile(self.0.create().ok()?, self.0.clone())))
+    }
+}
+
+impl SpillFile for FeedFile {
+    fn append(&mut self, bytes: &[u8]) -> Option<u64> {
+        // A feed without room is only slower, whereas a statement fails.
+        let has_room = self.1.used() < self.1.quota() / 2;
+        has_room.then(|| self.0.append(bytes).ok())?
+    }
+
+    fn read(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
+        self.0.read(offset, len).inspect_err(|error| tracing::warn!(%error, "a feed failed")).ok()
+    }
+}
 
 /// A node's SQL engine: transaction gateway, schema leases, notifications, plan cache and session
 /// activity. Each handle is scoped to one database, by default the first
@@ -89,6 +113,7 @@ impl SqlEngine {
     pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
         let leases =
             Leases::new(db.clone(), env.clone(), sql_schema::sweep, sql_functions::registry());
+        db.set_spill_storage(Arc::new(FeedSpace(memory.temp().clone())));
         let hub = Hub::new(db.clone(), env.clone());
         let (activities, plans) = (Arc::default(), Arc::default());
         let monitor = Monitor::new(&db, env.clone(), Arc::clone(&activities));

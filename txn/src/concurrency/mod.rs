@@ -49,6 +49,8 @@ pub struct CacheConfig {
     pub reads_unlooked: u64,
     /// Capacity of the column cache.
     pub column_bytes: usize,
+    /// Capacity of the list of recent writes, for change feeds.
+    pub recent_write_bytes: usize,
     /// Rows per chunk in the processed scans that this node requests.
     pub chunk_rows: u32,
     /// The fewest writes that this node sends, and intents that it resolves, as a sorted run.
@@ -67,6 +69,7 @@ impl Default for CacheConfig {
             dead_keys: 32,
             reads_unlooked: 1_000,
             column_bytes: 256 << 20,
+            recent_write_bytes: 32 << 20,
             chunk_rows: CHUNK_ROWS,
             run_keys: 2_048,
             scan_tasks: 4,

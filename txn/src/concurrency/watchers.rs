@@ -30,7 +30,20 @@ pub struct Watchers {
 #[derive(Debug, Default)]
 struct State {
     next: u64,
-    watched: BTreeMap<u64, (Bytes, Bytes, Wake)>,
+    watched: BTreeMap<u64, Watched>,
+}
+
+#[derive(Debug)]
+struct Watched {
+    spans: Vec<(Bytes, Bytes)>,
+    wake: Wake,
+}
+
+impl Watched {
+    /// Returns the start of the first span that ends after `key`.
+    fn next_start(&self, key: &Bytes) -> Option<&Bytes> {
+        self.spans.get(self.spans.partition_point(|(_, end)| end <= key)).map(|(start, _)| start)
+    }
 }
 
 /// A watch; over when it is dropped.
@@ -46,13 +59,13 @@ impl Watchers {
         self.state.lock().expect("lock poisoned")
     }
 
-    /// Watches a half-open span from now on.
-    pub fn watch(&self, start: &Bytes, end: &Bytes) -> Watch<'_> {
+    /// Watches half-open spans from now on. They must be ascending and disjoint.
+    pub fn watch(&self, spans: Vec<(Bytes, Bytes)>) -> Watch<'_> {
         let mut state = self.state();
         state.next += 1;
         let (number, wake) = (state.next, Wake::default());
         if state.watched.len() < MAX {
-            state.watched.insert(number, (start.clone(), end.clone(), wake.clone()));
+            state.watched.insert(number, Watched { spans, wake: wake.clone() });
         }
         self.count.store(state.watched.len(), Ordering::Relaxed);
         Watch { watchers: self, number, wake }
@@ -64,17 +77,17 @@ impl Watchers {
             return Vec::new();
         }
         let state = self.state();
-        let has_key = |(start, end, _): &&(Bytes, Bytes, Wake)| {
-            keys.clone().any(|key| start <= key && key < end)
+        let has_key = |watched: &&Watched| {
+            keys.clone().any(|key| watched.next_start(key).is_some_and(|start| start <= key))
         };
-        state.watched.values().filter(has_key).map(|(_, _, wake)| wake.clone()).collect()
+        state.watched.values().filter(has_key).map(|watched| watched.wake.clone()).collect()
     }
 
     /// Returns the watchers that overlap a half-open span.
     pub fn within(&self, start: &Bytes, end: &Bytes) -> Vec<Wake> {
         let state = self.state();
-        let overlapping = state.watched.values().filter(|(from, to, _)| from < end && start < to);
-        overlapping.map(|(_, _, wake)| wake.clone()).collect()
+        let overlaps = |watched: &&Watched| watched.next_start(start).is_some_and(|at| at < end);
+        state.watched.values().filter(overlaps).map(|watched| watched.wake.clone()).collect()
     }
 
     /// Wakes the watchers that overlap a half-open span.
@@ -110,7 +123,8 @@ mod tests {
         let key = |key: &'static str| Bytes::from_static(key.as_bytes());
         let (a, c) = (key("a"), key("c"));
         assert!(watchers.of([&a].into_iter()).is_empty());
-        let (watch, other) = (watchers.watch(&a, &c), watchers.watch(&c, &key("d")));
+        let watch = watchers.watch(vec![(a.clone(), c.clone())]);
+        let other = watchers.watch(vec![(c, key("d")), (key("y"), key("z"))]);
         for wake in watchers.of([&key("b"), &key("x")].into_iter()) {
             wake.notify_one();
         }

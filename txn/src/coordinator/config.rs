@@ -58,6 +58,8 @@ pub struct Config {
     pub staged_writes: usize,
     /// Maximum key bytes listed in a record. Beyond this, it stores covering spans.
     pub max_record_bytes: usize,
+    /// Approximate memory limit for one batch of a change feed.
+    pub feed_bytes: usize,
     /// Cache settings for this node as a leaseholder.
     pub memory: CacheConfig,
 }
@@ -87,6 +89,7 @@ impl Default for Config {
             one_phase_bytes: MAX_ONE_PHASE_BYTES,
             staged_writes: 256,
             max_record_bytes: 256 << 10,
+            feed_bytes: 16 << 20,
             memory: CacheConfig::default(),
         }
     }

@@ -82,6 +82,7 @@ mod session;
 mod snapshot;
 mod sorted;
 mod spans;
+pub(crate) mod spill;
 mod state;
 mod wait;
 mod write_time;

@@ -23,6 +23,7 @@ use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
 use crate::coordinator::heartbeat_state::FirstHeartbeats;
 use crate::coordinator::running::RunningTxns;
+use crate::coordinator::spill::SpillStorage;
 
 /// Maximum concurrent batches per fan-out. Other transactions queue behind them at a range.
 const FAN_OUT: usize = 8;
@@ -44,6 +45,8 @@ pub(crate) struct Gateway {
     pub(crate) running: Arc<RunningTxns>,
     /// See [`crate::db::Db::detect_single_node`].
     pub(crate) is_single_node: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    /// See [`crate::db::Db::set_spill_storage`].
+    pub(crate) spill: OnceLock<Arc<dyn SpillStorage>>,
     routing: Arc<dyn Routing<BatchProtocol>>,
 }
 
@@ -161,6 +164,7 @@ impl Sender {
             first_beats: Arc::default(),
             running: Arc::default(),
             is_single_node: OnceLock::new(),
+            spill: OnceLock::new(),
             settings: ClusterSettings::default(),
         };
         Sender { gateway: Arc::new(gateway), here: None }
@@ -324,7 +328,7 @@ impl Sender {
     }
 
     /// Groups ascending pieces by range, each group within the bounds of a batch.
-    async fn divide<P: Piece>(
+    pub(crate) async fn divide<P: Piece>(
         &self,
         pieces: Vec<P>,
         deadline: Duration,

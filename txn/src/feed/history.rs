@@ -1,11 +1,13 @@
 //! Reads all changes between two timestamps in key order, for incremental backups.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 
+use super::reader::{Interval, Reader};
 use super::{Change, Feed};
 use crate::api::Span;
 use crate::coordinator::TxnError;
@@ -31,7 +33,7 @@ impl Window {
 
 /// A span's changes, ordered by key and then by timestamp. It cannot continue after an error.
 pub struct History {
-    feed: Feed,
+    reader: Reader,
     from: Timestamp,
     /// The unread windows, the next one last.
     unread: Vec<Window>,
@@ -40,10 +42,19 @@ pub struct History {
 impl History {
     /// Covers what a new `feed` would deliver up to `to`, which must not be in the future.
     pub fn new(feed: Feed, to: Timestamp) -> Self {
-        let from = feed.resolved;
+        Self::of(feed.reader, &feed.spans, (feed.resolved, to))
+    }
+
+    pub(super) fn of(reader: Reader, spans: &[Span], (from, to): Interval) -> Self {
         let window = |span: &Span| Window { keys: span.start.clone()..span.end.clone(), from, to };
-        let unread = feed.spans.iter().rev().map(window).collect();
-        History { feed, from, unread }
+        let unread = spans.iter().rev().map(window).collect();
+        History { reader, from, unread }
+    }
+
+    /// Leaves out the remaining changes above `to`.
+    pub(super) fn end_at(&mut self, to: Timestamp) {
+        self.unread.retain(|window| window.from < to);
+        self.unread.iter_mut().for_each(|window| window.to = window.to.min(to));
     }
 
     /// The key from which another reader would return exactly the remaining changes. There is none
@@ -80,11 +91,16 @@ impl History {
     }
 
     /// Finds a changed key in a window that is too large to read.
-    async fn changed_key(&mut self, window: &Window) -> Result<Bytes, TxnError> {
-        let mut untried = window.clone().halves()?.to_vec();
-        while let Some(part) = untried.pop() {
+    async fn changed_key(&self, window: &Window) -> Result<Bytes, TxnError> {
+        let mut untried = VecDeque::from(window.clone().halves()?);
+        while let Some(part) = untried.pop_back() {
             match self.read(&part).await? {
-                Some((changes, _)) if changes.is_empty() => {}
+                // A page may end before the key. The other intervals are tried first.
+                Some((changes, resume)) if changes.is_empty() => {
+                    if resume < part.keys.end {
+                        untried.push_front(Window { keys: resume..part.keys.end, ..part });
+                    }
+                }
                 Some((changes, _)) => return Ok(changes[0].key.clone()),
                 None => untried.extend(part.halves()?),
             }
@@ -93,18 +109,8 @@ impl History {
     }
 
     /// Reads a window's first page and its end. Returns `None` if a key has too many changes.
-    async fn read(&mut self, window: &Window) -> Result<Option<(Vec<Change>, Bytes)>, TxnError> {
-        self.feed.resolved = window.from;
-        let (sender, start) = (&self.feed.sender, window.keys.start.clone());
-        let range = sender.lookup(&start, sender.deadline_in(sender.config.op_timeout)).await;
-        let end = range.map_err(TxnError::from_send)?.end.min(window.keys.end.clone());
-        let answer = self.feed.ask(vec![Span { start, end: end.clone() }], window.to).await?;
-        Ok(answer.map(|(mut changes, unread)| {
-            // Several ranges answer if this one has just split.
-            let resume = unread.into_iter().map(|span| span.start).min().unwrap_or(end);
-            changes.retain(|change| change.key < resume);
-            changes.sort_by(|a, b| (&a.key, a.ts).cmp(&(&b.key, b.ts)));
-            (changes, resume)
-        }))
+    async fn read(&self, window: &Window) -> Result<Option<(Vec<Change>, Bytes)>, TxnError> {
+        let Range { start, end } = window.keys.clone();
+        self.reader.page(Span { start, end }, (window.from, window.to)).await
     }
 }

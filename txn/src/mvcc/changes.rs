@@ -26,7 +26,7 @@ use crate::mvcc::Intent;
 /// Maximum keys scanned per batch. Writers are blocked for these few milliseconds.
 const VISITS: usize = 20_000;
 /// Maximum changed keys per batch.
-const KEYS: usize = 4_096;
+pub(crate) const MAX_CHANGED_KEYS: usize = 4_096;
 /// Approximate size limit for a batch of changes, and for the changes of one key.
 const BYTES: usize = 4 << 20;
 /// Overhead per change, excluding key and value.
@@ -43,99 +43,268 @@ pub(crate) struct Changed {
     pub(crate) conflicts: Vec<(Bytes, Intent)>,
     /// The first key's changes alone exceed a batch. Retry with a shorter interval.
     pub(crate) is_too_much: bool,
+    /// What later requests for the covered span must look at.
+    pub(crate) seen: Seen,
 }
 
-/// Returns the first batch of changes in `(from, to]` within a half-open span.
-pub(crate) fn changes(
-    snapshot: &RangeSnapshot,
-    owners: &Owners,
-    (start, end): (&Bytes, &Bytes),
-    (from, to): (Timestamp, Timestamp),
-) -> Result<Changed, EngineError> {
-    let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
-    let is_within = |ts: Timestamp| from < ts && ts <= to;
-    // Possibly changed keys, each with its newest stored version and the version of a committed but
-    // unresolved intent.
-    let mut touched: BTreeMap<Bytes, (Option<Version>, Option<Version>)> = BTreeMap::new();
-    let (mut visits, mut reach) = (0, end.clone());
-    snapshot.visit(Space::Data, (start, end), false, &mut |key, stored| {
-        let is_erased = || range_tombstones.of(key).iter().any(|at| is_within(at.ts));
-        if VersionRef::of(stored)?.ts > from || is_erased() {
-            let newest = Version::decode(Bytes::copy_from_slice(stored))?;
-            touched.insert(Bytes::copy_from_slice(key), (Some(newest), None));
-        }
-        visits += 1;
-        if visits < VISITS && touched.len() < KEYS {
-            return Ok(ControlFlow::Continue(()));
-        }
-        reach = keys::successor(key).min(end.clone());
-        Ok(ControlFlow::Break(()))
-    })?;
-    let mut found = Changed::default();
-    let within = (start.clone(), reach.clone());
-    for (n, entry) in intent::scan_all(snapshot, &within, &[], Order::Ascending).enumerate() {
-        let (key, intent) = entry?;
-        if n == KEYS {
-            reach = key;
-            break;
-        }
-        match owners.finished.get(&intent.txn.id) {
-            Some(finished) => {
-                let version = finished.version_of(&intent).filter(|version| is_within(version.ts));
-                if let Some(version) = version {
-                    let newest = match touched.remove(&key) {
-                        Some((newest, _)) => newest,
-                        None => layout::newest(snapshot, &key)?,
-                    };
-                    touched.insert(key, (newest, Some(version)));
-                }
-            }
-            None if to < intent.ts() || owners.is_pushed_above(&intent, to) => {}
-            None => found.conflicts.push((key, intent)),
-        }
-        if found.conflicts.len() == MAX_CONFLICTS {
-            break;
-        }
+impl Changed {
+    /// Returns true if the changes can be given out (C2).
+    pub(crate) fn is_whole(&self) -> bool {
+        self.conflicts.is_empty() && !self.is_too_much
     }
-    if !found.conflicts.is_empty() {
-        return Ok(found);
+}
+
+/// The keys of a span that may have changes after a batch.
+#[derive(Debug, Default)]
+pub(crate) struct Seen {
+    /// The end of the batch's interval.
+    pub(crate) after: Timestamp,
+    /// All keys whose newest version is above that, with its timestamp.
+    pub(crate) versions: Vec<(Bytes, Timestamp)>,
+    /// All keys with an intent.
+    pub(crate) intents: Vec<Bytes>,
+}
+
+/// A superset of the keys that have a version above some timestamp, or an intent.
+#[derive(Debug)]
+pub(crate) struct Candidates {
+    /// Nothing is known from this key on.
+    pub(crate) end: Bytes,
+    /// Ascending keys that may have such a version.
+    pub(crate) keys: Vec<Bytes>,
+    /// Half-open spans in which any key may have one.
+    pub(crate) spans: Vec<(Bytes, Bytes)>,
+    /// The ascending keys that may have an intent, if they are known. Beyond [`MAX_CHANGED_KEYS`],
+    /// one more suffices.
+    pub(crate) intents: Option<Vec<Bytes>>,
+}
+
+impl Candidates {
+    /// No key before `end` has such a version.
+    pub(crate) fn nothing(end: &Bytes) -> Self {
+        Candidates { end: end.clone(), keys: Vec::new(), spans: Vec::new(), intents: None }
     }
-    let mut bytes = 0;
-    for (key, (newest, latest)) in touched.range::<Bytes, _>(..&reach) {
-        let mut versions: Vec<&Version> = latest.iter().collect();
-        let mut older = Vec::new();
-        let (mut size, mut had_value) = (0, false);
-        if let Some(newest) = newest {
-            let tombstones = range_tombstones.of(key);
-            layout::find(snapshot, key, newest.clone(), tombstones, to, |version| {
-                if version.ts <= from {
-                    had_value = version.value.is_some();
-                    return true;
-                }
-                size += key.len() + version.value.as_ref().map_or(0, Bytes::len) + OVERHEAD;
-                older.push(version.clone());
-                // Always accept a single version, however large.
-                size > BYTES && older.len() > 1
-            })?;
-        }
-        if bytes + size > BYTES && !found.changes.is_empty() {
-            reach = key.clone();
-            break;
-        }
-        if size > BYTES && older.len() > 1 {
-            found.is_too_much = true;
+}
+
+/// Possibly changed keys, each with its newest stored version and the version of a committed but
+/// unresolved intent.
+type Touched = BTreeMap<Bytes, (Option<Version>, Option<Version>)>;
+
+/// A search for the changes in `(from, to]`.
+#[derive(Clone, Copy)]
+pub(crate) struct ChangeQuery<'a> {
+    pub(crate) snapshot: &'a RangeSnapshot,
+    pub(crate) owners: &'a Owners,
+    /// `from` and `to`.
+    pub(crate) times: (Timestamp, Timestamp),
+}
+
+impl ChangeQuery<'_> {
+    fn is_within(&self, ts: Timestamp) -> bool {
+        self.times.0 < ts && ts <= self.times.1
+    }
+
+    /// Returns the first batch of changes within a half-open span. Without candidates, it scans.
+    pub(crate) fn first(
+        &self,
+        (start, end): (&Bytes, &Bytes),
+        candidates: Option<Candidates>,
+    ) -> Result<Changed, EngineError> {
+        let whole = || vec![(start.clone(), end.clone())];
+        let mut candidates =
+            candidates.unwrap_or_else(|| Candidates { spans: whole(), ..Candidates::nothing(end) });
+        let tombstones = RangeTombstones::over(self.snapshot, start, &candidates.end)?;
+        // A range tombstone changes keys without writing them.
+        candidates.spans.extend(tombstones.spans_where(|ts| self.is_within(ts)));
+        candidates.spans.sort_unstable();
+        let (mut touched, mut found) = (Touched::new(), Changed::default());
+        let mut reach = self.find_versions(start, &candidates, &tombstones, &mut touched)?;
+        self.find_intents((start, &mut reach), candidates.intents, &mut touched, &mut found)?;
+        if !found.conflicts.is_empty() {
             return Ok(found);
         }
-        bytes += size;
-        versions.extend(&older);
-        for Version { ts, value, .. } in versions.into_iter().rev() {
-            if value.is_some() || had_value {
-                let (key, value) = (key.clone(), value.clone());
-                found.changes.push(Change { key, ts: ts.raw(), value });
-            }
-            had_value = value.is_some();
-        }
+        self.collect(&touched, &tombstones, &mut reach, &mut found)?;
+        let after = self.times.0.max(self.times.1);
+        let newest = touched.range::<Bytes, _>(..&reach).filter_map(|(key, (newest, _))| {
+            newest.as_ref().filter(|it| it.ts > after).map(|it| (key.clone(), it.ts))
+        });
+        (found.seen.after, found.seen.versions) = (after, newest.collect());
+        found.seen.intents.retain(|key| *key < reach);
+        found.resume = Some(reach).filter(|reach| reach < end);
+        Ok(found)
     }
-    found.resume = Some(reach).filter(|reach| reach < end);
-    Ok(found)
+
+    /// Scans for all changes within a half-open span. Returns `None` if some batch is not whole.
+    pub(crate) fn scan_all(
+        &self,
+        (start, end): (&Bytes, &Bytes),
+    ) -> Result<Option<Vec<Change>>, EngineError> {
+        let (mut changes, mut next) = (Vec::new(), Some(start.clone()));
+        while let Some(start) = next {
+            let found = self.first((&start, end), None)?;
+            if !found.is_whole() {
+                return Ok(None);
+            }
+            changes.extend(found.changes);
+            next = found.resume;
+        }
+        Ok(Some(changes))
+    }
+
+    /// Visits the candidates in key order until a batch is full. Returns the first key not covered.
+    fn find_versions(
+        &self,
+        start: &Bytes,
+        candidates: &Candidates,
+        tombstones: &RangeTombstones,
+        touched: &mut Touched,
+    ) -> Result<Bytes, EngineError> {
+        let (end, mut reach) = (&candidates.end, None);
+        let (mut visits, mut bytes) = (0, 0);
+        let mut visit = |key: &[u8], stored: &[u8]| {
+            let is_erased = || tombstones.of(key).iter().any(|at| self.is_within(at.ts));
+            if VersionRef::of(stored)?.ts > self.times.0 || is_erased() {
+                let newest = Version::decode(Bytes::copy_from_slice(stored))?;
+                touched.insert(Bytes::copy_from_slice(key), (Some(newest), None));
+                bytes += key.len() + stored.len();
+            }
+            visits += 1;
+            let has_room = visits < VISITS && touched.len() < MAX_CHANGED_KEYS && bytes <= BYTES;
+            Ok::<_, EngineError>((!has_room).then(|| keys::successor(key).min(end.clone())))
+        };
+        let (mut keys, mut done) = (candidates.keys.iter().peekable(), start);
+        // The empty span at the end takes the keys after the last one.
+        for (from, to) in candidates.spans.iter().map(|(from, to)| (from, to)).chain([(end, end)]) {
+            let (from, to) = (from.min(end).max(done), to.min(end).max(done));
+            while let Some(key) = keys.next_if(|key| *key < from) {
+                if key >= done
+                    && let Some(stored) = self.snapshot.get(Space::Data, key, &[])?
+                    && let Some(reach) = visit(key, &stored)?
+                {
+                    return Ok(reach);
+                }
+            }
+            if from < to {
+                self.snapshot.visit(Space::Data, (from, to), false, &mut |key, stored| {
+                    reach = visit(key, stored)?;
+                    Ok(if reach.is_some() {
+                        ControlFlow::Break(())
+                    } else {
+                        ControlFlow::Continue(())
+                    })
+                })?;
+            }
+            if let Some(reach) = reach {
+                return Ok(reach);
+            }
+            done = to;
+        }
+        Ok(end.clone())
+    }
+
+    /// Finds the conflicts and the committed intents before `reach`. Lowers it if there are many.
+    fn find_intents(
+        &self,
+        (start, reach): (&Bytes, &mut Bytes),
+        known: Option<Vec<Bytes>>,
+        touched: &mut Touched,
+        found: &mut Changed,
+    ) -> Result<(), EngineError> {
+        let (snapshot, to) = (self.snapshot, self.times.1);
+        let intents: layout::Entries<'_, Intent> = match known {
+            None => intent::scan(snapshot, start, reach, Order::Ascending),
+            // Lookups do not pass the engine's tombstones of resolved intents, as a scan does.
+            Some(mut keys) => {
+                keys.retain(|key| key < &*reach);
+                if let Some(beyond) = keys.split_off(keys.len().min(MAX_CHANGED_KEYS)).first() {
+                    *reach = beyond.clone();
+                }
+                let look_up = |key: Bytes| Ok(intent::get(snapshot, &key)?.map(|it| (key, it)));
+                Box::new(keys.into_iter().map(look_up).filter_map(Result::transpose))
+            }
+        };
+        let mut bytes = 0;
+        for entry in intents {
+            let (key, intent) = entry?;
+            if found.seen.intents.len() == MAX_CHANGED_KEYS || bytes > BYTES {
+                *reach = key;
+                break;
+            }
+            found.seen.intents.push(key.clone());
+            bytes += key.len() + intent.value.as_ref().map_or(0, Bytes::len);
+            match self.owners.finished.get(&intent.txn.id) {
+                Some(finished) => {
+                    let version = finished.version_of(&intent).filter(|it| self.is_within(it.ts));
+                    if let Some(version) = version {
+                        let newest = match touched.remove(&key) {
+                            Some((newest, _)) => newest,
+                            None => layout::newest(snapshot, &key)?,
+                        };
+                        touched.insert(key, (newest, Some(version)));
+                    }
+                }
+                None if to < intent.ts() || self.owners.is_pushed_above(&intent, to) => {}
+                None => found.conflicts.push((key, intent)),
+            }
+            if found.conflicts.len() == MAX_CONFLICTS {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the changes of the touched keys before `reach`. Lowers it if they are large.
+    fn collect(
+        &self,
+        touched: &Touched,
+        tombstones: &RangeTombstones,
+        reach: &mut Bytes,
+        found: &mut Changed,
+    ) -> Result<(), EngineError> {
+        let ((from, to), mut bytes) = (self.times, 0);
+        for (key, (newest, latest)) in touched.range(..reach.clone()) {
+            let mut versions: Vec<&Version> = latest.iter().collect();
+            let mut older = Vec::new();
+            let (mut size, mut had_value) = (0, false);
+            if let Some(newest) = newest {
+                layout::find(
+                    self.snapshot,
+                    key,
+                    newest.clone(),
+                    tombstones.of(key),
+                    to,
+                    |version| {
+                        if version.ts <= from {
+                            had_value = version.value.is_some();
+                            return true;
+                        }
+                        size += key.len() + version.value.as_ref().map_or(0, Bytes::len) + OVERHEAD;
+                        older.push(version.clone());
+                        // Always accept a single version, however large.
+                        size > BYTES && older.len() > 1
+                    },
+                )?;
+            }
+            let is_too_much = size > BYTES && older.len() > 1;
+            let unresolved = latest.as_ref().and_then(|version| version.value.as_ref());
+            bytes += size + unresolved.map_or(0, Bytes::len);
+            if bytes > BYTES && !found.changes.is_empty() {
+                *reach = key.clone();
+                break;
+            }
+            if is_too_much {
+                found.is_too_much = true;
+                break;
+            }
+            versions.extend(&older);
+            for Version { ts, value, .. } in versions.into_iter().rev() {
+                if value.is_some() || had_value {
+                    let (key, value) = (key.clone(), value.clone());
+                    found.changes.push(Change { key, ts: ts.raw(), value });
+                }
+                had_value = value.is_some();
+            }
+        }
+        Ok(())
+    }
 }

@@ -161,6 +161,16 @@ impl RangeTombstones {
         rest
     }
 
+    /// Iterates over the half-open spans with a tombstone whose timestamp is `wanted`.
+    pub(crate) fn spans_where(
+        &self,
+        wanted: impl Fn(Timestamp) -> bool,
+    ) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let parts =
+            self.parts.iter().filter(move |it| it.tombstones.iter().any(|at| wanted(at.ts)));
+        parts.map(|part| (part.start.clone(), part.end.clone()))
+    }
+
     /// Iterates over all tombstones.
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = &Times> {
         self.parts.iter().flat_map(|part| &part.tombstones)

@@ -61,7 +61,7 @@ const MAX_ABSORBED: usize = 1_024;
 /// This many merges cost about as much as a fold.
 const IDLE_MERGES: u32 = 16;
 /// A large batch releases the cache's lock after this many operations.
-const OPS_PER_LOCK: usize = 128;
+pub(super) const OPS_PER_LOCK: usize = 128;
 
 /// A period in which only this node proposes a range's writes (C3).
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,6 +69,18 @@ pub(super) struct Epoch {
     pub(super) range: RangeId,
     pub(super) lease_sequence: u64,
     pub(super) generation: u64,
+}
+
+impl Epoch {
+    /// Continues on one side of a split, whose left side is `left`. Returns false if it has ended
+    /// before the split.
+    pub(super) fn split(&mut self, left: &RangeDescriptor, side: &RangeDescriptor) -> bool {
+        let continues = (self.range, self.generation + 1) == (left.id(), left.generation);
+        if continues {
+            (self.range, self.generation) = (side.id(), side.generation);
+        }
+        continues
+    }
 }
 
 /// Identifies one base of a chunk (C4).
@@ -342,10 +354,7 @@ impl State {
         let mut lost = Vec::new();
         for (start, entry) in self.by_start.range_mut::<Bytes, _>(&left.start..&right.end) {
             let side = if *start < right.start { left } else { right };
-            let Epoch { range, generation, .. } = &mut entry.epoch;
-            if (*range, *generation + 1) == (left.id(), left.generation) && entry.end <= side.end {
-                (*range, *generation) = (side.id(), side.generation);
-            } else {
+            if entry.end > side.end || !entry.epoch.split(left, side) {
                 lost.push(start.clone());
             }
         }

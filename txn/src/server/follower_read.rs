@@ -17,11 +17,11 @@ use kv::mutant::Mutant;
 use kv::rpc::RangeError;
 
 use super::ServerState;
-use super::command::{MAX_ANSWER_BYTES, answer_changes, rows_limit};
+use super::command::{MAX_ANSWER_BYTES, answer_changes, find_changes, rows_limit};
 use super::plan::Plan;
 use super::read::answer;
 use crate::api::{BatchRequest, Changes, RequestKind, Response, TxnMeta};
-use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty};
+use crate::mvcc::{Candidates, ChangeQuery, Order, Outcome, Owners, Reader, Uncertainty};
 use crate::observer::{self, TxnEvent};
 
 impl ServerState {
@@ -87,14 +87,15 @@ impl ServerState {
     ) -> Result<Option<Response>, RangeError> {
         let (start, end) = (&changes.span.start, &changes.span.end);
         let from = Timestamp::from_raw(changes.from_ts);
-        let found = crate::mvcc::changes(view, &Owners::default(), (start, end), (from, ts));
-        let found = self.report_damage(found)?;
+        let query = ChangeQuery { snapshot: view, owners: &Owners::default(), times: (from, ts) };
+        let unwritten = view.write_bound().filter(|bound| *bound <= from);
+        let candidates = unwritten.map(|_| Candidates::nothing(end));
+        let found = self.report_damage(find_changes(&self.env, query, (start, end), candidates))?;
         // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
         if self.ranges.look_back(range, (start, end), from)?.is_none() {
             return Ok(None);
         }
-        let is_whole = found.conflicts.is_empty() && !found.is_too_much;
-        Ok(is_whole.then(|| answer_changes(found)))
+        Ok(found.is_whole().then(|| answer_changes(found)))
     }
 }
 

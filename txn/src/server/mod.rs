@@ -33,7 +33,8 @@
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
 //! [`handoff`]), and a commit on a single node may cover several ranges ([`joint`]). The next
-//! writer of a row may pass the latches of its last commit ([`provisional`]).
+//! writer of a row may pass the latches of its last commit ([`provisional`]). A feed reads only the
+//! keys that were written ([`recent_writes`]), on all its ranges at once ([`node_feed`]).
 
 mod backpressure;
 mod batch;
@@ -54,6 +55,7 @@ mod intents;
 mod joint;
 mod markers;
 mod newest;
+mod node_feed;
 mod observed;
 mod pass;
 mod plan;
@@ -64,6 +66,7 @@ mod provisional;
 mod quarantine;
 mod read;
 mod receipts;
+mod recent_writes;
 mod records;
 mod recovery;
 mod replicated;
@@ -108,6 +111,7 @@ use self::plan::Plan;
 use self::provisional::{Release, Succession};
 use self::quarantine::Quarantine;
 use self::receipts::Receipts;
+use self::recent_writes::RecentWrites;
 use self::replicated::UnloadedRanges;
 use self::wait::{MAX_WAIT, WaitError};
 use crate::api::{
@@ -118,8 +122,10 @@ use crate::concurrency::{
     CacheConfig, DeadSpans, EndedTxns, LatchGuard, LatchSpan, Latches, LockTable, Passes,
     QueueGuard, TimestampCache, Waits, Watchers,
 };
+use crate::db::{Config, Db};
 use crate::mvcc::Owners;
 use crate::processor::ScanProcessor;
+use crate::protection;
 use crate::sync::Mutex;
 
 /// Maximum encoded batch size. A larger batch would not fit in one command.
@@ -165,6 +171,7 @@ struct ServerState {
     /// See [`CacheConfig::run_keys`].
     run_keys: usize,
     newest: NewestVersions,
+    recent: RecentWrites,
     markers: Markers,
     quarantine: Quarantine,
     receipts: Receipts,
@@ -215,6 +222,7 @@ impl Server {
     ) -> Arc<Server> {
         let is_silent = env.mutation(Mutant::ReadsForgotten);
         let columns = ColumnCache::new(memory.column_bytes, env.tasks.observer().is_some());
+        let recent = RecentWrites::new(env.clone(), memory.recent_write_bytes);
         Arc::new(Server(Arc::new_cyclic(|own| ServerState {
             own: own.clone(),
             env,
@@ -236,6 +244,7 @@ impl Server {
             dead_min: memory.dead_keys,
             run_keys: memory.run_keys,
             newest: NewestVersions::default(),
+            recent,
             markers: Markers::new(),
             quarantine: Quarantine::default(),
             receipts: Receipts::default(),
@@ -271,6 +280,11 @@ impl Server {
     /// Keys in the lock table.
     pub fn locked_keys(&self) -> usize {
         self.0.locks.len()
+    }
+
+    /// Returns the approximate size of the list of recent writes.
+    pub fn recent_write_bytes(&self) -> usize {
+        self.0.recent.bytes()
     }
 
     /// Clears the cache of finished transactions, as eviction eventually would.
@@ -321,12 +335,18 @@ impl RangeObserver for Server {
         .boxed()
     }
 
+    fn may_merge(&self, neighbours: [&RangeDescriptor; 2]) -> BoxFuture<'static, bool> {
+        let db = Db::new(self.0.env.clone(), self.0.routing.clone(), Config::default());
+        protection::allow_merge(db, self.0.env.clock.now(), neighbours.map(Clone::clone)).boxed()
+    }
+
     fn on_event(&self, event: &RangeEvent) {
         let inner = &self.0;
         if !inner.env.mutation(Mutant::ChunkSurvivesLease) {
             inner.columns.end_epoch(event);
         }
         inner.newest.follow(event);
+        inner.recent.end_epoch(event);
         match event {
             RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
@@ -476,6 +496,9 @@ impl ServerState {
                 message,
                 ..BatchError::default()
             }),
+            Ok(_) if request.is_node_wide => {
+                Box::pin(node_feed::serve(self, range, request)).await?
+            }
             Ok(_) if let Some(scan) = processed_scan::sole_request(request) => {
                 Ok(Box::pin(processed_scan::serve(self, range, (request, &txn), scan)).await?)
             }

@@ -1,5 +1,5 @@
 //! An upper bound for the timestamps of each range's versions. A run of writes above it, or a
-//! refresh from above it, need not read them.
+//! refresh or a feed from above it, need not read them.
 //!
 //! - N1. No version of a range that this node leases is above the bound. A batch raises the bound
 //!   before it is proposed, while it holds its latches. A new lease, a split or a merge raises it
@@ -18,7 +18,18 @@ use kv::range::bulk::Bulk;
 
 use crate::mvcc::Version;
 
-const SLOTS: usize = 1_024;
+/// The size of a table that ranges share.
+pub(super) const SLOTS: usize = 1_024;
+
+/// Returns a range's place in such a table.
+pub(super) fn slot_of(range: RangeId) -> usize {
+    (range.0 % SLOTS as u64) as usize
+}
+
+/// Returns the timestamp of an encoded version, or the highest one if it is malformed.
+pub(super) fn ts_of(stored: &Bytes) -> Timestamp {
+    Version::peek(stored).map_or(Timestamp::MAX, |(ts, _)| ts)
+}
 
 /// The bounds of this node's ranges.
 pub(super) struct NewestVersions(Box<[AtomicU64]>);
@@ -31,7 +42,7 @@ impl Default for NewestVersions {
 
 impl NewestVersions {
     fn slot(&self, range: RangeId) -> &AtomicU64 {
-        &self.0[(range.0 % SLOTS as u64) as usize]
+        &self.0[slot_of(range)]
     }
 
     fn raise(&self, range: RangeId, ts: u64) {
@@ -54,9 +65,8 @@ impl NewestVersions {
             Some(Bulk::Ingest(ingested)) => Some(&ingested.value_prefix),
             _ => None,
         };
-        let ts = |stored: &Bytes| Version::peek(stored).map_or(Timestamp::MAX, |(ts, _)| ts);
         let stored = newest.filter_map(|op| op.value.as_ref()).chain(ingested);
-        if let Some(ts) = stored.map(ts).max() {
+        if let Some(ts) = stored.map(ts_of).max() {
             self.raise(range, ts.raw());
         }
     }

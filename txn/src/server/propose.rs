@@ -159,19 +159,19 @@ impl ServerState {
         if !self.env.mutation(Mutant::NewestVersionForgotten) {
             self.newest.note(range, batch);
         }
+        self.recent.note(range, batch);
         let is_missed = self.env.mutation(Mutant::ChunkSurvivesWrite);
         let patched = self.columns.patch(if is_missed { &[] } else { &batch.ops });
-        for op in &batch.ops {
-            if let Some(end) = op.span_end()
-                && !self.env.mutation(Mutant::ChunkSurvivesRangeTombstone)
-            {
-                self.columns.invalidate_span(&op.key, &end);
-            }
-        }
-        let is_committed =
-            |op: &&BatchOp| [Space::Data as u32, Space::Erased as u32].contains(&op.space);
+        let is_committed = |op: &&BatchOp| op.space == Space::Data as u32;
         let mut watchers =
             self.watchers.of(batch.ops.iter().filter(is_committed).map(|op| &op.key));
+        for op in &batch.ops {
+            let Some(end) = op.span_end() else { continue };
+            if !self.env.mutation(Mutant::ChunkSurvivesRangeTombstone) {
+                self.columns.invalidate_span(&op.key, &end);
+            }
+            watchers.extend(self.watchers.within(&op.key, &end));
+        }
         if let Some(bulk @ Bulk::Ingest(_)) = &batch.bulk {
             let (start, end) = bulk.span();
             self.dead.forget(start, end);

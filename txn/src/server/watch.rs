@@ -13,7 +13,7 @@ use super::ServerState;
 use crate::api::{BatchRequest, BatchResponse, Changes, RequestKind};
 
 /// Cap on the requested wait, so that the caller can detect a dead node.
-const MAX_WAIT: Duration = Duration::from_secs(1);
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns whether a batch comes from a change feed.
 pub(super) fn is_feed(request: &BatchRequest) -> bool {
@@ -36,7 +36,7 @@ pub(super) fn waiting_request(request: &BatchRequest) -> Option<Changes> {
         cover.span.end = cover.span.end.clone().max(changes.span.end.clone());
         cover.from_ts = cover.from_ts.max(changes.from_ts);
     }
-    cover
+    cover.filter(|_| !request.is_node_wide)
 }
 
 /// Answers when there are changes.
@@ -49,7 +49,7 @@ pub(super) async fn long_poll(
     let clock = &server.env.clock;
     let wait = Duration::from_millis(changes.wait_ms.into()).min(MAX_WAIT);
     let end = clock.monotonic() + wait;
-    let watch = server.watchers.watch(&changes.span.start, &changes.span.end);
+    let watch = server.watchers.watch(vec![(changes.span.start, changes.span.end)]);
     loop {
         let now = clock.now().raw().max(changes.from_ts);
         let mut look = request.clone();

@@ -40,6 +40,7 @@ use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use txn::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, RequestKind};
 use txn::concurrency::CacheConfig;
+use txn::mvcc::Version;
 use txn::server::Server;
 
 use crate::sync::Mutex;
@@ -72,6 +73,11 @@ impl Rng for TestRng {
 }
 
 struct TestTime(tokio::time::Instant);
+
+/// Returns a time source that follows tokio's paused clock, from [`START_MS`].
+pub fn paused_time() -> Arc<dyn TimeSource> {
+    Arc::new(TestTime(tokio::time::Instant::now()))
+}
 
 impl TimeSource for TestTime {
     fn wall_ms(&self) -> u64 {
@@ -326,6 +332,8 @@ pub struct LocalCluster {
     /// The total size of all ranges' versions.
     size: Arc<Mutex<Size>>,
     rules: Mutex<Arc<ZoneConfigMap>>,
+    /// The stored write bound of each range. Zero if absent.
+    write_bounds: Mutex<BTreeMap<RangeId, Timestamp>>,
     /// How many batches were applied.
     applied: Arc<AtomicU64>,
     apply_delay_ms: AtomicU64,
@@ -379,8 +387,7 @@ impl LocalCluster {
     }
 
     fn build(splits: &[&str], mutant: Option<Mutant>) -> Arc<LocalCluster> {
-        let time = Arc::new(TestTime(tokio::time::Instant::now()));
-        Self::within((time, Arc::new(TestTasks), mutant), splits, CacheConfig::default())
+        Self::within((paused_time(), Arc::new(TestTasks), mutant), splits, CacheConfig::default())
     }
 
     /// Creates a cluster with a custom clock, task scope and optional deliberate bug.
@@ -434,6 +441,7 @@ impl LocalCluster {
             first: OnceLock::new(),
             size: Arc::default(),
             rules: Mutex::default(),
+            write_bounds: Mutex::default(),
             applied: Arc::default(),
             apply_delay_ms: AtomicU64::new(0),
             answers_first: AtomicBool::new(false),
@@ -529,11 +537,12 @@ impl LocalCluster {
             let at = ranges.iter().position(|(d, _)| d.contains_key(key));
             let at = at.expect("the ranges cover all");
             let (right, _) = ranges.remove(at);
-            let left = &mut ranges[at - 1].0;
+            let (left, _) = ranges.iter_mut().find(|(left, _)| left.end == right.start).unwrap();
             left.end = right.end.clone();
             left.generation = left.generation.max(right.generation) + 1;
             (left.clone(), right)
         };
+        self.raise_write_bound(merged.id(), self.write_bound(right.id()));
         let served_until = Some(self.env.clock.now());
         self.server().on_event(&RangeEvent::Merged { merged, right, served_until });
     }
@@ -561,6 +570,15 @@ impl LocalCluster {
         server.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary });
     }
 
+    fn write_bound(&self, range: RangeId) -> Timestamp {
+        self.write_bounds.lock().unwrap().get(&range).copied().unwrap_or_default()
+    }
+
+    fn raise_write_bound(&self, range: RangeId, ts: Timestamp) {
+        let mut bounds = self.write_bounds.lock().unwrap();
+        bounds.entry(range).and_modify(|bound| *bound = ts.max(*bound)).or_insert(ts);
+    }
+
     /// Advances the closed timestamp to `ts`.
     pub fn close(&self, ts: Timestamp) {
         self.tracker.learn(ts);
@@ -580,7 +598,7 @@ impl LocalCluster {
     fn split_at(&self, key: Bytes) {
         let event = {
             let mut ranges = self.ranges.lock().unwrap();
-            let range_id = ranges.len() as u64 + 1;
+            let range_id = ranges.iter().map(|(range, _)| range.range_id).max().unwrap() + 1;
             let at = ranges.iter().position(|(d, _)| d.contains_key(&key));
             let (left, lease) = &mut ranges[at.expect("the ranges cover all")];
             left.generation += 1;
@@ -597,6 +615,7 @@ impl LocalCluster {
             left.end = right.start.clone();
             let (left, lease) = (left.clone(), lease.clone());
             ranges.push((right.clone(), lease));
+            self.raise_write_bound(right.id(), self.write_bound(left.id()));
             RangeEvent::Split { left, right }
         };
         self.server().on_event(&event);
@@ -641,7 +660,7 @@ fn refusal(reason: RangeErrorReason) -> RangeError {
 impl Ranges for LocalCluster {
     fn look_back(
         &self,
-        _: RangeId,
+        range: RangeId,
         (start, end): (&[u8], &[u8]),
         ts: Timestamp,
     ) -> Result<Option<RangeSnapshot>, RangeError> {
@@ -653,7 +672,8 @@ impl Ranges for LocalCluster {
         }
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let spans = self.spans.lock().unwrap().clone();
-        Ok(Some(RangeSnapshot::new(self.engine.snapshot(), start, end).with_spans(spans)))
+        let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end).with_spans(spans);
+        Ok(Some(snapshot.with_write_bound(Some(self.write_bound(range)))))
     }
 
     fn held(&self) -> Vec<HeldRange> {
@@ -730,10 +750,11 @@ impl Ranges for LocalCluster {
         let slot = self.tracker.enter(lease.sequence, access.min_write_ts);
         let engine = self.engine.snapshot();
         let spans = Arc::new(self.spans.lock().unwrap().within(&descriptor.start, &descriptor.end));
+        let snapshot = RangeSnapshot::new(engine, start, end).with_spans(spans);
         Ok(Eval {
             lease: lease.clone(),
             descriptor: Arc::new(descriptor.clone()),
-            snapshot: RangeSnapshot::new(engine, start, end).with_spans(spans),
+            snapshot: snapshot.with_write_bound(Some(self.write_bound(range))),
             slot: slot.expect("no test revokes a lease"),
             gc_threshold,
         })
@@ -769,6 +790,13 @@ impl Ranges for LocalCluster {
             callbacks.settled(ProposalOutcome::Never);
             let refused = refusal(RangeErrorReason::NotLeaseHolder);
             return async { Err(ProposeError::Rejected(refused)) }.boxed();
+        }
+        let written = batch.ops.iter().filter(|op| op.space == Space::Data as u32);
+        let newest =
+            written.filter_map(|op| Some(Version::decode(op.value.clone()?).ok()?.ts)).max();
+        assert!(newest <= Some(write_ts), "a version is above its command's timestamp");
+        if newest.is_some() || batch.bulk.as_ref().is_some_and(|bulk| bulk.may_write_versions()) {
+            self.raise_write_bound(range, write_ts);
         }
         let (work, unpacked) = (&self.engine.1, batch.ops.len());
         batch.pack();

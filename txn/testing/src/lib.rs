@@ -8,5 +8,5 @@ mod cluster;
 
 pub use cluster::{
     CrashableScope, FaultTrigger, LocalCluster, MAX_OFFSET, ProposalFault, START_MS, SendFault,
-    TestEngine, TestRng, Work,
+    TestEngine, TestRng, Work, paused_time,
 };

@@ -17,24 +17,24 @@ use txn_testing::{LocalCluster, TestRng};
 
 type State = BTreeMap<Bytes, Bytes>;
 
-fn key(n: u64) -> Bytes {
+pub(crate) fn key(n: u64) -> Bytes {
     Bytes::from(vec![b'b' + n as u8])
 }
 
-fn db(cluster: &Arc<LocalCluster>) -> Db {
+pub(crate) fn db(cluster: &Arc<LocalCluster>) -> Db {
     Db::new(cluster.env.clone(), cluster.clone(), Config::default())
 }
 
-async fn pause(rng: &TestRng, millis: u64) {
+pub(crate) async fn pause(rng: &TestRng, millis: u64) {
     sleep(rng.below(millis)).await;
 }
 
-async fn sleep(millis: u64) {
+pub(crate) async fn sleep(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
 /// Runs random writes, deletions and span deletions.
-async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
+pub(crate) async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
     let db = db(&cluster);
     for n in 0..30 {
         let mut txn = db.begin(TxnOptions::default());
@@ -62,7 +62,7 @@ async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
 
 /// Follows a feed, resubscribing at random. Returns whether it always matched a scan at the
 /// resolved timestamp.
-async fn follow(
+pub(crate) async fn follow(
     cluster: &Arc<LocalCluster>,
     rng: &TestRng,
     behind: Duration,

@@ -4,7 +4,10 @@
 
 mod coordinator;
 mod feed;
+mod feed_costs;
 mod ingest;
+mod protection;
+mod recent_writes;
 mod scripts;
 
 #[global_allocator]

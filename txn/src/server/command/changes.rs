@@ -3,14 +3,20 @@
 //! - F1. No further commit can occur in the span at or below the response's timestamp, because the
 //!   request enters the timestamp cache like a scan. Feeds thus need no coordination with writers,
 //!   and the guarantee survives lease changes.
+//! - F2. The response is that of a scan. The request reads fewer keys only where the list of
+//!   [recent writes](crate::server::recent_writes) is complete, or the range has no later version.
 
+use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::engine::EngineError;
+use kv::env::Env;
 use kv::mutant::Mutant;
 
 use super::get::MAX_ANSWER_BYTES;
 use super::{BatchContext, Command};
-use crate::api::{Changes, ErrorKind, Response};
-use crate::mvcc::{self, Changed};
+use crate::api::{Changes, ErrorKind, Response, Span};
+use crate::mvcc::{Candidates, ChangeQuery, Changed};
+use crate::observer::{self, TxnEvent};
 use crate::server::evaluation::{Conflict, Evaluation, Stop, error};
 use crate::server::plan::Plan;
 
@@ -30,8 +36,14 @@ impl Command for Changes {
             return Ok(Response { resume: start.clone(), ..Response::default() });
         }
         let times = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
-        let snapshot = &evaluation.eval.snapshot;
-        let found = mvcc::changes(snapshot, evaluation.owners, (start, end), times)?;
+        let (server, eval) = (evaluation.server, evaluation.eval);
+        let bound = server.newest.bound(eval);
+        let bound = eval.snapshot.write_bound().map_or(bound, |stored| stored.min(bound));
+        let candidates = server.recent.candidates(eval, (start, end), times.0);
+        let candidates =
+            candidates.or_else(|| (bound <= times.0).then(|| Candidates::nothing(end)));
+        let query = ChangeQuery { snapshot: &eval.snapshot, owners: evaluation.owners, times };
+        let found = find(&server.env, query, (start, end), candidates)?;
         if !found.conflicts.is_empty() {
             evaluation.discovered(&found.conflicts);
             return Err(Stop::Conflict(Conflict::Intents { found: found.conflicts, mode: None }));
@@ -40,16 +52,38 @@ impl Command for Changes {
             let message = "too many versions of one key in the interval";
             return Err(error(ErrorKind::TooLarge, Timestamp::ZERO, message));
         }
-        if !evaluation.server.env.mutation(Mutant::FeedWithoutReads) {
-            let reach = found.resume.as_ref().unwrap_or(end);
+        let reach = found.resume.as_ref().unwrap_or(end);
+        server.recent.follow(eval, (start, reach), &found.seen);
+        if !server.env.mutation(Mutant::FeedWithoutReads) {
             evaluation.reads.push((start.clone(), reach.clone()));
         }
         for change in &found.changes {
-            evaluation.answer_bytes +=
-                change.key.len() + change.value.as_ref().map_or(0, |it| it.len());
+            evaluation.answer_bytes += prost::Message::encoded_len(change);
         }
         Ok(answer(found))
     }
+}
+
+/// Returns a span's first changes. In the simulator, reports them with those of a scan (F2).
+pub(in crate::server) fn find(
+    env: &Env,
+    query: ChangeQuery<'_>,
+    (start, end): (&Bytes, &Bytes),
+    candidates: Option<Candidates>,
+) -> Result<Changed, EngineError> {
+    let is_observed = candidates.is_some() && env.tasks.observer().is_some();
+    let found = query.first((start, end), candidates)?;
+    let reach = found.resume.as_ref().unwrap_or(end);
+    // The scan may meet a damaged block that the request does not need.
+    if is_observed
+        && found.is_whole()
+        && let Ok(scanned) = query.scan_all((start, reach))
+    {
+        let (span, listed) =
+            (Span { start: start.clone(), end: reach.clone() }, found.changes.clone());
+        observer::report(env, || TxnEvent::ChangesListed { span, listed, scanned });
+    }
+    Ok(found)
 }
 
 /// Builds the response.

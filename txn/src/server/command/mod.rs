@@ -30,7 +30,7 @@ mod stage;
 
 use futures::future::{BoxFuture, FutureExt};
 
-pub(super) use changes::answer as answer_changes;
+pub(super) use changes::{answer as answer_changes, find as find_changes};
 pub(super) use get::MAX_ANSWER_BYTES;
 pub(super) use scan::rows_limit;
 

@@ -1,0 +1,210 @@
+//! Protections from garbage collection: expiring records in the system range.
+//!
+//! - P3. A range's GC threshold stays below each protection that overlaps the range.
+//! - P4. A merge keeps the higher of two thresholds. Neighbours therefore do not merge while a
+//!   protection overlaps only one of them.
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kv::clock::Timestamp;
+use kv::ids::NodeId;
+use kv::range::bootstrap::SYSTEM_PREFIX;
+use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
+
+use crate::db::{Db, Txn, TxnError, TxnOptions};
+
+/// The span of the system range that stores protections.
+const PROTECTIONS: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 1], [SYSTEM_PREFIX, 2]];
+const VERSION: u8 = 1;
+/// Requires `Gate::SpanProtections`.
+const VERSION_WITH_SPANS: u8 = 2;
+/// More gateways than any cluster has.
+const PROTECTIONS_MAX: usize = 100_000;
+/// The most spans of a record. Every collector reads all records.
+const SPANS_MAX: usize = 256;
+/// The longest stored bound of a span.
+const BOUND_BYTES_MAX: usize = 64;
+
+/// Keeps every range readable at `ts` until `until`, unless it is already too late for that.
+/// Replaces the owner's earlier protection.
+pub fn protect(
+    txn: &mut Txn,
+    owner: &[u8],
+    ts: Timestamp,
+    until: Timestamp,
+) -> Result<(), TxnError> {
+    txn.put(owner_key(owner), Protection { ts, until, spans: None }.encode())
+}
+
+/// Like [`protect`], for the ranges that overlap `spans`, which may be in any order. It protects
+/// more if there are very many spans, and everything before `Gate::SpanProtections`.
+pub fn protect_spans(
+    txn: &mut Txn,
+    owner: &[u8],
+    spans: &[Range<Bytes>],
+    ts: Timestamp,
+    until: Timestamp,
+) -> Result<(), TxnError> {
+    let spans = txn.version().is_active(Gate::SpanProtections).then(|| covering(spans));
+    txn.put(owner_key(owner), Protection { ts, until, spans }.encode())
+}
+
+/// Removes what [`protect`] or [`protect_spans`] wrote.
+pub fn release(txn: &mut Txn, owner: &[u8]) -> Result<(), TxnError> {
+    txn.delete(owner_key(owner))
+}
+
+/// No node ID starts with `ff`.
+fn owner_key(owner: &[u8]) -> Bytes {
+    [&PROTECTIONS[0][..], &[0xff], owner].concat().into()
+}
+
+/// Returns the key of the protection for a gateway's transactions.
+pub(crate) fn gateway_key(node: NodeId) -> Bytes {
+    [&PROTECTIONS[0][..], &node.0.to_be_bytes()].concat().into()
+}
+
+/// Returns few and short spans, ascending and disjoint, that include all of `spans`.
+fn covering(spans: &[Range<Bytes>]) -> Vec<Range<Bytes>> {
+    let widened = |Range { start, end }: &Range<Bytes>| {
+        let last = end.iter().take(BOUND_BYTES_MAX).rposition(|byte| *byte != 0xff);
+        let end = match last.filter(|_| end.len() > BOUND_BYTES_MAX) {
+            Some(last) => [&end[..last], &[end[last] + 1]].concat().into(),
+            // No key starts with `ff`, so an end that does can be cut.
+            None => end.slice(..end.len().min(BOUND_BYTES_MAX)),
+        };
+        start.slice(..start.len().min(BOUND_BYTES_MAX))..end
+    };
+    let mut spans: Vec<_> = spans.iter().filter(|span| !span.is_empty()).map(widened).collect();
+    spans.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+    spans.dedup_by(|next, kept| {
+        let touches = next.start <= kept.end;
+        if touches && next.end > kept.end {
+            kept.end = next.end.clone();
+        }
+        touches
+    });
+    let joined = spans.chunks(spans.len().div_ceil(SPANS_MAX).max(1));
+    joined.map(|some| some[0].start.clone()..some[some.len() - 1].end.clone()).collect()
+}
+
+/// Protects reads at or above `ts`. Expires at `until`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Protection {
+    pub(crate) ts: Timestamp,
+    pub(crate) until: Timestamp,
+    /// Ascending and disjoint. `None` stands for all keys.
+    pub(crate) spans: Option<Vec<Range<Bytes>>>,
+}
+
+impl Protection {
+    /// Returns the protections that have not expired by `now`.
+    pub(crate) async fn load(db: &Db, now: Timestamp) -> Result<Vec<Protection>, TxnError> {
+        let [start, end] = PROTECTIONS.map(|bound| Bytes::copy_from_slice(&bound));
+        let rows = db
+            .run(TxnOptions::default(), |txn| {
+                let (start, end) = (start.clone(), end.clone());
+                Box::pin(async move { txn.scan(start, end, PROTECTIONS_MAX).await })
+            })
+            .await?;
+        let knows_spans = db.version().check_readable(Gate::SpanProtections).is_ok();
+        let valid = rows.into_iter().filter_map(|row| {
+            match Protection::decode(row.value).filter(|it| knows_spans || it.spans.is_none()) {
+                Some(protection) => (now < protection.until).then_some(protection),
+                // Unknown format from a newer build: protect everything.
+                None => Some(Protection::default()),
+            }
+        });
+        Ok(valid.collect())
+    }
+
+    /// Returns whether it holds back a range's GC threshold (P3).
+    pub(crate) fn overlaps(&self, range: &RangeDescriptor) -> bool {
+        self.spans.as_ref().is_none_or(|spans| {
+            let next = spans.get(spans.partition_point(|span| span.end <= range.start));
+            next.is_some_and(|span| span.start < range.end)
+        })
+    }
+
+    /// Encodes a version byte and both timestamps. The number of spans and their bounds may follow.
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut value = BytesMut::with_capacity(17);
+        value.put_u8(if self.spans.is_some() { VERSION_WITH_SPANS } else { VERSION });
+        value.put_u64(self.ts.raw());
+        value.put_u64(self.until.raw());
+        if let Some(spans) = &self.spans {
+            value.put_u16(spans.len() as u16);
+            for bound in spans.iter().flat_map(|span| [&span.start, &span.end]) {
+                value.put_u8(bound.len() as u8);
+                value.put_slice(bound);
+            }
+        }
+        value.freeze()
+    }
+
+    fn decode(mut value: Bytes) -> Option<Protection> {
+        let version = value.try_get_u8().ok()?;
+        let mut read = || value.try_get_u64().map(Timestamp::from_raw).ok();
+        let (ts, until) = (read()?, read()?);
+        let spans = match version {
+            VERSION => None,
+            VERSION_WITH_SPANS => {
+                let count = value.try_get_u16().ok()?;
+                let mut bound = || {
+                    let len = usize::from(value.try_get_u8().ok()?);
+                    (len <= value.len()).then(|| value.split_to(len))
+                };
+                Some((0..count).map(|_| Some(bound()?..bound()?)).collect::<Option<_>>()?)
+            }
+            _ => return None,
+        };
+        Some(Protection { ts, until, spans })
+    }
+}
+
+/// Returns whether no protection overlaps only one of two neighbours (P4).
+pub(crate) async fn allow_merge(
+    db: Db,
+    now: Timestamp,
+    [left, right]: [RangeDescriptor; 2],
+) -> bool {
+    let is_even =
+        |protection: &Protection| protection.overlaps(&left) == protection.overlaps(&right);
+    !db.version().is_active(Gate::SpanProtections)
+        || Protection::load(&db, now).await.is_ok_and(|all| all.iter().all(is_even))
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_sim::damage::damaged;
+
+    use super::*;
+
+    #[test]
+    fn truncated_or_unknown_version_protection_is_rejected() {
+        let whole = Protection::default().encode();
+        for bytes in damaged(&whole) {
+            let is_whole = bytes.len() >= whole.len() && bytes[0] == VERSION;
+            assert_eq!(Protection::decode(bytes).is_some(), is_whole);
+        }
+        let spans = Some(vec!["a".into().."b".into(), "c".into().."dd".into()]);
+        let protection = Protection { spans, ..Protection::default() };
+        let whole = protection.encode();
+        assert!((0..whole.len()).all(|len| Protection::decode(whole.slice(..len)).is_none()));
+        assert_eq!(Protection::decode(whole), Some(protection));
+    }
+
+    #[test]
+    fn many_long_spans_are_covered_by_a_small_record() {
+        let key = |n: u16, fill: u8| Bytes::from([&n.to_be_bytes()[..], &[fill; 500]].concat());
+        let spans: Vec<_> = (0..3_000).rev().map(|n| key(2 * n, 7)..key(2 * n, 0xff)).collect();
+        let few = covering(&spans);
+        assert!(few.windows(2).all(|pair| pair[0].end < pair[1].start));
+        let is_covered =
+            |span: &Range<Bytes>| few.iter().any(|it| it.start <= span.start && span.end <= it.end);
+        assert!(spans.iter().all(is_covered));
+        assert!(Protection { spans: Some(few), ..Protection::default() }.encode().len() < 34_000);
+    }
+}
