@@ -402,13 +402,14 @@ mutants! {
     /// A change feed allows writes below timestamps that it has reported (breaks
     /// F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;
-    /// The list of recent writes omits intents (breaks R2 of `server::recent_writes`).
-    ListOmitsIntents "list-omits-intents" Keys 30;
+    /// The list of recent writes omits intents (breaks R2 of `server::recent_writes`). This and the
+    /// next two have no seed budget: see the test `the_comparison_detects_an_incomplete_list`.
+    ListOmitsIntents "list-omits-intents" Nowhere 0;
     /// The list of recent writes is used under a later lease (breaks R3 of `server::recent_writes`).
-    ListSurvivesLease "list-survives-lease" Keys 60;
+    ListSurvivesLease "list-survives-lease" Nowhere 0;
     /// A span still counts as complete after a write was evicted from the list (breaks
     /// R1 of `server::recent_writes`).
-    ListEvictsSilently "list-evicts-silently" Keys 30;
+    ListEvictsSilently "list-evicts-silently" Nowhere 0;
     /// A lease transfer does not wait for in-flight requests (breaks I3 of `range::tracker`).
     HandOverWithoutWaiting "hand-over-without-waiting" Keys 10;
     /// A batch evaluated under one lease is proposed under the next (breaks
