@@ -9,6 +9,7 @@ pub mod newer;
 mod polymorphic;
 mod reference;
 mod registry;
+mod slots;
 pub mod sql_json;
 
 use std::borrow::Cow;
@@ -21,6 +22,7 @@ use std::sync::{Arc, Mutex};
 pub use large_object::LargeObjectRequest;
 pub use reference::FunctionRef;
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
+pub use slots::{PendingRows, SlotCall, SlotFunction};
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -59,6 +61,17 @@ pub trait SessionState: Sync {
     /// Runs a monitoring function, which may ask other nodes.
     fn monitor(&self, _: MonitorRequest) -> PendingValue<'_> {
         Box::pin(async { Err(SqlError::unsupported("a monitoring function in this context")) })
+    }
+    /// Runs a function for replication slots. `writes_since` is the raw start timestamp of the
+    /// caller's transaction, if that has written or locked rows. `memory` holds the result.
+    fn slot<'a>(
+        &'a self,
+        _: SlotCall,
+        _writes_since: Option<u64>,
+        _memory: &'a Pool,
+    ) -> PendingRows<'a> {
+        let what = "a replication slot function in this context";
+        Box::pin(async move { Err(SqlError::unsupported(what)) })
     }
     /// The two ends of the session's connection, if that is over a network.
     fn addresses(&self) -> Option<Addresses> {
@@ -428,6 +441,8 @@ pub enum ExecutorRequest {
     Monitor(Box<MonitorRequest>),
     /// Calls a large object function.
     LargeObject(Box<LargeObjectRequest>),
+    /// Calls a scalar function for replication slots.
+    Slot(Box<SlotCall>),
 }
 
 /// The arguments of `set_config`.

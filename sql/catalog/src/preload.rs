@@ -19,7 +19,7 @@ pub enum CatalogPreload {
 }
 
 /// Name prefixes of `pg_` functions that do not read the catalog.
-const ABOUT_NONE: [&str; 12] = [
+const ABOUT_NONE: [&str; 16] = [
     "pg_blocking_pids",
     "pg_cancel_backend",
     "pg_terminate_backend",
@@ -32,6 +32,10 @@ const ABOUT_NONE: [&str; 12] = [
     "pg_export_snapshot",
     "pg_is_in_",
     "pg_trigger_depth",
+    "pg_create_logical_replication_slot",
+    "pg_drop_replication_slot",
+    "pg_logical_slot_",
+    "pg_replication_slot_",
 ];
 
 /// Functions that read the catalog but match no name pattern.
@@ -49,6 +53,9 @@ impl CatalogPreload {
     pub fn of_table(table: &TableDescriptor) -> CatalogPreload {
         match table.kind {
             RelationKind::Virtual if table.name.contains("database") => CatalogPreload::Databases,
+            RelationKind::Virtual if table.name == "pg_replication_slots" => {
+                CatalogPreload::Databases
+            }
             RelationKind::Virtual => CatalogPreload::Objects,
             _ => CatalogPreload::Nothing,
         }

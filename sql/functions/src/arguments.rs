@@ -4,11 +4,12 @@ use sql_values::types::json::Writer;
 use sql_values::types::{Datum, SqlType};
 
 const PATH: &[&str] = &["target", "path", "vars", "silent"];
+const CHANGES: &[&str] = &["slot_name", "upto_lsn", "upto_nchanges"];
 const MATCH: &[&str] = &["string", "pattern", "flags"];
 
 /// Argument names, in order, of the functions that support named notation. PostgreSQL names the
 /// arguments of more functions, but those names are rarely used.
-static NAMES: [(&str, &[&str]); 38] = [
+static NAMES: [(&str, &[&str]); 45] = [
     ("array_sort", &["array", "descending", "nulls_first"]),
     ("is_normalized", &["", ""]),
     ("json_populate_record", &["base", "from_json", "use_json_as_text"]),
@@ -38,6 +39,13 @@ static NAMES: [(&str, &[&str]); 38] = [
     ("make_timestamptz", &["year", "month", "mday", "hour", "min", "sec", "timezone"]),
     ("normalize", &["", ""]),
     ("parse_ident", &["str", "strict"]),
+    ("pg_create_logical_replication_slot", &["slot_name", "plugin", "temporary", "twophase"]),
+    ("pg_drop_replication_slot", &["slot_name"]),
+    ("pg_logical_slot_get_binary_changes", CHANGES),
+    ("pg_logical_slot_get_changes", CHANGES),
+    ("pg_logical_slot_peek_binary_changes", CHANGES),
+    ("pg_logical_slot_peek_changes", CHANGES),
+    ("pg_replication_slot_advance", &["slot_name", "upto_lsn"]),
     ("pg_stat_statements_reset", &["userid", "dbid", "queryid"]),
     ("pg_terminate_backend", &["pid", "timeout"]),
     ("random_normal", &["mean", "stddev"]),
@@ -64,6 +72,7 @@ pub(crate) fn defaults(function: &str) -> Option<Vec<(Datum, SqlType)>> {
         "normalize" | "is_normalized" => vec![(Datum::text("NFC"), SqlType::Text)],
         "jsonb_insert" | "json_populate_record" | "json_populate_recordset" => vec![truth(false)],
         "jsonb_set" | "parse_ident" => vec![truth(true)],
+        "pg_create_logical_replication_slot" => vec![truth(false), truth(false)],
         "pg_stat_statements_reset" => {
             let any = (Datum::Oid(0), SqlType::Oid);
             vec![any.clone(), any, (Datum::Int8(0), SqlType::Int8)]

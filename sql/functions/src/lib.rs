@@ -112,6 +112,7 @@ mod advisory;
 mod large_object;
 mod monitoring;
 mod session;
+mod slots;
 
 mod privilege;
 

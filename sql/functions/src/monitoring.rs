@@ -2,11 +2,11 @@
 
 use sql_catalog::function::{ExecutorRequest, MonitorRequest};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::Datum;
 
 use super::advisory::request_function;
 use super::signature::*;
-use super::{EvalContext, Function, ParamType};
+use super::{EvalContext, Function};
 
 fn request(request: MonitorRequest) -> SqlResult<ExecutorRequest> {
     Ok(ExecutorRequest::Monitor(Box::new(request)))
@@ -42,12 +42,6 @@ fn already_current(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(""))
 }
 
-/// Monitoring tools apply this to the rows of the replication views, which are empty. It must
-/// therefore resolve, although a cluster has no single log position.
-fn current_wal_lsn(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    Err(SqlError::unsupported("function pg_current_wal_lsn (PostgreSQL's log and replication)"))
-}
-
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -57,7 +51,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2230, "pg_stat_clear_snapshot", &[], VOID, already_current).volatile(),
     request_function(2274, "pg_stat_reset", &[], VOID, |_, _| request(MonitorRequest::ResetCounters)),
     request_function(2561, "pg_blocking_pids", &[INT4], INT4_ARRAY, blocking_pids),
-    scalar(2849, "pg_current_wal_lsn", &[], ParamType::Exact(SqlType::PgLsn), current_wal_lsn).volatile(),
     request_function(3378, "pg_isolation_test_session_is_blocked", &[INT4, INT4_ARRAY], BOOL, is_blocked_by),
     request_function(15_599, "pg_stat_statements_reset", &[OID, OID, INT8], VOID, reset_statements),
 ];

@@ -70,6 +70,7 @@ static FAMILIES: &[&[Function]] = &[
     routine::FUNCTIONS,
     sequence::FUNCTIONS,
     similar::FUNCTIONS,
+    crate::slots::FUNCTIONS,
     snapshot::FUNCTIONS,
     server::FUNCTIONS,
     session::FUNCTIONS,

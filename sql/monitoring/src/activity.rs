@@ -86,6 +86,39 @@ pub struct ClientCertificate {
     pub serial: String,
 }
 
+/// A replication connection, as `pg_stat_replication` shows it. An LSN of zero is unknown. Times are
+/// microseconds since 2000.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SenderInfo {
+    /// `startup`, `catchup` or `streaming`.
+    #[prost(string, tag = "1")]
+    pub state: String,
+    /// The position up to which changes have been sent.
+    #[prost(fixed64, tag = "2")]
+    pub sent_lsn: u64,
+    /// The position up to which the consumer has received them.
+    #[prost(fixed64, tag = "3")]
+    pub write_lsn: u64,
+    /// The position up to which it has stored them.
+    #[prost(fixed64, tag = "4")]
+    pub flush_lsn: u64,
+    /// The position up to which it has applied them.
+    #[prost(fixed64, tag = "5")]
+    pub replay_lsn: u64,
+    /// The time up to which the consumer has received all commits.
+    #[prost(int64, optional, tag = "6")]
+    pub written_until: Option<i64>,
+    /// The time up to which it has stored them.
+    #[prost(int64, optional, tag = "7")]
+    pub flushed_until: Option<i64>,
+    /// The time up to which it has applied them.
+    #[prost(int64, optional, tag = "8")]
+    pub replayed_until: Option<i64>,
+    /// When its last status update arrived.
+    #[prost(int64, optional, tag = "9")]
+    pub reply_time: Option<i64>,
+}
+
 /// A session, as others see it. Times are microseconds since 2000.
 #[derive(Clone)]
 pub struct Activity {
@@ -111,6 +144,8 @@ pub struct Activity {
     pub query: String,
     /// That statement's ID in the statement statistics.
     pub query_id: Option<i64>,
+    /// Set for a replication connection.
+    pub sender: Option<Box<SenderInfo>>,
     locks: Option<Weak<dyn TableLocks>>,
     /// `None` if the session has no connection and so cannot be signalled.
     pub connection: Option<Arc<dyn Remote>>,
@@ -160,6 +195,7 @@ impl Activities {
             statement: None,
             query: String::new(),
             query_id: None,
+            sender: None,
             locks: None,
             connection: None,
         }));
@@ -213,6 +249,11 @@ impl ActivityEntry {
     /// Records the handle that cancels or terminates the session.
     pub fn set_connection(&self, connection: Arc<dyn Remote>) {
         lock(&self.own).connection = Some(connection);
+    }
+
+    /// Records the progress of a replication connection.
+    pub fn set_sender(&self, sender: SenderInfo) {
+        lock(&self.own).sender = Some(Box::new(sender));
     }
 
     /// Lets `pg_locks` list the table locks of the session's transaction.

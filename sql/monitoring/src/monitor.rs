@@ -10,6 +10,7 @@ use futures::stream::FuturesOrdered;
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_exec::access::{Access, AccessKey};
+use sql_schema::slots::Slot;
 use txn::Env;
 use txn::db::Db;
 use txn::report::ReportError;
@@ -62,6 +63,7 @@ pub struct Monitor {
     shards: [Mutex<Shard>; SHARDS],
     pub(crate) statements: Mutex<StatementTable>,
     conflicts: Mutex<ConflictTable>,
+    slots: Mutex<Vec<Slot>>,
 }
 
 impl Monitor {
@@ -74,6 +76,7 @@ impl Monitor {
             shards: Default::default(),
             statements: Mutex::default(),
             conflicts: Mutex::default(),
+            slots: Mutex::default(),
         });
         let weak = Arc::downgrade(&monitor);
         db.reports().register(REPORT, move |request| Box::pin(serve(weak.clone(), request)));
@@ -112,6 +115,16 @@ impl Monitor {
     /// Lists the roles whose clients have received serialization failures from this node.
     pub fn role_conflicts(&self) -> Vec<RoleConflicts> {
         lock(&self.conflicts).0.values().cloned().collect()
+    }
+
+    /// Records the cluster's replication slots, which every node reads periodically.
+    pub fn set_slots(&self, slots: Vec<Slot>) {
+        *lock(&self.slots) = slots;
+    }
+
+    /// Lists the cluster's replication slots as this node last read them.
+    pub fn slots(&self) -> Vec<Slot> {
+        lock(&self.slots).clone()
     }
 
     /// Returns this node's metrics.

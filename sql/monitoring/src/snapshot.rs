@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use txn::report::ReportError;
 
-use crate::activity::Activity;
+use crate::activity::{Activity, SenderInfo};
 use crate::counters::{CounterKey, Counters};
 use crate::locks::{LockEntry, link_table_waits};
 use crate::statements::{StatementFilter, StatementInfo};
@@ -117,6 +117,9 @@ pub struct SessionInfo {
     /// The type of the lock that it waits for, likewise.
     #[prost(string, optional, tag = "18")]
     pub awaited_lock: Option<String>,
+    /// Set for a replication connection.
+    #[prost(message, optional, tag = "19")]
+    pub sender: Option<SenderInfo>,
 }
 
 impl SessionInfo {
@@ -155,6 +158,7 @@ impl SessionInfo {
             tls: columns.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
             blockers: Vec::new(),
             awaited_lock: None,
+            sender: activity.sender.as_deref().cloned(),
         }
     }
 }

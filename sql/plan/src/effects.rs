@@ -1,7 +1,7 @@
 //! Finds the calls in a plan that have side effects. Such a call must run once for each requested
 //! row, in row order.
 
-use sql_catalog::function::{Body, Function, Volatility};
+use sql_catalog::function::{Body, Function, SlotFunction, Volatility};
 use sql_values::stack::grow_stack;
 
 use crate::{Expr, Node};
@@ -29,6 +29,7 @@ impl Effects {
             (_, "pg_blocking_pids" | "pg_isolation_test_session_is_blocked") => Effects::None,
             (_, "nextval") => Effects::Sequence,
             (Body::Request(_), _) | (_, "pg_notify" | "setseed") => Effects::Session,
+            _ if SlotFunction::of_set(function.oid).is_some() => Effects::Session,
             _ => Effects::None,
         }
     }

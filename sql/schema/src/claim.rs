@@ -54,6 +54,7 @@ impl Kind {
     pub(crate) const STAGING: Kind = Kind::new("staging", 60, 10);
     pub(crate) const TEMPORARY_SCHEMA: Kind = Kind::new("temporary schema", 60, 20);
     pub(crate) const PRESENCE: Kind = Kind::new("presence", 10, 3);
+    pub(crate) const REPLICATION_SLOT: Kind = Kind::new("replication slot", 10, 2);
     /// Renewed before each step, so that a stalled deletion expires.
     pub(crate) const PENDING_DROP: Kind = Kind::new("pending drop", 30, 0);
     pub(crate) const WAIT: Kind = Kind::new("schema wait", 4, 1);
@@ -140,7 +141,7 @@ impl Claim {
         self.deadline.get() <= self.node.env.clock.now().saturating_add(self.kind.renew_below())
     }
 
-    fn term(&self, until: Timestamp) -> Term {
+    pub(crate) fn term(&self, until: Timestamp) -> Term {
         Term { key: self.key.clone(), owner: self.owner, until }
     }
 

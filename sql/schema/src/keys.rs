@@ -34,6 +34,7 @@
 //! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
 //! | `D` + kind + round + span | divided work (`division`) |
 //! | `E` + slot | an entry of the event log; without a slot, the next slot (`events`) |
+//! | `S` + 1, 2 or 3 + name | definition, progress or heartbeat of a replication slot (`slots`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
@@ -107,6 +108,11 @@ fn rest_of(key: &[u8]) -> Option<&[u8]> {
 /// Returns the catalog prefix of a database other than the first.
 pub(crate) fn catalog_of(database: DatabaseId) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes()])
+}
+
+/// Returns a span that covers the first database's catalog, which has no prefix of its own.
+pub(crate) fn first_catalog() -> (Bytes, Bytes) {
+    (key(b'c', &[]), key(b'x', &[]))
 }
 
 /// Returns the span of the catalogs of all databases but the first.
@@ -568,4 +574,32 @@ fn of_table(kind: u8, id: TableId) -> (Bytes, Bytes) {
 /// Returns the key of a row of divided work.
 pub(crate) fn division(kind: u8, ids: &[u64]) -> Bytes {
     key(b'D', &[&[kind], &ids.iter().flat_map(|id| id.to_be_bytes()).collect::<Vec<u8>>()])
+}
+
+/// The rows of a replication slot.
+#[derive(Clone, Copy)]
+pub(crate) enum SlotRow {
+    Definition = 1,
+    Progress = 2,
+    Heartbeat = 3,
+}
+
+pub(crate) fn slot(row: SlotRow, name: &str) -> Bytes {
+    key(b'S', &[&[row as u8], name.as_bytes()])
+}
+
+/// Returns the span of all rows of all slots.
+pub(crate) fn all_slots() -> (Bytes, Bytes) {
+    (key(b'S', &[]), key(b'T', &[]))
+}
+
+pub(crate) fn slot_definitions() -> (Bytes, Bytes) {
+    (slot(SlotRow::Definition, ""), slot(SlotRow::Progress, ""))
+}
+
+/// Decodes the kind of row and the slot's name, if `key` belongs to a slot.
+pub(crate) fn slot_in(key: &[u8]) -> Option<(SlotRow, &str)> {
+    let [SYSTEM, b'S', kind, name @ ..] = key else { return None };
+    let rows = [SlotRow::Definition, SlotRow::Progress, SlotRow::Heartbeat];
+    Some((rows.into_iter().find(|row| *row as u8 == *kind)?, std::str::from_utf8(name).ok()?))
 }

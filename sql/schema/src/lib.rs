@@ -52,8 +52,6 @@ pub mod links;
 pub mod sequence;
 pub mod sequence_queue;
 
-pub mod salvage;
-
 pub mod claim;
 pub mod survey;
 
@@ -72,6 +70,10 @@ pub mod lease;
 mod deadlock;
 mod pending_drops;
 pub mod presence;
+
+pub mod slots;
+
+pub mod salvage;
 
 pub mod schema_lock;
 pub mod staging;

@@ -1,4 +1,4 @@
-//! The catalog's part in recovery from a lost majority: counters, and the names of spans.
+//! The catalog's part in recovery from a lost majority: counters, slots and the names of spans.
 //!
 //! Sequence values and object IDs are allocated in transactions of their own, which can have a
 //! later timestamp than the transaction that uses them. Cutting a counter at the same time as the
@@ -15,8 +15,8 @@ use sql_rows::row;
 use sql_values::error::SqlResult;
 
 use crate::codec::{self, NextId};
-use crate::keys;
 use crate::sequence::Place;
+use crate::{keys, slots};
 
 /// Object IDs skipped for allocations that no survivor has seen.
 const ID_GAP: u32 = 1_000;
@@ -39,6 +39,9 @@ pub struct SalvagedCatalog {
     sequences: BTreeMap<Bytes, SequenceDescriptor>,
     /// The new values of counters, by key.
     pub counters: BTreeMap<Bytes, Bytes>,
+    /// The values that make replication slots lost, by key. Their consumers may have received
+    /// commits that the recovery drops.
+    pub slots: BTreeMap<Bytes, Bytes>,
 }
 
 impl SalvagedCatalog {
@@ -59,6 +62,8 @@ impl SalvagedCatalog {
             let state = value.map_or(Ok(sequence.beginning()), |v| codec::decode_state(v))?;
             let state = advance(sequence, state, &later?, gap);
             self.counters.insert(key.clone(), codec::encode_state(state));
+        } else if let Some(lost) = slots::invalidated(key, newest)? {
+            self.slots.insert(key.clone(), lost);
         } else if *key == keys::next_id() {
             let id = codec::decode::<NextId>(newest)?.id.saturating_add(ID_GAP);
             self.counters.insert(key.clone(), codec::encode(&NextId { id }));

@@ -42,10 +42,12 @@ pub enum Work {
     Temporary,
     /// Pending deletions of dropped objects.
     PendingDrops,
+    /// Replication slots.
+    Slots,
 }
 
 /// The rows of each kind of work.
-fn spans() -> [(Work, (Bytes, Bytes)); 7] {
+fn spans() -> [(Work, (Bytes, Bytes)); 8] {
     [
         (Work::Builds, keys::builds()),
         (Work::SchemaLocks, keys::schema_locks()),
@@ -54,6 +56,7 @@ fn spans() -> [(Work, (Bytes, Bytes)); 7] {
         (Work::Staging, keys::staging_heartbeats()),
         (Work::Temporary, keys::all_temporary()),
         (Work::PendingDrops, keys::all_pending_drops()),
+        (Work::Slots, keys::slot_definitions()),
     ]
 }
 

@@ -16,6 +16,7 @@ macro_rules! session_context {
             temporary: $session.temporary.as_ref(),
             ddl: &$session.nested_ddl,
             statements: &$session.statements,
+            slots: &$session.slots,
         }
     };
 }

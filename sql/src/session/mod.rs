@@ -42,6 +42,7 @@ mod nested_ddl;
 mod notify;
 mod portal;
 mod procedure;
+mod replication;
 mod reply;
 mod retry;
 mod root_password;
@@ -188,6 +189,7 @@ pub struct Session {
     retry: RetryState,
     running: RunningStatement,
     nested_ddl: nested_ddl::NestedDdl,
+    slots: replication::SessionSlots,
     /// Set if the session executes a schedule's statement.
     fence: Option<job::scheduled::Fence>,
 }
@@ -241,6 +243,7 @@ impl Session {
             retry: RetryState::default(),
             running: RunningStatement { started, ..RunningStatement::default() },
             nested_ddl: nested_ddl::NestedDdl::new(audit_log),
+            slots: replication::SessionSlots,
             fence: None,
         })
     }

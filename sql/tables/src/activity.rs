@@ -41,7 +41,10 @@ pub(super) fn rows(tables: &SystemTables<'_>, cluster: &Snapshot, rows: &mut Bui
             ("state", text(session.state.as_str())),
             ("query_id", session.query_id.map_or(Datum::Null, Datum::Int8)),
             ("query", text(session.query.as_str())),
-            ("backend_type", text("client backend")),
+            (
+                "backend_type",
+                text(if session.sender.is_some() { "walsender" } else { "client backend" }),
+            ),
         ];
         rows.add(&[&public[..], &details].concat());
     }

@@ -12,6 +12,7 @@ mod objects;
 mod operator_classes;
 mod policies;
 mod relations;
+mod replication;
 mod roles;
 mod routines;
 mod security;
@@ -278,6 +279,7 @@ impl SystemTables<'_> {
             _ if table.name == "pg_stat_ssl" => security::tls_sessions(self, &mut rows)?,
             _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
             _ if table.name == "pg_locks" => locks::rows(self, &mut rows),
+            _ if table.name == "pg_replication_slots" => replication::slots(self, &mut rows, ctx),
             _ if table.name == "pg_stats" => column_statistics::rows(self, &mut rows, ctx)?,
             _ if table.name.starts_with("pg_stats_ext") => {
                 statistics_objects::data(self, &mut rows, ctx)?;

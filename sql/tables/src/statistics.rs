@@ -10,7 +10,9 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::relations::named_indexes;
-use super::{Builder, SystemTables, activity, all_tables, reset_time, statements, text};
+use super::{
+    Builder, SystemTables, activity, all_tables, replication, reset_time, statements, text,
+};
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
@@ -31,6 +33,7 @@ impl SystemTables<'_> {
         let cluster = self.cluster.as_deref().unwrap_or(&nothing);
         match (about, about.split_once('_')) {
             ("activity", _) => activity::rows(self, cluster, rows),
+            ("replication", _) => replication::senders(self, cluster, rows, (ctx.clock)()),
             ("statements", _) => statements::rows(self, cluster, rows),
             ("statements_info", _) => statements::info(cluster, rows),
             ("gssapi", _) => {

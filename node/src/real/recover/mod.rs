@@ -113,7 +113,9 @@ async fn write_store(directory: &Path, plan: &Plan<'_>) -> Result<Recovered> {
     let engine = FjallEngine::open(directory.join("data"))?;
     let ident = StoreIdent::first(cluster_id, NEW_NODE).at_version(version);
     let mut store = NewStore::new(&engine, ident, plan.survey);
-    let copied = plan.cut.write(&mut store, &plan.catalog.counters)?;
+    let mut replaced = plan.catalog.counters.clone();
+    replaced.extend(plan.catalog.slots.clone());
+    let copied = plan.cut.write(&mut store, &replaced)?;
     store.finish(copied.newest, sources.clock_bound()).await?;
     RaftEngineLog::open(directory.join("log"))?;
 

@@ -214,6 +214,7 @@ impl Run for DropDatabase {
             forgotten.await?;
         }
         crate::access::schedule::drop_all_in(cx, database.id.0).await?;
+        sql_schema::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
         cx.open.catalog.drop_database(&mut cx.open.txn, &database)?;
         Ok((Self::NAME.into(), Vec::new()))
     }

@@ -11,7 +11,8 @@ use std::time::Duration;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{
-    ExecutorRequest, Function, FunctionRef, RequestFn, SizeTarget, UserFunctionCall,
+    ExecutorRequest, Function, FunctionRef, RequestFn, SetRows, SizeTarget, SlotCall,
+    UserFunctionCall,
 };
 use sql_plan::Expr;
 use sql_rows::{OrSql, row};
@@ -146,6 +147,13 @@ impl Run<'_> {
         values.and_then(|values| returned.map(|()| values))
     }
 
+    /// Calls a function for replication slots.
+    pub(crate) async fn call_slot(&mut self, call: SlotCall) -> SqlResult<SetRows> {
+        let has_written = !self.txn.has_only_read() || self.shared.pending.has_entries();
+        let writes_since = has_written.then(|| self.txn.began().raw());
+        self.ctx.eval.session.slot(call, writes_since, self.ctx.eval.memory).await
+    }
+
     /// Executes an asynchronous request.
     pub(super) async fn execute_request(&mut self, request: ExecutorRequest) -> SqlResult<Datum> {
         match request {
@@ -165,6 +173,10 @@ impl Run<'_> {
             }
             ExecutorRequest::Advisory(request) => self.ctx.locks.ask(self.txn, request).await,
             ExecutorRequest::Monitor(request) => self.ctx.eval.session.monitor(*request).await,
+            ExecutorRequest::Slot(call) => {
+                let row = self.call_slot(*call).await?.next().transpose()?;
+                Ok(row.and_then(|row| row.into_iter().next()).unwrap_or(Datum::Null))
+            }
             ExecutorRequest::Sleep(micros) => {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
                 Ok(Datum::text(""))

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use sql_catalog::function::{Body, Function, SetRows, TABLE_RANGES, UserFunctionCall};
+use sql_catalog::function::{
+    Body, Function, SetRows, SlotCall, SlotFunction, TABLE_RANGES, UserFunctionCall,
+};
 use sql_plan::node::SetCall;
 use sql_plan::{Expr, node};
 use sql_rows::Row;
@@ -41,8 +43,8 @@ impl TableFunction {
                 let args = run.eval_all(args, &[]).await?;
                 let result = types[before..before + slots].to_vec();
                 before += slots;
-                let rows = match function.body {
-                    Body::UserFunction(_) => {
+                let rows = match (&function.body, SlotFunction::of_set(function.oid)) {
+                    (Body::UserFunction(_), _) => {
                         let call = UserFunctionCall {
                             function: function.clone(),
                             args,
@@ -56,6 +58,9 @@ impl TableFunction {
                             continue;
                         }
                         written(call, run).await?
+                    }
+                    (_, Some(slot)) if !(function.strict && args.iter().any(Datum::is_null)) => {
+                        run.call_slot(SlotCall { function: slot, args }).await?
                     }
                     _ if function.oid == TABLE_RANGES => {
                         Box::pin(super::table_ranges::rows(&args, run)).await?

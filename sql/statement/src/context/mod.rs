@@ -44,6 +44,7 @@ pub mod sequences;
 mod session_view;
 pub mod set_config;
 mod short;
+pub mod slots;
 pub mod snapshots;
 mod sql_result;
 pub mod statistics;
@@ -173,6 +174,8 @@ pub struct SessionContext<'a> {
     pub ddl: &'a dyn schema_change::DdlRunner,
     /// The session's prepared statements.
     pub statements: &'a dyn prepared::SessionStatements,
+    /// Runs the functions for replication slots.
+    pub slots: &'a dyn slots::SlotFunctions,
 }
 
 impl SessionContext<'_> {

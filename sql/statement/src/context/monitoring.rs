@@ -33,7 +33,7 @@ pub(super) fn request_of(plan: &Plan) -> Option<Request> {
     for table in system_tables.filter_map(|(id, _)| system::table_by_id(*id)) {
         match table.name.as_str() {
             "pg_stat_activity" => (request.sessions, request.locks) = (true, true),
-            "pg_stat_ssl" | "pg_stat_gssapi" => request.sessions = true,
+            "pg_stat_ssl" | "pg_stat_gssapi" | "pg_stat_replication" => request.sessions = true,
             "pg_locks" => request.locks = true,
             "pg_stat_statements" | "pg_stat_statements_info" => request.statements = true,
             "pg_stat_database" => (request.sessions, request.counters) = (true, true),

@@ -3,12 +3,17 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::function::{Addresses, Generator, MonitorRequest, PendingValue, SessionState};
+use sql_catalog::function::{
+    Addresses, Generator, MonitorRequest, PendingRows, PendingValue, SessionState, SlotCall,
+};
 use sql_monitoring::Snapshot;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::Pool;
+use txn::Timestamp;
 
 use super::SessionContext;
 use super::monitoring::MonitorCall;
+use super::slots::SlotCaller;
 use super::transaction::Outer;
 use crate::notify::NotifyActions;
 
@@ -51,6 +56,17 @@ impl SessionState for SessionView<'_> {
         let (session, bound) = (self.session, self.bound);
         let catalog = self.outer.past.is_none().then_some(self.outer.catalog);
         Box::pin(MonitorCall { session, catalog, bound, locks: &self.locks }.run(request))
+    }
+
+    fn slot<'a>(
+        &'a self,
+        call: SlotCall,
+        writes_since: Option<u64>,
+        memory: &'a Pool,
+    ) -> PendingRows<'a> {
+        let (session, role) = (self.session, self.bound.map(|bound| bound.role));
+        let writes_since = writes_since.map(Timestamp::from_raw);
+        session.slots.call(SlotCaller { session, role, writes_since, memory }, call)
     }
 
     fn addresses(&self) -> Option<Addresses> {

@@ -13,6 +13,7 @@ use sql_monitoring::Snapshot;
 use sql_plan::Plan;
 use sql_rows::{OrSql, Row};
 use sql_schema::keys;
+use sql_schema::slots::{self, Slot};
 use sql_schema::statistics::Record;
 use sql_system::session_objects::SessionObjects;
 use sql_system::settings::Settings;
@@ -23,6 +24,9 @@ use txn::db::LockInfo;
 use super::history::readable_states;
 use super::transaction::OpenTxn;
 use super::{SessionContext, monitoring, statistics};
+
+/// The ID of `pg_replication_slots`.
+const REPLICATION_SLOTS: TableId = TableId(12_030);
 
 /// Makes the rows of a system table. The session supplies `sql_tables::rows`, so that this crate
 /// does not wait for that one to compile.
@@ -39,6 +43,8 @@ pub struct SystemData<'a> {
     pub analyses: BTreeMap<TableId, Record>,
     /// Advisory locks, if the statement reads [`sql_catalog::system::LOCKS`].
     pub locks: Vec<LockInfo>,
+    /// The cluster's replication slots, if the statement reads them.
+    pub slots: Vec<Slot>,
     /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
     /// read.
     pub session: Option<Arc<SessionObjects>>,
@@ -88,7 +94,12 @@ pub(super) async fn load<'a>(
         true => engine.db.locks(keys::all_advisory()).await.or_sql()?,
         false => Vec::new(),
     };
+    let slots = match plan.tables.iter().any(|(id, _)| *id == REPLICATION_SLOTS) {
+        true => slots::list(&engine.db).await?,
+        false => Vec::new(),
+    };
     let (rows, session) = (session.system_rows, open.shown.clone());
-    let tables = SystemData { settings, states, analyses, locks, session, cluster, bound, rows };
+    let tables =
+        SystemData { settings, states, analyses, locks, slots, session, cluster, bound, rows };
     Ok((tables, known_locks.map_or_else(OnceLock::new, OnceLock::from)))
 }

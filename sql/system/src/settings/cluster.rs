@@ -50,6 +50,7 @@ node_settings! {
         "The time in which a client of a secure port must complete TLS and its login";
     MAX_CONNECTIONS = "max_connections", Kind::Integer(1, 40_000),
         "Sessions per node beyond which only superusers can connect";
+    MAX_SLOTS = "max_replication_slots", Kind::Integer(0, 1_000), "Replication slots in the cluster";
     DEAD_AFTER = "node.dead_after", Kind::Amount(Unit::Seconds, 2),
         "The silence after which a node's replicas are rebuilt elsewhere";
     LOAD_SPLIT = "range.load_split", Kind::OneOf(&["auto", "always"]),
@@ -59,6 +60,8 @@ node_settings! {
         "Requests per second above which a range is busy; 0 disables splitting by load";
     RANGE_SIZE = "range.size_max", Kind::Amount(Unit::Memory, 64),
         "The size above which a range splits";
+    SLOT_RETENTION = "replication.slot_retention", Kind::Amount(Unit::Seconds, 10),
+        "How far a replication slot may fall behind before it is lost";
     SCRUB_PERIOD = "scrub.period", Kind::Amount(Unit::Seconds, 0),
         "How often each node verifies its files and compares replicas; 0 disables the scrub";
     SNAPSHOT_RATE = "snapshot.rate", Kind::Amount(Unit::Memory, 1 << 10),

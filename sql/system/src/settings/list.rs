@@ -151,6 +151,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("cpu_operator_cost", "0.0025", COST),
     known("cpu_tuple_cost", "0.01", COST),
     known("cursor_tuple_fraction", "0.1", Kind::Real(0.0, 1.0)),
+    // `pg_recvlogical` creates its files with this mode.
+    known("data_directory_mode", "0700", Kind::Internal),
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
     // Ignored: deadlock detection does not wait for this timeout.
     known("deadlock_timeout", "1s", Kind::Amount(Unit::Time, 1)),
@@ -255,7 +257,11 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("max_parallel_workers", "8", Kind::Integer(0, 1024)),
     known("max_parallel_workers_per_gather", "2", Kind::Integer(0, 1024)),
     known("max_prepared_transactions", "0", Kind::Internal),
+    // Only the cluster setting of this name changes it.
+    known("max_replication_slots", "64", Kind::Internal),
     known("max_stack_depth", "2MB", Kind::Amount(Unit::Memory, 100)),
+    // Senders count as sessions, and have no limit of their own.
+    known("max_wal_senders", "1000", Kind::Internal),
     reported("meridian_version", env!("CARGO_PKG_VERSION"), Kind::Internal),
     known("min_parallel_index_scan_size", "512kB", Kind::Amount(Unit::Memory, 0)),
     known("min_parallel_table_scan_size", "8MB", Kind::Amount(Unit::Memory, 0)),
@@ -328,6 +334,9 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("vacuum_freeze_min_age", "50000000", Kind::Integer(0, 1_000_000_000)),
     known("vacuum_freeze_table_age", "150000000", Kind::Integer(0, 2_000_000_000)),
     known("wal_compression", "off", Kind::Switch(&["pglz", "lz4", "zstd"])),
+    known("wal_level", "logical", Kind::Internal),
+    known("wal_segment_size", "16MB", Kind::Internal),
+    known("wal_sender_timeout", "1min", Kind::Amount(Unit::Time, 0)),
     // A limit per statement, not per operator.
     known("work_mem", "64MB", Kind::Amount(Unit::Memory, 64)),
     known("xmlbinary", "base64", Kind::OneOf(&["base64", "hex"])),

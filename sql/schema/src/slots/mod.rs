@@ -1,0 +1,103 @@
+//! Replication slots: the stored positions of the consumers of logical replication.
+//!
+//! A slot has three rows: its definition, its progress, and the heartbeat of its owner, which is a
+//! claim (`claim`). Backups copy none of them.
+//!
+//! - S1. Only a slot's owner moves or removes it. It checks its heartbeat in the same transaction
+//!   and commits before that expires, so it cannot overwrite a later owner.
+//! - S2. The position and its protection from garbage collection change in one transaction.
+//! - S3. The protection expires one retention after the position, and the slot is then *lost*. An
+//!   extension commits before the expiry, so a lost slot stays lost.
+//! - S4. A temporary slot exists exactly as long as its creator's claim.
+
+mod record;
+
+mod rows;
+
+mod owner;
+
+use std::time::Duration;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_rows::OrSql;
+use sql_values::error::SqlResult;
+use txn::Timestamp;
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+
+pub use owner::{Limits, NewSlot, OwnedSlot, check_name};
+use record::Progress;
+pub(crate) use record::invalidated;
+pub use record::{Loss, Position, Slot};
+
+async fn read_all(db: &Db) -> Result<Vec<Slot>, TxnError> {
+    db.run(TxnOptions::default(), |txn| Box::pin(rows::all(txn))).await
+}
+
+/// Lists the cluster's slots in the order of their names.
+#[txn::boxed]
+pub async fn list(db: &Db) -> SqlResult<Vec<Slot>> {
+    let mut slots = read_all(db).await.or_sql()?;
+    slots.retain(|slot| !slot.has_ended());
+    Ok(slots)
+}
+
+/// Removes the slots of a database that is being dropped, and so has no sessions.
+#[txn::boxed]
+pub async fn drop_all_in(txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
+    let names = rows::names(txn).await.or_sql()?;
+    let mut own = names.iter().filter(|(_, of)| *of == database);
+    own.try_for_each(|(name, _)| rows::delete(txn, name)).or_sql()
+}
+
+/// Makes the slots of a database lost, because rows appear in it that no slot would deliver.
+#[txn::boxed]
+pub async fn invalidate_all_in(txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
+    let names = rows::names(txn).await.or_sql()?;
+    for (name, _) in names.iter().filter(|(_, of)| *of == database) {
+        let Some(progress) = rows::progress(txn, name).await.or_sql()? else { continue };
+        let lost = Progress { is_invalidated: true, retained_until: 0, ..progress };
+        rows::put_progress(txn, name, database, &lost).or_sql()?;
+    }
+    Ok(())
+}
+
+/// Returns the expiry that a slot's protection should have. `None` leaves the retention alone.
+fn due_expiry(slot: &Slot, retention: Option<Duration>) -> Timestamp {
+    match (slot.loss, retention) {
+        (Some(_), _) => Timestamp::ZERO,
+        (None, Some(retention)) => slot.position.oldest_read.saturating_add(retention),
+        (None, None) => slot.retained_until,
+    }
+}
+
+/// Removes ended slots and the protections of lost ones, and applies a changed retention to the
+/// others. Returns the slots that it found.
+#[txn::boxed]
+pub async fn sweep(db: &Db, retention: Option<Duration>) -> Result<Vec<Slot>, TxnError> {
+    let mut slots = read_all(db).await?;
+    let is_due =
+        |slot: &&Slot| slot.has_ended() || slot.retained_until != due_expiry(slot, retention);
+    let due: Vec<String> = slots.iter().filter(is_due).map(|slot| slot.name.clone()).collect();
+    for name in due {
+        db.run(TxnOptions::default(), move |txn| Box::pin(tidy(txn, name.clone(), retention)))
+            .await?;
+    }
+    slots.retain(|slot| !slot.has_ended());
+    Ok(slots)
+}
+
+async fn tidy(txn: &mut Txn, name: String, retention: Option<Duration>) -> Result<(), TxnError> {
+    let Some((slot, progress)) = rows::get(txn, &name).await? else { return Ok(()) };
+    if slot.has_ended() {
+        return rows::delete(txn, &name);
+    }
+    let until = due_expiry(&slot, retention);
+    if until == slot.retained_until {
+        return Ok(());
+    }
+    if slot.loss.is_none() {
+        txn.commit_before(CommitDeadline::new(slot.retained_until));
+    }
+    let changed = Progress { retained_until: until.raw(), ..progress };
+    rows::put_progress(txn, &name, slot.database, &changed)
+}
