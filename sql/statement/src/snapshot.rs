@@ -10,7 +10,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
-use txn::db::{Db, Isolation, Txn};
+use txn::db::{Db, Isolation, LockStrength, RowLock, SessionLocks, Txn, WaitPolicy};
 
 /// Formats a timestamp in the shape of PostgreSQL's identifiers.
 fn identifier(raw: u64) -> String {
@@ -31,6 +31,21 @@ pub(crate) async fn export(txn: &mut Txn, savepoints: usize) -> SqlResult<(Advis
     let raw = txn.export_snapshot().await.or_sql()?.raw();
     txn.rely_on(&keys::never_written());
     Ok((AdvisoryKey::Snapshot(raw), identifier(raw)))
+}
+
+/// Exports the snapshot of a new replication slot. It is valid until the returned locks end.
+#[txn::boxed]
+pub async fn export_at(
+    db: &Db,
+    database: DatabaseId,
+    connection: i32,
+    ts: Timestamp,
+) -> SqlResult<(SessionLocks, String)> {
+    let (locks, raw) = (db.session_locks(connection), ts.raw());
+    let key = keys::advisory(database, AdvisoryKey::Snapshot(raw));
+    let lock = RowLock { strength: LockStrength::Share, policy: WaitPolicy::Block };
+    locks.lock(&key, lock, None, None).await.or_sql()?;
+    Ok((locks, identifier(raw)))
 }
 
 /// Makes a transaction that has run no query read an exported snapshot.

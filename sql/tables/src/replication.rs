@@ -16,7 +16,8 @@ pub(super) fn slots(tables: &SystemTables<'_>, rows: &mut Builder<'_>, ctx: &Eva
         let database = databases.iter().find(|database| database.id == slot.database);
         let is_lost = slot.loss.is_some();
         let inactive_since = slot.inactive_since.map(|ts| (ts.wall_ms() as i64 - EPOCH_MS) * 1_000);
-        let confirmed = Datum::lsn(slot.position.confirmed_lsn);
+        // Debezium resumes only if this is strictly below the position that it has stored.
+        let restart_lsn = slot.position.oldest_read.raw();
         rows.add(&[
             ("slot_name", text(slot.name.as_str())),
             ("plugin", text(slot.plugin.as_str())),
@@ -26,8 +27,8 @@ pub(super) fn slots(tables: &SystemTables<'_>, rows: &mut Builder<'_>, ctx: &Eva
             ("temporary", Datum::Bool(slot.is_temporary)),
             ("active", Datum::Bool(slot.active_pid.is_some())),
             ("active_pid", slot.active_pid.map_or(Datum::Null, Datum::Int4)),
-            ("restart_lsn", if is_lost { Datum::Null } else { confirmed.clone() }),
-            ("confirmed_flush_lsn", confirmed),
+            ("restart_lsn", if is_lost { Datum::Null } else { Datum::lsn(restart_lsn) }),
+            ("confirmed_flush_lsn", Datum::lsn(slot.position.confirmed_lsn)),
             ("wal_status", text(if is_lost { "lost" } else { "reserved" })),
             ("two_phase", Datum::Bool(false)),
             ("inactive_since", inactive_since.map_or(Datum::Null, Datum::TimestampTz)),

@@ -214,8 +214,17 @@ impl OwnedSlot {
     /// `slots`), and with 55000 if it is lost.
     #[txn::boxed]
     pub async fn store(&mut self) -> SqlResult<()> {
-        let (term, slot, unstored) =
-            (self.claim.term(Timestamp::ZERO), self.slot.clone(), self.unstored);
+        self.write(self.unstored).await
+    }
+
+    /// Like [`OwnedSlot::store`], for a position that must not take effect later if this fails.
+    #[txn::boxed]
+    pub async fn move_to(&mut self, position: Position, retention: Duration) -> SqlResult<()> {
+        self.write(Some((position, retention))).await
+    }
+
+    async fn write(&mut self, unstored: Option<(Position, Duration)>) -> SqlResult<()> {
+        let (term, slot) = (self.claim.term(Timestamp::ZERO), self.slot.clone());
         let stored = self.leases.db().run(TxnOptions::default(), move |txn| {
             let (term, slot) = (term.clone(), slot.clone());
             Box::pin(async move {

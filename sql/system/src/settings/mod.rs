@@ -132,6 +132,8 @@ pub struct ParsedSettings {
     pub idle_in_transaction_timeout: Option<Duration>,
     /// How long the client may be silent outside a transaction.
     pub idle_session_timeout: Option<Duration>,
+    /// How long the consumer of a replication stream may be silent.
+    pub wal_sender_timeout: Option<Duration>,
     /// The `client_encoding`.
     pub encoding: Encoding,
     /// `log_min_duration_statement`, unless it is off.
@@ -461,6 +463,7 @@ impl Settings {
             tracks_statements: self.get("pg_stat_statements.track").as_deref() != Some("none"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
             idle_session_timeout: self.time("idle_session_timeout"),
+            wal_sender_timeout: self.time("wal_sender_timeout"),
             encoding: self
                 .get("client_encoding")
                 .and_then(|name| Encoding::named(&name))
