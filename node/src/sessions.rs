@@ -11,8 +11,8 @@ use sql::object_store::ObjectStores;
 use sql::plan::OutputColumn;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
-    Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, Step, TxnStatus,
-    Value, login,
+    Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, StandbyStatus,
+    Step, StreamMessage, TxnStatus, Value, login,
 };
 use tokio::sync::{Notify, watch};
 
@@ -105,7 +105,10 @@ impl Sessions {
             }
             None => session.with_connection_id(*number),
         };
-        let session = session.with_stored_defaults().await;
+        let mut session = session.with_stored_defaults().await;
+        if startup.is_replication {
+            session = session.for_replication().await?;
+        }
         let keepalive = watch::Sender::new(session.keepalive());
         Ok(NodeSession(session, keepalive))
     }
@@ -283,6 +286,18 @@ impl PgSession for NodeSession {
 
     fn copy_fail(&mut self, why: SqlError) -> SqlError {
         self.0.copy_fail(why)
+    }
+
+    fn stream_next(&mut self, has_room: bool) -> BoxFuture<'_, SqlResult<Vec<StreamMessage>>> {
+        self.0.stream_next(has_room)
+    }
+
+    fn stream_reply(&mut self, status: Option<StandbyStatus>) {
+        self.0.stream_reply(status);
+    }
+
+    fn stream_end(&mut self) -> BoxFuture<'_, SqlResult<()>> {
+        self.0.stream_end()
     }
 
     fn cancelled(&mut self) -> SqlError {

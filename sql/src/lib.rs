@@ -31,7 +31,8 @@
 //! | `sql-tables` | the rows of system tables |
 //! | `sql-ddl` | schema changes |
 //! | `sql-backup` | backups, restores and database copies |
-//! | `sql` | sessions: transaction control, retries, portals, COPY, job runners |
+//! | `sql-replication` | logical decoding and its output plugins |
+//! | `sql` | sessions: transaction control, retries, portals, COPY, job runners, slots |
 //!
 //! These crates do not depend directly on Raft, ranges, sockets, files, clocks or threads. Only
 //! `sql-rows` and later crates use transactions. Time and randomness come from the transaction or

@@ -59,6 +59,7 @@ fn one_of_three_stores_yields_a_consistent_cluster_that_grows() {
     let (survivor, new) = (cluster.store(2), at("new"));
     cluster.node(0).sql(BANK);
     cluster.node(0).sql(TRANSFER);
+    cluster.node(0).sql("SELECT pg_create_logical_replication_slot('feed', 'test_decoding')");
     fails(recover(&[&survivor], &new, &[]), "is in use");
     let url = cluster.node(0).url();
     let writer = std::thread::spawn(move || {
@@ -104,6 +105,7 @@ fn one_of_three_stores_yields_a_consistent_cluster_that_grows() {
     let first = Node::start_or_join(&new, &sql, &rpc, None, &[]);
     assert_eq!(first.sql(AUDIT), BALANCED);
     assert_eq!(first.sql(&format!("SELECT sign(nextval('transfers_id_seq') - {last_id})")), "1\n");
+    assert_eq!(first.sql("SELECT wal_status FROM pg_replication_slots"), "lost\n");
     cluster.restart(0);
     wait_until("the former member is refused", || {
         let log = cluster.node(0).log();

@@ -27,8 +27,6 @@
 //!
 //! The stream is a TCP socket or a TLS session in production, and an in-memory duplex in
 //! simulation. The listener negotiates TLS, so an SSLRequest that arrives here is declined.
-//!
-//! Not supported: replication.
 
 pub mod cancel;
 pub mod codec;

@@ -10,7 +10,10 @@ use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 use sql::plan::OutputColumn;
-use sql::session::{Description, Keepalive, Notification, Remote, ResultSink, Step, TxnStatus};
+use sql::session::{
+    Description, Keepalive, Notification, Remote, ResultSink, StandbyStatus, Step, StreamMessage,
+    TxnStatus,
+};
 use sql::types::tid::aliases::RowAliases;
 use tokio::sync::{Notify, watch};
 
@@ -23,6 +26,8 @@ pub struct Startup {
     pub user: String,
     /// The database, if the client has named one.
     pub database: Option<String>,
+    /// The client asks for a logical replication connection.
+    pub is_replication: bool,
     /// Only a reserved slot was free, so the factory must refuse all roles but superusers.
     pub has_reserved_slot: bool,
     /// The number that BackendKeyData gives the connection, above zero.
@@ -170,6 +175,17 @@ pub trait PgSession: Send + 'static {
     fn copy_done<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<Step>>;
     /// Aborts the COPY and returns the error to report.
     fn copy_fail(&mut self, why: SqlError) -> SqlError;
+    /// Waits for the messages of a START_REPLICATION; for none without `has_room`. Cancel-safe. An
+    /// error of class 08 ends the connection.
+    fn stream_next(&mut self, _has_room: bool) -> BoxFuture<'_, SqlResult<Vec<StreamMessage>>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported("replication"))))
+    }
+    /// Takes the consumer's status update, or with `None` another of its messages.
+    fn stream_reply(&mut self, _status: Option<StandbyStatus>) {}
+    /// Ends the stream, however it stopped. The future may be dropped once it has been polled.
+    fn stream_end(&mut self) -> BoxFuture<'_, SqlResult<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// Handles a call dropped by a cancel request. Returns 57014, or 40003 if the outcome is
     /// unknown.
     fn cancelled(&mut self) -> SqlError;

@@ -61,7 +61,12 @@ impl SessionLog {
         }
     }
 
-    fn record_statement(&self, event: &AuditEvent, text: &str, outcome: &[(&'static str, &str)]) {
+    pub(super) fn record_statement(
+        &self,
+        event: &AuditEvent,
+        text: &str,
+        outcome: &[(&'static str, &str)],
+    ) {
         self.log.report_omitted(self.clock.monotonic());
         self.log.record_statement(event, text, outcome);
     }

@@ -33,7 +33,7 @@ use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
 
 use super::retry::is_transient;
-use super::{Login, Session, SqlEngine};
+use super::{Login, Session, SqlEngine, replication};
 
 /// Maximum rows per step. A backfill locks them for the whole step.
 const BATCH_ROWS: usize = 500;
@@ -55,6 +55,7 @@ const MAX_ADOPTED: usize = 4;
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     upgrade::spawn(engine);
     help::register(engine);
+    replication::show_defaults(engine);
     let slots = slots::Slots::default();
     scheduler::spawn(engine, slots.clone());
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
@@ -75,6 +76,7 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
             if survey.may_have(Work::Staging) {
                 let _ = sql_schema::staging::sweep(&engine.leases).await;
             }
+            Box::pin(replication::patrol(&engine)).await;
             if !inherits && !survey.may_have(Work::Jobs) {
                 continue;
             }

@@ -91,6 +91,7 @@ pub use extended::Value;
 pub use fast_path::fast_path_query;
 pub use job::resume_jobs;
 pub use portal::Description;
+pub use replication::{SlotStatus, StandbyStatus, StreamMessage, slot_statuses};
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
 pub use sql_exec::sink::{Notice, ResultSink, check_row_size};
@@ -126,6 +127,8 @@ pub enum Step {
         /// How many columns it has.
         columns: usize,
     },
+    /// It is a START_REPLICATION, whose messages come from [`Session::stream_next`].
+    CopyBoth,
 }
 
 /// How a statement is run.
@@ -190,6 +193,8 @@ pub struct Session {
     running: RunningStatement,
     nested_ddl: nested_ddl::NestedDdl,
     slots: replication::SessionSlots,
+    /// Set for a replication connection.
+    replication: Option<Box<replication::Connection>>,
     /// Set if the session executes a schedule's statement.
     fence: Option<job::scheduled::Fence>,
 }
@@ -242,8 +247,9 @@ impl Session {
             types: Holder::default(),
             retry: RetryState::default(),
             running: RunningStatement { started, ..RunningStatement::default() },
+            slots: replication::SessionSlots::new(audit_log.clone()),
             nested_ddl: nested_ddl::NestedDdl::new(audit_log),
-            slots: replication::SessionSlots,
+            replication: None,
             fence: None,
         })
     }
@@ -488,6 +494,8 @@ impl Session {
         self.resources.advisory.close();
         self.resources.listening = Listening::new(self.engine.database, &self.memory);
         self.temporary = None;
+        self.replication = None;
+        self.slots.close();
         self.client.activity = None;
         self.portals.clear();
         self.statements.clear();

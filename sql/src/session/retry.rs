@@ -17,7 +17,7 @@
 //! - R1. A retry scope (`RetryScope`) begins when no transaction is open. It is retried only if
 //!   none of its transactions can have committed, so each COMMIT starts a new scope.
 //! - R2. Non-transactional effects are never repeated: prepared statements, COPY data, movement of
-//!   held cursors and session advisory locks.
+//!   held cursors, session advisory locks and changes of replication slots.
 //! - R3. A retry has priority over transactions with fewer retries.
 //! - R4. A statement is retried with the role and settings that it had. A failed commit undoes the
 //!   transaction's SET statements, so only the whole scope can be retried after one.
@@ -85,12 +85,16 @@ pub(super) struct RetryScope {
     before: usize,
     /// The scope had a non-transactional effect.
     has_side_effects: bool,
+    /// The session's count of slot changes when it began.
+    slot_changes: u64,
 }
 
 /// Counts the failed attempts of one statement or internal step.
 pub(super) struct Attempts {
     failed: u32,
     limit: u32,
+    /// The session's count of slot changes before the first attempt.
+    slot_changes: u64,
 }
 
 impl Attempts {
@@ -106,7 +110,7 @@ impl Attempts {
                 MAX_COMMITTED_ATTEMPTS
             }
         };
-        Attempts { failed: 0, limit }
+        Attempts { failed: 0, limit, slot_changes: session.slots.changes() }
     }
 
     /// Starts counting for a client's statement. Schema changes get a higher limit.
@@ -140,6 +144,7 @@ impl Attempts {
         let is_declined = session.retry.is_call_declined && self.failed == 1;
         let restarts = session.may_succeed_on_retry(error)
             && has_input
+            && self.slot_changes == session.slots.changes()
             && self.failed < self.limit
             && (sink.can_discard() || session.mutation(Mutant::RowsSentAgain))
             && Box::pin(session.restart(self.failed - u32::from(is_declined))).await?;
@@ -199,6 +204,7 @@ impl Session {
             commits: self.retry.commits,
             before,
             has_side_effects: false,
+            slot_changes: self.slots.changes(),
         })
     }
 
@@ -254,7 +260,9 @@ impl Session {
     pub fn can_retry(&self, error: &SqlError) -> bool {
         let runs_again = self.engine.env.mutation(Mutant::CommittedRunAgain);
         let is_whole = |scope: &RetryScope| {
-            (scope.commits == self.retry.commits || runs_again) && !scope.has_side_effects
+            (scope.commits == self.retry.commits || runs_again)
+                && !scope.has_side_effects
+                && scope.slot_changes == self.slots.changes()
         };
         error.is_retryable() && self.retry.scope.as_ref().is_some_and(is_whole)
     }

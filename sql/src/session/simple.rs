@@ -42,6 +42,11 @@ impl Session {
         self.statements.remove("");
         self.portals.remove("");
         self.release_types();
+        if self.replication.is_some()
+            && let Some(step) = Box::pin(self.replication_command(text, sink)).await
+        {
+            return step;
+        }
         match self.engine.shared_script(text).map_or_else(|| self.script(text), Ok) {
             Ok(script) if script.is_empty() => {
                 sink.empty()?;

@@ -50,6 +50,7 @@ mod procedural;
 mod programs;
 mod pushdown;
 mod renames;
+mod replication;
 mod reported_version;
 mod roles;
 mod row_addresses;

@@ -7,6 +7,7 @@ pub mod backend;
 mod fields;
 pub mod frontend;
 pub mod recode;
+pub mod replication;
 pub mod sasl;
 pub mod startup;
 

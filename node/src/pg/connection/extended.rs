@@ -149,6 +149,7 @@ where
                     let formats = self.formats.get(portal).to_vec();
                     step = Box::pin(self.copy_in(format, columns, Some(&formats))).await?;
                 }
+                Some(Ok(Step::CopyBoth)) => step = Box::pin(self.copy_both()).await?,
             }
         }
     }

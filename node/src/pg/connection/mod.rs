@@ -14,6 +14,7 @@ mod formats;
 mod login;
 mod notify;
 mod pipeline;
+mod replication;
 mod simple;
 mod startup;
 

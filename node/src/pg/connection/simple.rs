@@ -32,6 +32,7 @@ where
                 Some(Ok(Step::CopyIn { format, columns })) => {
                     step = Box::pin(self.copy_in(format, columns, None)).await?;
                 }
+                Some(Ok(Step::CopyBoth)) => step = Box::pin(self.copy_both()).await?,
             }
         };
         self.finish_simple(result).await

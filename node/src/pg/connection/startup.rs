@@ -39,6 +39,9 @@ impl<F: SessionFactory> Server<F> {
         let mut startup = read_parameters(&parameters).map_err(End::Fatal)?;
         attempt.note("user", &startup.user);
         attempt.note("database", startup.database_name());
+        if startup.is_replication {
+            attempt.note("replication", "database");
+        }
         let (clock, limit) = (&self.clock, self.limits.startup);
         if let Some(authenticator) = &self.authenticator {
             authenticate(authenticator, wire, arrival, &startup, attempt, (clock, limit)).await?;
@@ -104,8 +107,7 @@ fn read_parameters(parameters: &[(String, String)]) -> Result<Startup, SqlError>
             "user" => startup.user.clone_from(value),
             "database" => startup.database = Some(value.clone()).filter(|name| !name.is_empty()),
             "options" => startup.settings.extend(read_options(value)?),
-            "replication" if is_off(value) => {}
-            "replication" => return Err(SqlError::unsupported("the replication protocol")),
+            "replication" => startup.is_replication = is_logical(value)?,
             name if name.starts_with("_pq_.") => {}
             name => settings.push((name.to_owned(), value.clone())),
         }
@@ -118,8 +120,14 @@ fn read_parameters(parameters: &[(String, String)]) -> Result<Startup, SqlError>
     Ok(startup)
 }
 
-fn is_off(value: &str) -> bool {
-    ["false", "off", "no", "0"].contains(&value.to_ascii_lowercase().as_str())
+/// Reads the parameter `replication`.
+fn is_logical(value: &str) -> Result<bool, SqlError> {
+    match value.to_ascii_lowercase().as_str() {
+        "database" => Ok(true),
+        "false" | "off" | "no" | "0" => Ok(false),
+        _ => Err(SqlError::unsupported("physical replication")
+            .hint("For logical replication, connect with replication=database.")),
+    }
 }
 
 /// Parses `options`: `-c name=value` or `--name=value`. A backslash escapes the next character.

@@ -19,6 +19,7 @@ pub(super) async fn scrape(monitor: &Monitor) -> Result<String, String> {
     add_node(&mut out, monitor);
     add_sql(&mut out, monitor);
     add_admission(&mut out, monitor);
+    add_slots(&mut out, monitor);
     add_store(&mut out, monitor);
     if let Some(storage) = storage {
         add_storage(&mut out, &storage);
@@ -104,6 +105,19 @@ fn add_admission(out: &mut Exposition, monitor: &Monitor) {
     if let Some(pacer) = monitor.node.env().tasks.pacer() {
         out.add("meridian_admission_background_paused_seconds_total", "Time that background work was held back.")
             .value(&[], pacer.paused().as_secs_f64());
+    }
+}
+
+#[rustfmt::skip]
+fn add_slots(out: &mut Exposition, monitor: &Monitor) {
+    let slots = sql::session::slot_statuses(&monitor.engine);
+    let count = |state| (state, slots.iter().filter(|slot| slot.state == state).count() as u64);
+    out.add("meridian_replication_slots", "The cluster's replication slots.")
+        .by("state", &["active", "inactive", "lost"].map(count));
+    let mut lag = out.add("meridian_replication_slot_lag_seconds", "The age of a slot's confirmed position. The empty slot is always 0.");
+    lag.value(&[("slot", "")], 0.0);
+    for slot in slots.iter().filter(|slot| slot.state != "lost") {
+        lag.dynamic_value(&[("slot", slot.name.as_str())], slot.lag.as_secs_f64());
     }
 }
 

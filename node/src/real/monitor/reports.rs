@@ -155,6 +155,11 @@ async fn summary(monitor: &Monitor) -> Value {
     let conflicts = monitor.engine.monitor.role_conflicts().into_iter();
     let conflicts =
         conflicts.map(|one| json!({ "role": one.role, "last": one.last, "remedy": one.remedy() }));
+    let slots = sql::session::slot_statuses(&monitor.engine);
+    let worst = slots.iter().max_by_key(|slot| (slot.state == "lost", slot.lag)).map(|slot| {
+        let (lag, left) = (slot.lag.as_secs_f64(), slot.retention_left.as_secs_f64());
+        json!({ "name": slot.name, "state": slot.state, "lag": lag, "left": left, "total": slots.len() })
+    });
     let latest = monitor.history().series(3 * SAMPLE_SECONDS).pop();
     let load = monitor.history().load();
     let hottest = monitor.history().hottest();
@@ -175,6 +180,7 @@ async fn summary(monitor: &Monitor) -> Value {
         "maxOffset": clock.max_offset().as_secs_f64(),
         "certificates": Value::from_iter(certificates),
         "conflicts": Value::from_iter(conflicts),
+        "worstSlot": worst,
         "latest": latest,
         "load": load,
         "hottest": hottest.map(|(range, share)| json!({ "range": range.0, "share": share })),

@@ -35,7 +35,7 @@ async fn a_refused_session_reports_the_cause() {
         (&b"\0\x03\0\0database\0x\0\0"[..], "28000"),
         (b"\0\x03\0\0user\0u\0database\0nowhere\0\0", "3D000"),
         (b"\0\x02\0\0user\0u\0\0", "0A000"),
-        (b"\0\x03\0\0user\0u\0replication\0database\0\0", "0A000"),
+        (b"\0\x03\0\0user\0u\0replication\0true\0\0", "0A000"),
     ] {
         let mut client = dial(&server);
         client.send_startup(packet).await;

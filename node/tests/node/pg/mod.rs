@@ -5,6 +5,7 @@ mod conversations;
 mod disconnect;
 mod fake;
 mod hostile;
+mod replication;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,13 +1,29 @@
-//! Logical replication.
+//! Logical replication: slots, their SQL functions and the commands of replication connections.
+//!
+//! ```text
+//!  SQL functions ─▶ functions ─┐               ┌─ sql_schema::slots (position, owner)
+//!                              ├─▶ holdings ───┤
+//!  command text ──▶ commands ──┴─▶ sender ─────┴─ sql_replication (decoding)
+//! ```
+//!
+//! - L1. Each use of a slot checks the REPLICATION attribute against the committed roles: that of
+//!   the current role for a function, and that of the login role for a command.
+//! - L2. A slot changes in transactions of its own. A statement that has changed one is therefore
+//!   never retried, which would drop the changes that its first attempt consumed.
+//! - L3. A keepalive carries only a position below which every transaction has been sent, because
+//!   consumers confirm it.
 
-use sql_catalog::function::{PendingRows, SlotCall};
-use sql_statement::context::slots::{SlotCaller, SlotFunctions};
-use sql_values::error::SqlError;
+mod holdings;
+mod syntax;
 
-pub(super) struct SessionSlots;
+mod functions;
+mod sender;
 
-impl SlotFunctions for SessionSlots {
-    fn call<'f>(&'f self, _: SlotCaller<'f>, _: SlotCall) -> PendingRows<'f> {
-        Box::pin(async { Err(SqlError::unsupported("a replication slot function")) })
-    }
-}
+mod commands;
+mod status;
+
+pub(super) use commands::Connection;
+pub(super) use holdings::SessionSlots;
+pub use sender::{StandbyStatus, StreamMessage};
+pub use status::{SlotStatus, slot_statuses};
+pub(super) use status::{patrol, show_defaults};
