@@ -156,6 +156,21 @@ groups:
           summary: "A job has failed"
           description: "Read its error in `SHOW JOBS`."
 
+      - alert: MeridianReplicationSlotLagging
+        expr: min by (job, slot) (meridian_replication_slot_lag_seconds) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replication slot {{ $labels.slot }} is more than 15 minutes behind"
+          description: "Restart its consumer, or drop the slot. It holds back garbage collection."
+
+      - alert: MeridianReplicationSlotLost
+        expr: max by (job) (meridian_replication_slots{state="lost"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A replication slot is lost"
+          description: "Find it in `pg_replication_slots`, drop it, and copy its consumer's data again."
+
       - alert: MeridianTransactionConflicts
         expr: >-
           sum by (job) (rate(meridian_transaction_conflicts_total[5m]))

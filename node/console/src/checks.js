@@ -8,6 +8,7 @@ const BACKUP_WARNING = 25 * 3600;
 const EXPIRY_WARNING = 30 * 86_400;
 const RENEWAL_WARNING = 600;
 const CONFLICT_NOTICE = 600;
+const LAG_WARNING = 900;
 
 /** @typedef {[tone: Tone, value: string, detail: string]} Result */
 
@@ -175,6 +176,27 @@ function isolation(overview) {
 }
 
 /**
+ * Names the replication slot that is lost or furthest behind, if there are slots.
+ * @param {Overview} overview
+ * @returns {[title: string, page: string, Result][]}
+ */
+function slots(overview) {
+  // Each node reads the slots by itself, so the lowest lag is the most recent.
+  const [slot] = reports(overview)
+    .flatMap(({ worstSlot }) => worstSlot ?? [])
+    .sort((a, b) => a.lag - b.lag);
+  if (!slot) return [];
+  const { name, state, lag, left, total } = slot;
+  const behind = `${duration(lag)} behind`;
+  /** @type {Result} */
+  let result = ['good', behind, `${plural(total, 'slot')}; ${name} is the furthest behind`];
+  if (state === 'lost') result = ['critical', 'Slot lost', `Drop ${name} and copy its data again`];
+  else if (lag > LAG_WARNING)
+    result = ['warning', behind, `${name} is ${state}, and is lost in ${duration(left)}`];
+  return [['Change streams', 'sessions', result]];
+}
+
+/**
  * Names the busiest node. That is no fault while it has capacity to spare.
  * @param {Overview} overview
  * @returns {[title: string, page: string, Result][]}
@@ -197,6 +219,7 @@ export function checks(overview) {
     ['Disk space', 'nodes', capacity(overview)],
     ['Certificates', 'nodes', certificates(overview)],
     ['Backups', 'jobs', backup(overview)],
+    ...slots(overview),
     ...balance(overview),
     ...isolation(overview),
   ];

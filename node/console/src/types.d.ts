@@ -70,6 +70,8 @@ interface Summary {
   certificates: { name: string; expires: number; renewed: boolean }[];
   /** The roles whose clients have received 40001. An earlier build omits it. */
   conflicts?: { role: string; last: number; remedy: string }[];
+  /** The replication slot that is lost or furthest behind, with the number of slots. */
+  worstSlot?: { name: string; state: string; lag: number; left: number; total: number } | null;
   latest: Point | null;
   /** The rates of the last 30 seconds. An earlier build omits it. */
   load?: Point | null;

@@ -58,6 +58,7 @@ const findings = (overview) =>
     .join(', ');
 
 test('a problem on one node shows in the matching check', () => {
+  const slot = { name: 'feed', state: 'active', lag: 1, left: DAY, total: 1 };
   /** @type {[Partial<Summary> | null, string][]} */
   const cases = [
     [{}, ''],
@@ -66,6 +67,9 @@ test('a problem on one node shows in the matching check', () => {
     [{ disk: { free: 14, total: 100 } }, 'Disk space warning'],
     [{ full: true }, 'Disk space critical'],
     [{ clockOffset: 0.3 }, 'Nodes warning'],
+    [{ worstSlot: { ...slot, lag: 899 } }, ''],
+    [{ worstSlot: { ...slot, lag: 901 } }, 'Change streams warning'],
+    [{ worstSlot: { ...slot, state: 'lost' } }, 'Change streams critical'],
     [
       { certificates: [{ name: 'node', expires: NOW + 29 * DAY, renewed: false }] },
       'Certificates warning',
