@@ -7,7 +7,7 @@ use crate::external::install;
 use crate::external::process::Result;
 
 /// The linted directories, below `cli/clients`.
-const DIRECTORIES: [&str; 3] = ["applications", "parallel_reads", "suites"];
+const DIRECTORIES: [&str; 4] = ["applications", "consumers", "parallel_reads", "suites"];
 
 /// Runs Ruff, mypy, ESLint and ShellCheck. ESLint comes from the web console's tools.
 pub(crate) fn scripts(root: &Path) -> Result<()> {

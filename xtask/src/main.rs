@@ -4,6 +4,7 @@
 
 mod applications;
 mod bench;
+mod consumers;
 mod external;
 mod hot_functions;
 mod lint;
@@ -31,6 +32,7 @@ fn main() -> ExitCode {
     let outcome = match name {
         "package" => build_packages(task, &args[1..]),
         "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
+        "consumers" => run_consumers(task, &args[1..]).map_err(|error| error.to_string()),
         "parallel-reads" => run_recipes(task).map_err(|error| error.to_string()),
         "bench" => run_benchmarks(task, &args[1..]).map_err(|error| error.to_string()),
         "hot-functions" => hot_functions::write(&workspace_root(), &args[1..]),
@@ -82,6 +84,15 @@ fn run_applications(task: &Task, args: &[String]) -> external::process::Result<(
         run(task, &[])?;
     }
     applications::run(&options)
+}
+
+/// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs consumers.
+fn run_consumers(task: &Task, args: &[String]) -> external::process::Result<()> {
+    let options = consumers::Options::parse(args)?;
+    if std::env::var_os("MERIDIAN").is_none() {
+        run(task, &[])?;
+    }
+    consumers::run(&options)
 }
 
 /// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs the recipes.

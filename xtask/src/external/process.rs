@@ -47,6 +47,11 @@ impl Service {
         Ok(fs::read_to_string(format!("/proc/{}/{name}", self.child.id()))?)
     }
 
+    /// Returns false once the program has exited.
+    pub(crate) fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
     /// Waits until `is_ready` returns true. Fails if the program exits first.
     pub(crate) fn wait_until(&mut self, mut is_ready: impl FnMut() -> bool) -> Result<()> {
         let began = Instant::now();

@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use super::install;
 use super::process::{Result, Service, create_unprivileged_dir, free_port, run, unprivileged};
@@ -87,6 +88,8 @@ pub(crate) struct Server {
     /// The SQL ports of the nodes after the first.
     other_ports: Vec<u16>,
     processes: Vec<Service>,
+    /// The command and the log of each node of a cluster.
+    nodes: Vec<(Command, PathBuf)>,
     data: PathBuf,
 }
 
@@ -99,6 +102,7 @@ impl Server {
             root: Login::root(database)?,
             other_ports: Vec::new(),
             processes: Vec::new(),
+            nodes: Vec::new(),
             data,
         })
     }
@@ -145,9 +149,11 @@ impl Server {
             node.args(["start", "--store", &name, "--join", &rpc.map(address).join(",")]);
             node.args(["--sql-addr", &address(sql[index]), "--rpc-addr", &address(rpc[index])]);
             node.args(security).args(password);
-            let mut node = Service::start(&mut node, &directory.join(name).with_extension("log"))?;
-            node.wait_for_port(rpc[index])?;
-            server.processes.push(node);
+            let log = directory.join(name).with_extension("log");
+            let mut process = Service::start(&mut node, &log)?;
+            process.wait_for_port(rpc[index])?;
+            server.processes.push(process);
+            server.nodes.push((node, log));
         }
         let init = ["init", "--rpc-addr", &address(rpc[0])];
         run(server.meridian(binary).args(init).args(security), &directory.join("init.log"))?;
@@ -166,8 +172,13 @@ impl Server {
     pub(crate) fn postgres(directory: &Path) -> Result<Server> {
         let bin = match std::env::var_os("PG_BINDIR") {
             Some(bin) => PathBuf::from(bin),
-            None => install::conda("postgresql", &["postgresql=18.6", "pgvector=0.8.1"])?,
+            None => conda_postgres()?,
         };
+        Server::postgres_of(&bin, directory)
+    }
+
+    /// As [`Server::postgres`], with the programs in `bin`.
+    pub(crate) fn postgres_of(bin: &Path, directory: &Path) -> Result<Server> {
         let (mut server, log) = (Server::new(directory, "postgres")?, directory.join("server.log"));
         create_unprivileged_dir(&server.data)?;
         let program = |name| unprivileged(isolated(bin.join(name)), &server.data);
@@ -180,7 +191,18 @@ impl Server {
         server.ready()
     }
 
-    fn logins(&self) -> Vec<Login> {
+    /// Kills a node of a cluster, starts it again after `downtime`, and waits until it serves.
+    pub(crate) fn kill_for(&mut self, index: usize, downtime: Duration) -> Result<()> {
+        let login = self.logins().swap_remove(index);
+        drop(self.processes.remove(index));
+        std::thread::sleep(downtime);
+        let (command, log) = &mut self.nodes[index];
+        self.processes.insert(index, Service::start(command, log)?);
+        self.processes[index].wait_until(|| login.sql("SELECT 1").is_ok())
+    }
+
+    /// Returns the superuser's login for each node.
+    pub(crate) fn logins(&self) -> Vec<Login> {
         let ports = std::iter::once(&self.root.port).chain(&self.other_ports);
         ports.map(|&port| Login { port, ..self.root.clone() }).collect()
     }
@@ -226,6 +248,11 @@ impl Server {
         }
         Ok(self)
     }
+}
+
+/// Installs PostgreSQL 18 from conda-forge, and returns the directory of its programs.
+pub(crate) fn conda_postgres() -> Result<PathBuf> {
+    install::conda("postgresql", &["postgresql=18.6", "pgvector=0.8.1"])
 }
 
 /// Returns the binary in `MERIDIAN`, or else the release build.
