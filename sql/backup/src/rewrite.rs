@@ -16,6 +16,7 @@ use sql_catalog::descriptor::family::{
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::layout::Layout;
 use sql_catalog::descriptor::policy::{Policy, RowSecurity};
+use sql_catalog::descriptor::publication::{Publication, PublicationEntry, PublishedSchema};
 use sql_catalog::descriptor::rights::{Grant, Rights, TableRights};
 use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
@@ -176,6 +177,7 @@ impl Rewriter {
             clustered_index,
             replica_identity: _,
             replica_index,
+            publications,
         } = table;
 
         self.kind(kind)?;
@@ -193,6 +195,12 @@ impl Rewriter {
         for Policy { oid, name: _, command: _, is_permissive: _, roles, conditions } in policies {
             self.each(roles.iter_mut().chain([oid]));
             conditions.iter_mut().flatten().for_each(|condition| self.view(condition));
+        }
+        for PublicationEntry { oid, publication, columns: _, filter, filter_columns: _ } in
+            publications
+        {
+            self.each([oid, publication]);
+            self.sql(filter);
         }
 
         Ok(())
@@ -243,6 +251,9 @@ impl Rewriter {
                 self.id(table);
                 self.sql(expressions);
             }
+            ObjectDefinition::Publications(all) => {
+                all.iter_mut().for_each(|it| self.publication(it))
+            }
             ObjectDefinition::Type(ty) => *ty = self.user_type(*ty)?,
             ObjectDefinition::Routines(all) => {
                 all.iter_mut().try_for_each(|routine| self.routine(routine))?;
@@ -253,6 +264,13 @@ impl Rewriter {
             }
         }
         Ok(())
+    }
+
+    fn publication(&mut self, publication: &mut Publication) {
+        let Publication { oid, name: _, owner, all_tables: _, schemas, actions: _, via_root: _ } =
+            publication;
+        self.each([oid, owner]);
+        self.each(schemas.iter_mut().map(|PublishedSchema { oid, name: _ }| oid));
     }
 
     fn column(&mut self, column: &mut ColumnDescriptor) -> SqlResult<()> {

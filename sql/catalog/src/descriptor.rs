@@ -13,6 +13,7 @@ pub mod logins;
 pub mod method;
 mod named;
 pub mod policy;
+pub mod publication;
 mod relation;
 pub mod rights;
 pub mod roles;
@@ -133,6 +134,8 @@ pub enum ObjectDefinition {
     Marker,
     /// An extended statistics object.
     Statistics(statistics_object::StatisticsObject),
+    /// All publications of a database, in OID order.
+    Publications(Vec<publication::Publication>),
     /// The cluster's roles. Only the [`roles::ROLES`] descriptor has this kind.
     Roles(Box<Roles>),
 }
@@ -359,7 +362,9 @@ impl Descriptor {
             ObjectDefinition::Routines(_) => ObjectKind::Routines,
             ObjectDefinition::Collation(_) => ObjectKind::Collation,
             ObjectDefinition::Extension(..) => ObjectKind::Extension,
-            ObjectDefinition::Cast(_) | ObjectDefinition::Marker => ObjectKind::Unscoped,
+            ObjectDefinition::Cast(_)
+            | ObjectDefinition::Marker
+            | ObjectDefinition::Publications(_) => ObjectKind::Unscoped,
             ObjectDefinition::TextSearch(SearchObject::Configuration(_)) => {
                 ObjectKind::SearchConfiguration
             }

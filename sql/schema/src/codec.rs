@@ -8,6 +8,7 @@ mod layout;
 mod logins;
 mod newer_objects;
 mod policy;
+mod publication;
 mod rights;
 mod routine;
 mod statistics_object;
@@ -164,6 +165,12 @@ struct Table {
     /// Since version 22: it is a statistics object.
     #[prost(message, optional, tag = "260")]
     statistics: Option<statistics_object::StoredStatistics>,
+    /// Since version 22: it is the list of a database's publications.
+    #[prost(message, optional, tag = "580")]
+    publications: Option<publication::StoredPublications>,
+    /// Since version 22.
+    #[prost(message, repeated, tag = "581")]
+    publication_entries: Vec<publication::StoredEntry>,
 }
 
 /// A stored foreign key.
@@ -528,6 +535,8 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         is_bound: !descriptor.is_unbound,
         row_security: policy::encode(&table.row_security),
         statistics: descriptor.statistics_object().map(|(_, it)| statistics_object::encode(it)),
+        publications: publication::encode(descriptor),
+        publication_entries: table.publications.iter().map(publication::encode_entry).collect(),
         options: encode_options(&table.options),
         clustered_index: table.clustered_index,
         replica_identity: table.replica_identity.map(u32::from),
@@ -748,6 +757,8 @@ fn take_definition(stored: &mut Table) -> SqlResult<Option<ObjectDefinition>> {
         ObjectDefinition::Cast(cast::decode(cast)?)
     } else if let Some(object) = stored.search_object.take() {
         ObjectDefinition::TextSearch(text_search::decode(object))
+    } else if let Some(all) = stored.publications.take() {
+        ObjectDefinition::Publications(publication::decode(all))
     } else if stored.is_marker {
         ObjectDefinition::Marker
     } else if let Some(name) = &stored.extension {
@@ -863,6 +874,7 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
         clustered_index: table.clustered_index,
         replica_identity: table.replica_identity.and_then(char::from_u32),
         replica_index: table.replica_index,
+        publications: publication::decode_entries(table.publication_entries)?,
         next_index: table.next_index,
     }))
 }

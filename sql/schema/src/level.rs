@@ -23,7 +23,9 @@ use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, refer
 use sql_catalog::descriptor::extension::types_in;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
-use sql_catalog::descriptor::{Descriptor, Header, RelationKind, TableDescriptor};
+use sql_catalog::descriptor::{
+    Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor,
+};
 use sql_values::types::{SqlType, UserType};
 
 /// See the module.
@@ -39,8 +41,8 @@ pub enum Level {
     Writes = 1,
     /// Privileges, roles, and what a running statement can do without: the names of schemas,
     /// indexes, types and functions, storage parameters, whether a constraint is validated,
-    /// the definitions of functions, enum labels, further attributes, and children that join or
-    /// leave (`store::children`).
+    /// the definitions of functions, enum labels, further attributes, publications, and children
+    /// that join or leave (`store::children`).
     Privileges = 2,
 }
 
@@ -115,6 +117,7 @@ impl Level {
             || old.is_routine_group()
                 && old.routines().iter().all(|it| new.routine(it.oid).is_some())
             || old.cast().is_some()
+            || matches!(old.definition(), Some(ObjectDefinition::Publications(_)))
             || self <= Level::Writes && is_object(old);
         let mut expected = match (old.relation().zip(new.relation()), new.definition()) {
             (Some((old, new)), _) => Descriptor::from(self.with_permitted_changes(old, new)),
@@ -140,6 +143,7 @@ impl Level {
         let mut expected = TableDescriptor {
             options: new.options.clone(),
             clustered_index: new.clustered_index,
+            publications: new.publications.clone(),
             ..old.clone()
         };
         let indexes = expected.indexes.iter_mut().zip(&new.indexes);

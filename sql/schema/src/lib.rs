@@ -43,6 +43,7 @@ pub mod zone;
 
 mod absent_overloads;
 pub mod comments;
+pub mod commit_mark;
 pub mod credentials;
 pub mod databases;
 mod descriptor_cache;

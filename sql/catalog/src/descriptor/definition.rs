@@ -268,6 +268,8 @@ pub enum Site {
     Policy(usize, PolicyClause),
     /// An expression of a statistics object.
     Statistics(usize),
+    /// The row filter of a publication.
+    RowFilter(usize),
 }
 
 impl Descriptor {
@@ -350,6 +352,9 @@ impl TableDescriptor {
                 all.push((Site::Policy(at, clause), Some(&condition.query)));
             }
         }
+        for (at, entry) in self.publications.iter().enumerate() {
+            all.push((Site::RowFilter(at), entry.filter.as_deref()));
+        }
         all.into_iter().filter_map(|(site, text)| Some((site, text?))).collect()
     }
 
@@ -359,6 +364,7 @@ impl TableDescriptor {
             Site::Default(at) => self.columns[at].default = Some(text),
             Site::Generated(at) => self.columns[at].generated = Some(text),
             Site::Check(at) => self.checks[at].expr = text,
+            Site::RowFilter(at) => self.publications[at].filter = Some(text),
             Site::Trigger(at) => self.triggers[at].condition = Some(text),
             Site::Policy(at, clause) => {
                 if let Some(condition) =

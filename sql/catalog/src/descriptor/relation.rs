@@ -7,6 +7,7 @@ use super::family::Family;
 use super::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use super::layout::Layout;
 use super::policy::RowSecurity;
+use super::publication::PublicationEntry;
 use super::rights::Securable;
 use super::sequence::SequenceDescriptor;
 use super::trigger::TriggerDescriptor;
@@ -97,10 +98,12 @@ pub struct TableDescriptor {
     pub options: Vec<(String, String)>,
     /// The OID of the CLUSTER ON index, which may have been dropped. Recorded only.
     pub clustered_index: Option<u32>,
-    /// The kind of REPLICA IDENTITY, as in `relreplident`, if one was set. Recorded only.
+    /// The kind of REPLICA IDENTITY, as in `relreplident`, if one was set.
     pub replica_identity: Option<char>,
-    /// The OID of the REPLICA IDENTITY index, which may have been dropped. Recorded only.
+    /// The OID of the REPLICA IDENTITY index, which may have been dropped.
     pub replica_index: Option<u32>,
+    /// One entry for each publication that names the table.
+    pub publications: Vec<PublicationEntry>,
 }
 
 impl Deref for TableDescriptor {
@@ -142,6 +145,7 @@ impl TableDescriptor {
             clustered_index: None,
             replica_identity: None,
             replica_index: None,
+            publications: Vec::new(),
         }
     }
 

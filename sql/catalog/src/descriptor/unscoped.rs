@@ -1,4 +1,4 @@
-//! Descriptors that belong to no schema: casts and markers.
+//! Descriptors that belong to no schema: casts, markers and the list of publications.
 //!
 //! The binder looks for these in many statements, and most databases have none. Nodes therefore
 //! remember their absence, as they do that of overloads of built-in functions.

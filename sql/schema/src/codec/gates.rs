@@ -26,6 +26,11 @@ struct GatedVersion {
 
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
+    GatedVersion {
+        byte: 22,
+        gate: Gate::LogicalReplication,
+        is_needed: super::publication::is_used,
+    },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: super::xml::is_used },
     GatedVersion {
         byte: 22,

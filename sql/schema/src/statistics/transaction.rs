@@ -27,6 +27,8 @@ struct Uncommitted {
     /// The changes since then.
     changes: RowChanges,
     is_dropped: bool,
+    /// A statement has written rows, even if `changes` has been reset since.
+    is_written: bool,
 }
 
 /// The statistics that a transaction sees. A savepoint keeps a copy.
@@ -45,8 +47,15 @@ impl TxnStatistics {
     /// Counts the rows that a statement has written.
     pub fn count(&mut self, changes: impl IntoIterator<Item = (TableId, RowChanges)>) {
         for (id, changes) in changes {
-            self.tables.entry(id).or_default().changes += changes;
+            let own = self.tables.entry(id).or_default();
+            own.is_written |= changes.modified > 0;
+            own.changes += changes;
         }
+    }
+
+    /// Returns whether a statement of the transaction has written rows of a table.
+    pub(crate) fn is_written(&self, id: TableId) -> bool {
+        self.tables.get(&id).is_some_and(|own| own.is_written)
     }
 
     fn own_record(&self, id: TableId) -> Option<&Record> {
@@ -128,7 +137,8 @@ impl TxnStatistics {
             storage::write(txn, table, &stored, &record).or_sql()?;
             txn.make_room().await.or_sql()?;
         }
-        let own = Uncommitted { record: Some(Arc::new(record)), ..Uncommitted::default() };
+        let (record, is_written) = (Some(Arc::new(record)), self.is_written(table.id));
+        let own = Uncommitted { record, is_written, ..Uncommitted::default() };
         self.tables.insert(table.id, own);
         Ok(())
     }

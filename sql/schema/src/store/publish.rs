@@ -1,4 +1,5 @@
-//! Publishes staged indexes (`staging`) in a transaction.
+//! Publishes staged indexes (`staging`) in a transaction, and records such steps for logical
+//! decoding (`commit_mark`).
 
 use std::sync::Arc;
 
@@ -7,8 +8,10 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::Txn;
+use txn::version::Gate;
 
 use super::{SchemaLocks, TxnCatalog};
+use crate::commit_mark::{self, Step};
 use crate::level::Level;
 use crate::schema_lock::SchemaLockGuard;
 use crate::staging::Staging;
@@ -77,5 +80,40 @@ impl TxnCatalog {
             self.drop_index(txn, table, *old)?;
         }
         staging.hand_over(txn, table).await
+    }
+
+    /// Records a step in the table's commit mark. `table` is the descriptor before the step.
+    #[txn::boxed]
+    pub async fn mark_commit(
+        &mut self,
+        txn: &mut Txn,
+        table: &TableDescriptor,
+        step: Step,
+    ) -> SqlResult<()> {
+        if !self.needs_commit_mark(txn, table) {
+            return Ok(());
+        }
+        commit_mark::record(txn, table, step).await
+    }
+
+    /// Returns whether logical decoding must be told of a step. It sends all rows of a new table.
+    pub fn needs_commit_mark(&self, txn: &Txn, table: &TableDescriptor) -> bool {
+        table.is_publishable()
+            && !self.created.contains(&table.id)
+            && txn.version().is_active(Gate::LogicalReplication)
+    }
+
+    /// Corrects the marks of tables that were rewritten in place and also written (M3 of
+    /// `commit_mark`).
+    pub(super) async fn finish_commit_marks(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if !txn.version().is_active(Gate::LogicalReplication) {
+            return Ok(());
+        }
+        for &id in self.changing.difference(&self.created) {
+            if self.statistics.is_written(id) {
+                commit_mark::send_again(txn, self.place(id)).await?;
+            }
+        }
+        Ok(())
     }
 }

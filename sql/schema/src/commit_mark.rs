@@ -1,0 +1,207 @@
+//! Commit marks, which tell logical decoding that a commit truncated, loaded or rewrote a table.
+//!
+//! The row changes alone cannot: TRUNCATE of a small table deletes each row as DELETE does, and a
+//! load, a TRUNCATE and a rewrite of a large table all replace its primary index. The transaction
+//! therefore writes one more key in the table's span. Each version of that key describes only the
+//! commit that wrote it.
+//!
+//! - M1. The mark is one of the transaction's writes, so every kind of rollback restores it.
+//! - M2. A replaced primary index keeps the transaction's writes until after the commit, and the
+//!   ingested rows of its successor are older than the commit. A reader can therefore separate the
+//!   writes before and after a rewrite from the rewrite itself.
+//! - M3. A rewrite in place mixes its rows with such writes. If there are any, the mark asks the
+//!   reader to send the table again. DDL avoids this for published tables.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_catalog::descriptor::{IndexId, TableDescriptor, TableId};
+use sql_rows::{OrSql, row};
+use sql_values::error::{SqlError, SqlResult};
+use txn::db::Txn;
+
+use crate::codec;
+
+/// No index has this ID.
+const MARK_INDEX: IndexId = IndexId(0);
+
+/// Returns the key of a table's mark. It sorts before the table's rows.
+pub fn key(table: QualifiedTableId) -> Bytes {
+    row::index_prefix(table, MARK_INDEX).into()
+}
+
+/// One TRUNCATE statement.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Truncation {
+    /// Identifies the statement's set of tables, whose marks all have an equal truncation.
+    #[prost(fixed64, tag = "1")]
+    pub group: u64,
+    /// CASCADE.
+    #[prost(bool, tag = "2")]
+    pub cascade: bool,
+    /// RESTART IDENTITY.
+    #[prost(bool, tag = "3")]
+    pub restart_identity: bool,
+}
+
+impl Truncation {
+    /// Describes a TRUNCATE of these tables without options.
+    pub fn of(tables: impl IntoIterator<Item = TableId>) -> Truncation {
+        // FNV-1a.
+        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        let bytes = tables.into_iter().flat_map(|id| id.0.to_be_bytes());
+        Truncation { group: bytes.fold(0xcbf2_9ce4_8422_2325, step), ..Truncation::default() }
+    }
+}
+
+/// Which rows of a primary index a commit stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Reading {
+    /// The versions with the commit's timestamp. Their old values are those just before it.
+    Changes = 0,
+    /// All rows that exist at the commit's timestamp, as inserts.
+    AllRows = 1,
+    /// None. The versions with the commit's timestamp only rewrite rows.
+    Nothing = 2,
+}
+
+/// A primary index that a transaction used.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Part {
+    /// The last descriptor that had the index, which decodes its rows.
+    pub table: Arc<TableDescriptor>,
+    /// Which rows to send.
+    pub reading: Reading,
+}
+
+/// What a commit did to one table.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TableCommit {
+    /// The truncations, which precede all parts.
+    pub truncations: Vec<Truncation>,
+    /// The primary indexes in the order of their use.
+    pub parts: Vec<Part>,
+}
+
+/// Interprets a commit, given the table's descriptors just before it and at it, and the value that
+/// the commit wrote to the table's [`key`], if any.
+pub fn interpret(
+    before: Option<&Arc<TableDescriptor>>,
+    after: Option<&Arc<TableDescriptor>>,
+    mark: Option<&[u8]>,
+) -> SqlResult<TableCommit> {
+    let whole = |table: &Arc<TableDescriptor>, reading| TableCommit {
+        truncations: Vec::new(),
+        parts: vec![Part { table: table.clone(), reading }],
+    };
+    let Some(before) = before else {
+        // CREATE TABLE AS and RESTORE ingest rows before the table exists.
+        return Ok(after.map(|table| whole(table, Reading::AllRows)).unwrap_or_default());
+    };
+    let Some(mark) = mark else {
+        let table = after.unwrap_or(before);
+        // Only a job replaces the index without a mark, and its last step writes no user's rows.
+        let is_kept = table.primary_id() == before.primary_id();
+        return Ok(whole(table, if is_kept { Reading::Changes } else { Reading::Nothing }));
+    };
+    let mark: Mark = codec::decode(mark)?;
+    let mut parts = Vec::new();
+    for replaced in &mark.replaced {
+        let table = codec::decode_table(&replaced.descriptor)?.into_relation();
+        let table = table.ok_or_else(|| SqlError::internal("a commit mark without a table"))?;
+        parts.push(Part { table, reading: replaced.reading() });
+    }
+    parts.extend(after.map(|table| Part { table: table.clone(), reading: mark.reading() }));
+    Ok(TableCommit { truncations: mark.truncations, parts })
+}
+
+/// What a statement does to a table's rows as a whole.
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    /// Removes all rows, in place or by replacing the indexes.
+    Truncate(Truncation),
+    /// Replaces the indexes of an empty table by ingested ones.
+    Load,
+    /// Replaces the indexes by ingested ones with the same rows in a new form.
+    Rewrite,
+    /// Writes all rows again under the same index IDs (M3).
+    RewriteInPlace,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Mark {
+    /// The ID of the writing transaction, by which it tells its own mark from an earlier one.
+    #[prost(bytes = "bytes", tag = "1")]
+    writer: Bytes,
+    #[prost(message, repeated, tag = "2")]
+    truncations: Vec<Truncation>,
+    /// The primary indexes that were replaced since the last truncation.
+    #[prost(message, repeated, tag = "3")]
+    replaced: Vec<Replaced>,
+    /// Applies to the last primary index.
+    #[prost(enumeration = "Reading", tag = "4")]
+    reading: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Replaced {
+    #[prost(bytes = "bytes", tag = "1")]
+    descriptor: Bytes,
+    #[prost(enumeration = "Reading", tag = "2")]
+    reading: i32,
+}
+
+impl Mark {
+    /// Returns the transaction's own mark, or an empty one.
+    async fn own(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Mark> {
+        let pin = txn.lift_pin();
+        let stored = txn.peek(key(table)).await;
+        txn.resume(pin);
+        let stored = stored.or_sql()?.map(|bytes| codec::decode::<Mark>(&bytes)).transpose()?;
+        let own = stored.filter(|mark| mark.writer == *txn.id());
+        Ok(own.unwrap_or_else(|| Mark { writer: txn.id().clone(), ..Mark::default() }))
+    }
+
+    fn truncate(&mut self, truncation: Truncation) {
+        if !self.truncations.contains(&truncation) {
+            self.truncations.push(truncation);
+        }
+        self.replaced.clear();
+        self.set_reading(Reading::AllRows);
+    }
+
+    fn replace(&mut self, table: &TableDescriptor, next: Reading) {
+        let descriptor = codec::encode_table(&table.into());
+        self.replaced.push(Replaced { descriptor, reading: self.reading });
+        self.set_reading(next);
+    }
+}
+
+/// Adds a step to the transaction's mark. `table` is the descriptor before the step.
+pub(crate) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -> SqlResult<()> {
+    let mut mark = Mark::own(txn, table.place()).await?;
+    match step {
+        Step::Truncate(truncation) => mark.truncate(truncation),
+        Step::Load => mark.replace(table, Reading::AllRows),
+        Step::Rewrite => mark.replace(table, Reading::Changes),
+        // Rows that are all new can be sent in their final form.
+        Step::RewriteInPlace if mark.reading() == Reading::AllRows => return Ok(()),
+        Step::RewriteInPlace => mark.set_reading(Reading::Nothing),
+    }
+    txn.put(key(table.place()), codec::encode(&mark)).or_sql()
+}
+
+/// Turns a rewrite in place into a truncation and inserts, because the transaction has also written
+/// rows of the table (M3).
+pub(crate) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<()> {
+    let mut mark = Mark::own(txn, table).await?;
+    let mut readings = mark.replaced.iter().map(Replaced::reading).chain([mark.reading()]);
+    if !readings.any(|reading| reading == Reading::Nothing) {
+        return Ok(());
+    }
+    mark.truncate(Truncation::of([table.id]));
+    txn.put(key(table), codec::encode(&mark)).or_sql()
+}
