@@ -43,7 +43,6 @@ pub mod zone;
 
 mod absent_overloads;
 pub mod comments;
-pub mod commit_mark;
 pub mod credentials;
 pub mod databases;
 mod descriptor_cache;

@@ -13,6 +13,7 @@ mod acquire;
 mod browse;
 mod by_key;
 mod children;
+pub mod commit_mark;
 mod dependents;
 mod epoch;
 mod fork;

@@ -10,8 +10,8 @@ use txn::Timestamp;
 use txn::db::Txn;
 use txn::version::Gate;
 
+use super::commit_mark::{self, Step};
 use super::{SchemaLocks, TxnCatalog};
-use crate::commit_mark::{self, Step};
 use crate::level::Level;
 use crate::schema_lock::SchemaLockGuard;
 use crate::staging::Staging;

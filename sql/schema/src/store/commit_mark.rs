@@ -181,7 +181,7 @@ impl Mark {
 }
 
 /// Adds a step to the transaction's mark. `table` is the descriptor before the step.
-pub(crate) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -> SqlResult<()> {
+pub(super) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -> SqlResult<()> {
     let mut mark = Mark::own(txn, table.place()).await?;
     match step {
         Step::Truncate(truncation) => mark.truncate(truncation),
@@ -196,7 +196,7 @@ pub(crate) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -
 
 /// Turns a rewrite in place into a truncation and inserts, because the transaction has also written
 /// rows of the table (M3).
-pub(crate) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<()> {
+pub(super) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<()> {
     let mut mark = Mark::own(txn, table).await?;
     let mut readings = mark.replaced.iter().map(Replaced::reading).chain([mark.reading()]);
     if !readings.any(|reading| reading == Reading::Nothing) {
