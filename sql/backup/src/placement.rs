@@ -242,6 +242,10 @@ fn select_tables(
         selection::check_foreign_keys(all, &chosen)?;
     }
     selection::isolate(all, &chosen);
+    // Publications are restored only with their whole database.
+    for table in all.values_mut().filter_map(Descriptor::relation_mut) {
+        table.publications.clear();
+    }
     if let (Some(name), [root]) = (&plan.new_table_name, &plan.tables[..]) {
         selection::rename(all, &chosen, TableId(*root), name);
     }

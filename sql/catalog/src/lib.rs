@@ -10,6 +10,8 @@ mod preload;
 pub mod statistics;
 pub mod system;
 
+pub mod published;
+
 use std::sync::Arc;
 
 use sql_values::error::SqlResult;

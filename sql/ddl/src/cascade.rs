@@ -32,7 +32,7 @@ use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
 use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
-use crate::{bodies, definition, level, object_locks, rights, rows, type_users};
+use crate::{bodies, definition, level, object_locks, publications, rights, rows, type_users};
 
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
@@ -178,6 +178,9 @@ impl Cascade for StatementContext<'_> {
         }
         for address in gone {
             if let ObjectAddress::Schema(name, _) = address {
+                if !system::is_temporary_schema(name) {
+                    publications::follow_schema(self, name, None).await?;
+                }
                 self.open.catalog.drop_schema(&mut self.open.txn, name)?;
                 owner::forget_schema(self, name).await?;
             }
@@ -446,6 +449,9 @@ async fn dependents_of_column(
     for object in statistics_object::on_column(&mut Catalog::of(cx), table, id).await? {
         found.push((ObjectAddress::Object(object), false));
     }
+    for (oid, name) in publications::using_column(cx, table, id).await? {
+        found.push((ObjectAddress::Part(table.clone(), Part::Publication(oid, name)), true));
+    }
     for body in bodies::using(cx, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
             found.push((ObjectAddress::Routine(body.group, body.routine.oid), true));
@@ -541,6 +547,7 @@ async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part)
             table.row_security.policies.retain(|policy| policy.oid != *oid);
             Catalog::of(cx).forget_comment(*oid).await?;
         }
+        Part::Publication(oid, _) => table.publications.retain(|entry| entry.oid != *oid),
         Part::Trigger(oid) => {
             table.triggers.retain(|trigger| trigger.oid != *oid);
             Catalog::of(cx).forget_comment(*oid).await?;

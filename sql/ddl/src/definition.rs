@@ -49,7 +49,8 @@ fn check_gate(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
     if is_newer { Err(SqlError::new(state, closed.to_string())) } else { Ok(()) }
 }
 
-async fn bind_new(
+/// Binds a definition that a user has written.
+pub(crate) async fn bind_new(
     cx: &mut StatementContext<'_>,
     text: &str,
     usage: Usage<'_>,
@@ -199,7 +200,7 @@ fn bind_at(
         }
         Site::Default(at) => Usage::Default(table.columns()[at].ty),
         Site::Generated(at) => Usage::Generated(as_relation(table)?, table.columns()[at].ty),
-        Site::Check(_) => Usage::Check(as_relation(table)?),
+        Site::Check(_) | Site::RowFilter(_) => Usage::Check(as_relation(table)?),
         Site::Trigger(_) => Usage::Trigger(as_relation(table)?),
         Site::PartitionKey(_) => Usage::Index(as_relation(table)?),
         Site::Statistics(_) => {

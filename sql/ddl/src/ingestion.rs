@@ -12,6 +12,8 @@ use sql_plan::Expr;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, row};
 use sql_schema::staging::Staging;
+use sql_schema::store::commit_mark::Step;
+use sql_schema::store::concurrent_change;
 use sql_statement::context::{StatementContext, loads};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -20,7 +22,7 @@ use txn::rows::Rows;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::computed::IndexExpressions;
-use crate::rows;
+use crate::{publications, rows};
 
 /// One request is enough to rule out a table with fewer rows.
 const PROBE_ROWS: usize = 1_500;
@@ -104,6 +106,8 @@ async fn publish(
     if !open.txn.try_catch_up().await.or_sql()? {
         return Ok(false);
     }
+    // Logical decoding reads the ingested rows just before the commit, as old values.
+    open.txn.commit_after(ts.next());
     open.catalog.publish(&mut open.txn, table, staging).await?;
     Ok(true)
 }
@@ -149,6 +153,33 @@ pub(crate) async fn try_backfill(
     Ok(true)
 }
 
+/// Returns whether a rewrite must replace the indexes however small the table is. Logical decoding
+/// could otherwise not tell it from the transaction's other writes (M3 of
+/// `sql_schema::store::commit_mark`).
+pub(crate) async fn must_move(
+    cx: &mut StatementContext<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<bool> {
+    let is_possible = cx.open.catalog.needs_commit_mark(&cx.open.txn, table)
+        && cx.open.catalog.has_exclusive_use(table.id)
+        && table.building.is_empty()
+        && change::dry_run(cx.open, table.id).is_none();
+    Ok(is_possible && publications::may_include(cx, table).await?)
+}
+
+/// Like [`rewrite`], but keeps the indexes of a large table too, unless it [`must_move`].
+pub(crate) async fn rewrite_preferring_intents(
+    cx: &mut StatementContext<'_>,
+    old: &Table,
+    new: &mut TableDescriptor,
+    values: Vec<Expr>,
+) -> SqlResult<()> {
+    match must_move(cx, old).await? {
+        true => Box::pin(rewrite(cx, old, new, values)).await,
+        false => rows::rewrite(cx, old, new, values).await,
+    }
+}
+
 /// Like [`rows::rewrite`]. The indexes of `new`, which the caller then writes, may get other IDs.
 pub(crate) async fn rewrite(
     cx: &mut StatementContext<'_>,
@@ -156,7 +187,8 @@ pub(crate) async fn rewrite(
     new: &mut TableDescriptor,
     values: Vec<Expr>,
 ) -> SqlResult<()> {
-    if !old.building.is_empty() || !is_worthwhile(cx, old).await? {
+    let must_move = must_move(cx, old).await?;
+    if !must_move && (!old.building.is_empty() || !is_worthwhile(cx, old).await?) {
         return rows::rewrite(cx, old, new, values).await;
     }
     let replaced = new.indexes.iter().map(|index| index.id).collect();
@@ -175,7 +207,8 @@ pub(crate) async fn rewrite(
         writer.make_room(cx.session.interrupt).await?;
     }
     match publish(cx, new, &staging, writer).await? {
-        true => Ok(()),
+        true => cx.open.catalog.mark_commit(&mut cx.open.txn, old, Step::Rewrite).await,
+        false if must_move => Err(concurrent_change()),
         false => rows::rewrite(cx, old, new, values).await,
     }
 }

@@ -21,7 +21,9 @@ const PASSIVE_OPTIONS: [&str; 6] =
 /// that exceeds it.
 pub(crate) async fn of(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult<Level> {
     Ok(match change {
-        Ddl::Grant(_) | Ddl::Revoke(_) => Level::Privileges,
+        Ddl::Grant(_) | Ddl::Revoke(_) | Ddl::CreatePublication(_) | Ddl::AlterPublication(_) => {
+            Level::Privileges
+        }
         // Such a table changes others only by referring to them.
         Ddl::CreateTable(create) if create.partition_of.is_none() && create.inherits.is_empty() => {
             Level::Writes

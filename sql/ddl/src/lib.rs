@@ -36,6 +36,7 @@ mod xmin;
 mod lookup;
 mod names;
 mod object_address;
+mod publications;
 mod rights;
 mod rows;
 

@@ -44,6 +44,8 @@ pub(crate) enum Part {
     Trigger(u32),
     /// A row security policy, by its oid.
     Policy(u32),
+    /// Its entry for a publication: the entry's OID and the publication's name.
+    Publication(u32, String),
 }
 
 impl ObjectAddress {
@@ -86,7 +88,10 @@ impl ObjectAddress {
             | ObjectAddress::Routine(_, oid)
             | ObjectAddress::Part(
                 _,
-                Part::ForeignKey(oid) | Part::Trigger(oid) | Part::Policy(oid),
+                Part::ForeignKey(oid)
+                | Part::Trigger(oid)
+                | Part::Policy(oid)
+                | Part::Publication(oid, _),
             ) => *oid,
             ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => owner.id.0,
             ObjectAddress::Part(table, _) => table.id.0,
@@ -142,6 +147,9 @@ impl ObjectAddress {
             },
 
             Part::Check(check) => format!("constraint {check} on table {of}"),
+            Part::Publication(_, name) => {
+                format!("publication of table {of} in publication {name}")
+            }
             Part::Policy(oid) => {
                 let name = table.row_security.policy(*oid).map_or("", |policy| &policy.name);
                 format!("policy {name} on table {of}")

@@ -11,6 +11,7 @@ use sql_exec::{Execution, bulk, search, store};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::level::Level;
+use sql_schema::store::commit_mark::Step;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -241,6 +242,7 @@ pub(crate) async fn rewrite(
     if change::dry_run(cx.open, old.id).is_some() {
         return Ok(());
     }
+    cx.open.catalog.mark_commit(&mut cx.open.txn, old, Step::RewriteInPlace).await?;
     let begun = cx.open.txn.savepoint().or_sql()?;
     cx.open.txn.pin();
     let moved = move_rows(cx, old, new, values).await;

@@ -1,16 +1,19 @@
 //! Catalog information functions: rule definitions, updatability and index properties.
 
+mod publication;
+
 use std::sync::Arc;
 
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::restricts;
+use sql_catalog::descriptor::publication::ReplicaIdentity;
 use sql_catalog::descriptor::roles::role_of_name;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
 use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::signature::*;
 use super::system::{index_of_oid, table_of_text};
@@ -139,12 +142,10 @@ fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
 fn replica_identity(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let table = ctx.catalog.table_by_id(TableId(oid(args, 0)?))?;
     let Some(table) = table else { return Ok(Datum::Null) };
-    let found = table.indexes.iter().find(|index| match table.replica_identity {
-        None | Some('d') => index.primary,
-        Some('i') => table.replica_index == Some(index.oid),
-        Some(_) => false,
-    });
-    Ok(found.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
+    Ok(match table.identity() {
+        ReplicaIdentity::Index(index) => Datum::Oid(index.oid),
+        ReplicaIdentity::Nothing | ReplicaIdentity::Full => Datum::Null,
+    })
 }
 
 fn row_security_active(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -171,5 +172,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3778, "pg_tablespace_location", &[OID], TEXT, tablespace_location).stable(),
     scalar(3842, "pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, is_updatable).stable(),
     scalar(3843, "pg_column_is_updatable", &[REGCLASS, INT2, BOOL], BOOL, is_column_updatable).stable(),
+    set(6119, "pg_get_publication_tables", &[TEXT], RECORD, publication::tables, &["relid", "attrs", "qual"]).columns(&[SqlType::Oid, SqlType::Int2Vector, SqlType::PgNodeTree]).variadic().stable(),
     scalar(6120, "pg_get_replica_identity_index", &[REGCLASS], REGCLASS, replica_identity).stable(),
 ];

@@ -6,7 +6,7 @@ use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{
-    ColumnId, Descriptor, Header, IndexDescriptor, Persistence, TableDescriptor, TableId,
+    ColumnId, Descriptor, Header, IndexDescriptor, TableDescriptor, TableId,
 };
 use sql_catalog::function::ParamType;
 use sql_catalog::system;
@@ -421,10 +421,7 @@ fn search_object_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<
 /// Tests whether a relation is a permanent user table, which a publication could include.
 fn is_publishable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(relation(ctx, oid(args, 0)?)?.map_or(Datum::Null, |(table, index)| {
-        Datum::Bool(table.relation().is_some_and(|table| {
-            let is_table = index.is_none() && table.is_stored() && table.view().is_none();
-            is_table && table.persistence == Persistence::Permanent
-        }))
+        Datum::Bool(index.is_none() && table.relation().is_some_and(|it| it.is_publishable()))
     }))
 }
 

@@ -38,6 +38,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
 use sql_catalog::statistics::StatisticsStamp;
+use sql_values::error::SqlError;
 use sql_values::types::{Datum, Held, SqlType};
 
 pub use compiled::Compiled;
@@ -70,6 +71,9 @@ pub struct Plan {
     required_privileges: Vec<RequiredPrivilege>,
     /// The policies in the plan. Only roles with the same policies may run it.
     pub row_security: Vec<AppliedPolicies>,
+    /// The error to raise instead of writing to a table, whose replica identity does not fit its
+    /// publications.
+    pub refused_writes: Vec<(TableId, SqlError)>,
     /// Materialized CTEs, read by [`Node::CteScan`], in dependency order.
     pub ctes: Vec<Node>,
     /// True if the plan writes.
@@ -179,6 +183,7 @@ impl Plan {
             types: Held::default(),
             in_batches: false,
             row_security: Vec::new(),
+            refused_writes: Vec::new(),
             statistics: Vec::new(),
             absent_names: Vec::new(),
             cursor_source: None,

@@ -4,6 +4,9 @@ use sql_catalog::descriptor::cast::PG_CAST;
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, Site, map_oid_constants, references};
 use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::policy::PG_POLICY;
+use sql_catalog::descriptor::publication::{
+    PG_PUBLICATION, PG_PUBLICATION_NAMESPACE, PG_PUBLICATION_REL,
+};
 use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::text_search::{PG_TS_CONFIG, PG_TS_DICT};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableDescriptor};
@@ -166,6 +169,7 @@ fn owner_of(descriptor: &Descriptor, site: Site) -> Option<ObjectAddress> {
         Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(descriptor, at)),
         Site::Policy(at, _) => (PG_POLICY, descriptor.relation()?.row_security.policies[at].oid),
         Site::Trigger(at) => (PG_TRIGGER, descriptor.relation()?.triggers[at].oid),
+        Site::RowFilter(at) => (PG_PUBLICATION_REL, descriptor.relation()?.publications[at].oid),
         Site::PartitionKey(_) => (oids::PG_CLASS, descriptor.id.0),
         Site::Statistics(_) => (PG_STATISTIC_EXT, descriptor.id.0),
         Site::View => (oids::PG_REWRITE, rule_oid(descriptor)),
@@ -203,6 +207,14 @@ fn structural_dependencies(rows: &mut Builder<'_>, descriptor: &Descriptor) {
         depends(rows, own, schema, 'n');
         for dictionary in object.parts().into_iter().filter(is_users) {
             depends(rows, own, (PG_TS_DICT, dictionary, 0), 'n');
+        }
+    }
+    for publication in descriptor.publications() {
+        for published in &publication.schemas {
+            let own = (PG_PUBLICATION_NAMESPACE, published.oid, 0);
+            let schema = rows.schemas.get(&published.name).copied().unwrap_or_default();
+            depends(rows, own, (PG_PUBLICATION, publication.oid, 0), 'a');
+            depends(rows, own, (oids::PG_NAMESPACE, schema, 0), 'a');
         }
     }
     if let Some(extension) = installed_by(descriptor) {
@@ -300,6 +312,14 @@ fn relation_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor, schema
             for column in name.used.iter().map(|id| id.0).chain(whole) {
                 depends(rows, own, (oids::PG_CLASS, name.table.0, i32::from(column)), 'n');
             }
+        }
+    }
+    for entry in &table.publications {
+        let own: ObjectAddress = (PG_PUBLICATION_REL, entry.oid, 0);
+        depends(rows, own, (PG_PUBLICATION, entry.publication, 0), 'a');
+        depends(rows, own, relation, 'a');
+        for column in entry.filter_columns.iter().chain(&entry.columns) {
+            depends(rows, own, column_of(column.0), 'n');
         }
     }
     for trigger in &table.triggers {

@@ -1,5 +1,7 @@
 //! System tables for types, functions, operators, casts, roles, databases and settings.
 
+mod publications;
+
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
@@ -93,6 +95,7 @@ impl SystemTables<'_> {
                 extensions(rows, ctx)?
             }
             name if name.starts_with("pg_ts_") => super::text_search::rows(rows, ctx)?,
+            name if name.starts_with("pg_publication") => publications::rows(rows, ctx)?,
             "pg_prepared_statements" => {
                 self.session.iter().for_each(|session| session_objects::statements(session, rows));
             }

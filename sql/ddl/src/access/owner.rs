@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::rights::{Privileges, Securable, TableRights};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::{Descriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableId, publication};
 use sql_catalog::system;
 use sql_parse::{DropOwned, ReassignOwned, RoleSpec};
 use sql_schema::level::Level;
@@ -17,7 +17,7 @@ use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{lookup, rights};
+use crate::{lookup, publications, rights};
 
 impl Run for ReassignOwned {
     const NAME: &str = "REASSIGN OWNED";
@@ -56,6 +56,7 @@ impl Run for ReassignOwned {
             }
             notices.extend(schedule::disown(cx, role, Some(to)).await?);
             large_object::disown(cx, role, Some(to)).await?;
+            publications::disown(cx, role, Some(to)).await?;
             let databases = lookup::all_databases(cx).await?;
             cx.change_roles(|roles| {
                 for (_, rights) in roles.schemas.iter_mut().filter(|(_, r)| r.owner == role) {
@@ -114,6 +115,7 @@ impl Run for DropOwned {
         for role in all {
             schedule::disown(cx, role, None).await?;
             large_object::disown(cx, role, None).await?;
+            publications::disown(cx, role, None).await?;
             forget_grants(cx, role).await?;
         }
         Ok((Self::NAME.into(), notices))
@@ -145,7 +147,7 @@ async fn objects_of(
             let own = table.routines().iter().map(|routine| routine.oid);
             let own = own.filter(|oid| table.rights.of_routine(*oid).owner == role);
             found.extend(own.map(|oid| (table.id, Some(oid))));
-        } else if table.rights.own.owner == role {
+        } else if table.rights.own.owner == role && table.name != publication::DESCRIPTOR_NAME {
             found.push((table.id, None));
         }
     }

@@ -45,7 +45,9 @@ impl Run for CreateRole {
         let oid = Catalog::of(cx).allocate(1).await?;
         let mut members = Vec::new();
         for role in &self.options.within {
-            members.push((rights::role_of(cx, role).await?, oid, false));
+            let role = rights::role_of(cx, role).await?;
+            check_may_join(cx, role).await?;
+            members.push((role, oid, false));
         }
         for (member, admin) in &self.options.members {
             members.push((oid, rights::role_of(cx, member).await?, *admin));
@@ -99,6 +101,7 @@ impl Run for AlterRole {
         if known.options.superuser {
             cx.check_superuser("alter superuser roles or change superuser attribute")?;
         }
+        check_may_alter_replication(cx, role).await?;
         let mut notices = Vec::new();
         match &self.action {
             AlterRoleAction::Options(_, login) => {
@@ -258,6 +261,36 @@ async fn check_may_make_roles(
     }
 }
 
+/// Returns whether a role has REPLICATION, or can get it by SET ROLE.
+fn reaches_replication(roles: &Roles, role: u32) -> bool {
+    let authority = roles.authority(role);
+    roles.roles.iter().any(|it| it.options.replication && authority.is_member_of(it.oid))
+}
+
+/// Fails with 42501 if a role that is no superuser could gain REPLICATION by controlling `role`.
+pub(super) async fn check_may_alter_replication(
+    cx: &mut StatementContext<'_>,
+    role: u32,
+) -> SqlResult<()> {
+    let table = cx.roles().await?;
+    match table.as_ref().and_then(Descriptor::roles) {
+        Some(roles) if reaches_replication(roles, role) => {
+            cx.check_superuser("alter replication roles or change replication attribute")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks IN ROLE, through which CREATEROLE must not gain a superuser's rights or REPLICATION.
+async fn check_may_join(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<()> {
+    let table = cx.roles().await?;
+    let roles = table.as_ref().and_then(Descriptor::roles);
+    if roles.is_some_and(|roles| roles.authority(role).is_superuser) {
+        cx.check_superuser("alter superusers")?;
+    }
+    check_may_alter_replication(cx, role).await
+}
+
 async fn check_may_drop_roles(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     match rights::has_option(cx, |own| own.create_role).await? {
         true => Ok(()),
@@ -302,6 +335,11 @@ async fn uses_of_role(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec
         for policy in table.row_security.naming(role) {
             let (name, table) = (&policy.name, named(table, &table.name));
             found.push((policy.oid, format!("target of policy {name} on table {table}")));
+        }
+    }
+    for publication in cx.open.catalog.known().flat_map(Descriptor::publications) {
+        if publication.owner == role {
+            found.push((publication.oid, format!("owner of publication {}", publication.name)));
         }
     }
     found.sort();
@@ -379,6 +417,8 @@ pub(super) async fn change_members(
             if current_role.bound.is_some() && is_superuser {
                 return Err(denied("must be superuser to alter superusers"));
             }
+            // A member can SET ROLE, so CREATEROLE alone must not suffice for a replication role.
+            let may_any = may_any && !reaches_replication(roles, *role);
             if current_role.bound.is_some() && !may_any && !is_admin {
                 let text = format!("must have admin option on role \"{name}\"");
                 return Err(denied(text));
@@ -439,9 +479,11 @@ async fn uses_in_databases(cx: &mut StatementContext<'_>, role: u32) -> SqlResul
     let count_uses = |database, tables: Vec<Descriptor>| {
         let relations = tables.iter().filter_map(Descriptor::relation);
         let policies = relations.flat_map(|table| table.row_security.naming(role)).count();
+        let publications = tables.iter().flat_map(Descriptor::publications);
+        let others = policies + publications.filter(|it| it.owner == role).count();
         let tables = tables.iter().filter(|table| table.id != ROLES);
         let all = tables.flat_map(|table| table.rights.parts.values().chain([&table.rights.own]));
-        databases.push((database, policies + all.filter(|rights| is_named(rights)).count()));
+        databases.push((database, others + all.filter(|rights| is_named(rights)).count()));
     };
     cx.open.catalog.search_databases(&mut cx.open.txn, count_uses).await?;
     for (database, mut count) in databases {

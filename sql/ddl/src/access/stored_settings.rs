@@ -158,6 +158,8 @@ async fn alterable_role(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> SqlRe
     } else if role != cx.current_role.role && !rights::has_option(cx, |own| own.create_role).await?
     {
         return Err(denied("permission denied"));
+    } else if role != cx.current_role.role {
+        super::role::check_may_alter_replication(cx, role).await?;
     }
     Ok(role)
 }

@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::cast::PG_CAST;
 use sql_catalog::descriptor::policy::PG_POLICY;
+use sql_catalog::descriptor::publication::PG_PUBLICATION;
 use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::{Object, ObjectKind};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT, LARGE_OBJECT_PAGES};
@@ -136,6 +137,9 @@ async fn commented(
             let found = super::statistics::find(cx, name).await?;
             cx.check_owns(&found)?;
             (PG_STATISTIC_EXT, (found.id.0, 0))
+        }
+        CommentTarget::Publication(name) => {
+            (PG_PUBLICATION, (super::publication::lock_own(cx, name).await?.oid, 0))
         }
         CommentTarget::Cast(types) => (PG_CAST, (super::cast::find_own(cx, types).await?.id.0, 0)),
         CommentTarget::SearchObject(kind, name) => {

@@ -22,7 +22,7 @@ use crate::errors::{
     invalid_table, not_supported, skipping, syntax_error, type_exists, wrong_type,
 };
 use crate::type_users::{self, check_in_no_key};
-use crate::{definition, lookup, rows};
+use crate::{definition, ingestion, lookup};
 
 /// Builds a field from its definition.
 async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
@@ -230,7 +230,7 @@ async fn drop_from_rows(
             ty: column.ty,
         });
     }
-    rows::rewrite(cx, &old, &new, values).await?;
+    ingestion::rewrite_preferring_intents(cx, &old, &mut new, values).await?;
     Catalog::of(cx).update(&old, new.clone())?;
     change::check_expressions(cx, &new).await
 }

@@ -10,6 +10,7 @@ mod domain;
 mod drop_operator;
 mod enumeration;
 mod extension;
+mod publication;
 mod range;
 mod routine;
 mod schema;

@@ -14,7 +14,7 @@ use crate::definition;
 use crate::errors::{no_schema, skipping};
 use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
-use crate::{dispatch, relocate, rights};
+use crate::{dispatch, publications, relocate, rights};
 
 impl Run for CreateSchema {
     const NAME: &str = "CREATE SCHEMA";
@@ -156,6 +156,7 @@ impl Run for AlterSchema {
         definition::upgrade_users(cx, &self.name).await?;
         // Running statements and stored definitions refer to the objects by ID.
         crate::level::narrow_to(&mut Catalog::of(cx), Level::Privileges);
+        publications::follow_schema(cx, &self.name, Some(to)).await?;
         cx.open.catalog.create_schema(&mut cx.open.txn, to, oid)?;
         for table in Catalog::of(cx).objects_of_schema(&self.name).await? {
             relocate::move_object(cx, &table, to).await?;

@@ -11,6 +11,7 @@ use sql_plan::{Node, node};
 use sql_planner::bind::bind_default;
 use sql_rows::row::encode_datum;
 use sql_schema::jobs::{NamedCheck, Task};
+use sql_schema::store::commit_mark::Step;
 use sql_statement::context::exemption::{Exemption, exempt};
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_statement::dry_run::Origin;
@@ -37,7 +38,7 @@ use crate::errors::{
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Alter, Cascade, Transition};
 use crate::rows::{self, contains_null};
-use crate::{bodies, definition, lookup, names, relocate, type_users, zone};
+use crate::{bodies, definition, ingestion, lookup, names, relocate, type_users, zone};
 
 /// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
@@ -439,7 +440,7 @@ impl Alter for StatementContext<'_> {
             };
             dry_run.note(old, &column, text, origin)?;
         } else if constant.is_none() {
-            fill_column(self, old, &spec.name).await?;
+            Box::pin(fill_column(self, old, &spec.name)).await?;
         }
         if column.missing.is_some() {
             let old = self.begin_change(old.id).await?;
@@ -695,18 +696,21 @@ async fn rename_column(
     let checks = table.checks.iter_mut().map(|check| &mut check.expr);
     let conditions = table.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut());
     let computed = table.columns.iter_mut().filter_map(|column| column.generated.as_mut());
-    for text in key.chain(checks).chain(conditions).chain(computed) {
+    let filters = table.publications.iter_mut().filter_map(|entry| entry.filter.as_mut());
+    for text in key.chain(checks).chain(conditions).chain(computed).chain(filters) {
         *text = sql_parse::with_column_renamed(text, from, to)?;
     }
     Catalog::of(cx).update(old, table)
 }
 
 /// Writes a new column's default to each row, without firing triggers or evaluating checks.
-async fn fill_column(
-    cx: &mut StatementContext<'_>,
-    table: &TableDescriptor,
-    name: &str,
-) -> SqlResult<()> {
+/// `table` is the descriptor without the column.
+async fn fill_column(cx: &mut StatementContext<'_>, table: &Table, name: &str) -> SqlResult<()> {
+    if ingestion::must_move(cx, table).await? {
+        return move_with_column(cx, table, name).await;
+    }
+    cx.open.catalog.mark_commit(&mut cx.open.txn, table, Step::RewriteInPlace).await?;
+    let was_written = cx.open.catalog.statistics.is_written(table.id);
     let (target, column) = (quoted(table), quote(name));
     let text = format!("update only {target} set {column} = default");
     let mut plan = cx.bind_text(&text).await?;
@@ -717,8 +721,25 @@ async fn fill_column(
         rules.shows = None;
         rules.checks.clear();
     }
+    plan.refused_writes.clear();
     exempt(cx, Exemption::NamedTables).run(&plan, &[], &mut Collected::default()).await?;
+    cx.open.catalog.statistics.set_written(table.id, was_written);
     Ok(())
+}
+
+/// Like [`fill_column`], by moving the rows to new indexes.
+async fn move_with_column(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> SqlResult<()> {
+    let current = cx.follow_change(old.id).await?;
+    let added = column(&current, name)?;
+    let value = match &added.generated {
+        Some(text) => rows::generated_value(cx, old, text, name, added.ty).await?,
+        None => cx.bind_with(&[], |environment| bind_default(added, environment)).await?,
+    };
+    let mut values = rows::values_of_rows(old, &current)?;
+    values[current.position(added.id).unwrap_or_default()] = value;
+    let mut new = (*current).clone();
+    ingestion::rewrite(cx, old, &mut new, values).await?;
+    Catalog::of(cx).update(&current, new)
 }
 
 /// The default of the last column, if it is the same for all rows.

@@ -24,7 +24,7 @@ use crate::errors::{invalid_object, not_supported, type_mismatch};
 use crate::object_address::shown;
 use crate::rows::{self, check_no_index_build};
 use crate::{bodies, definition, virtual_column};
-use crate::{ingestion, lookup};
+use crate::{ingestion, lookup, publications};
 
 /// Returns whether every stored `from` value is a valid `to` value without conversion.
 fn are_kept(from: SqlType, to: SqlType) -> bool {
@@ -418,7 +418,7 @@ async fn check_type_unviewed(
     Ok(())
 }
 
-/// Fails with 0A000 if a generated column or trigger uses the column.
+/// Fails with 0A000 if a generated column, a publication or a trigger uses the column.
 async fn check_type_unused(
     cx: &mut StatementContext<'_>,
     table: &Table,
@@ -437,6 +437,11 @@ async fn check_type_unused(
                 format!("Column \"{name}\" is used by generated column \"{computed}\"."),
             );
         }
+    }
+    if let Some((_, publication)) = publications::using_column(cx, table, id).await?.first() {
+        let text = "cannot alter type of a column used by a publication WHERE clause";
+        let entry = format!("publication of table {} in publication {publication}", table.name);
+        return refused(text, format!("{entry} depends on column \"{name}\""));
     }
     for trigger in &table.triggers {
         if trigger_uses(table, trigger, id)? {

@@ -19,7 +19,7 @@ use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::errors::{duplicate_constraint, invalid_table, taken};
 use crate::rows::{self, check_no_index_build};
-use crate::{columns, definition, names};
+use crate::{columns, definition, ingestion, names};
 
 /// Drops the primary key, rewriting the rows under a hidden key.
 pub(super) async fn drop_primary_key(cx: &mut StatementContext<'_>, old: &Table) -> SqlResult<()> {
@@ -29,7 +29,7 @@ pub(super) async fn drop_primary_key(cx: &mut StatementContext<'_>, old: &Table)
     table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden };
     choose_row_ids(cx, &mut table);
     let values = rows::values_of_rows(old, &table)?;
-    rows::rewrite(cx, old, &table, values).await?;
+    ingestion::rewrite_preferring_intents(cx, old, &mut table, values).await?;
     Catalog::of(cx).update(old, table)
 }
 

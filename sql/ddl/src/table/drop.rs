@@ -5,6 +5,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_schema::links;
+use sql_schema::store::commit_mark::{Step, Truncation};
 use sql_statement::context::schema_change::check_unused;
 use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult};
@@ -118,10 +119,16 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
         check_unused(cx, "TRUNCATE", table).await?;
         cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
     }
+    let truncation = Truncation {
+        cascade: truncate.cascade,
+        restart_identity: truncate.restart_identity,
+        ..Truncation::of(tables.iter().map(|table| table.id))
+    };
     for table in &tables {
         // A load in a trigger may have given the table other index IDs.
         let current = Catalog::of(cx).table_by_id(table.id).await?;
         let table = current.as_ref().unwrap_or(table);
+        cx.open.catalog.mark_commit(&mut cx.open.txn, table, Step::Truncate(truncation)).await?;
         if !Box::pin(super::truncate::by_span(cx, table)).await? {
             rows::clear_table(cx, table).await?;
         }

@@ -81,7 +81,7 @@ fn of_method(method: IndexMethod) -> &'static [(&'static str, Values)] {
     }
 }
 
-fn boolean(text: &str) -> Option<bool> {
+pub(crate) fn boolean(text: &str) -> Option<bool> {
     let value = Datum::parse_text(SqlType::Bool, text, &TextFormat::UTC).ok()?;
     Some(value == Datum::Bool(true))
 }

@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_schema::links;
 use sql_statement::context::StatementContext;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
 use crate::change::Table;
@@ -23,6 +23,14 @@ pub(super) async fn set_logged(
         let text =
             format!("cannot change logged status of table \"{name}\" because it is temporary");
         return Err(invalid_table(text));
+    }
+    if !logged && !old.publications.is_empty() {
+        let name = &old.name;
+        let text = format!(
+            "cannot change table \"{name}\" to unlogged because it is part of a publication"
+        );
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+            .detail("Unlogged relations cannot be replicated."));
     }
     let persistence = if logged { Persistence::Permanent } else { Persistence::Unlogged };
     Catalog::of(cx).update(old, TableDescriptor { persistence, ..(**old).clone() })?;

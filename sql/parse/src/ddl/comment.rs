@@ -42,6 +42,8 @@ pub enum CommentTarget {
     Routine(RoutineKind, RoutineName),
     /// An extension.
     Extension(String),
+    /// A publication.
+    Publication(String),
 }
 
 /// COMMENT ON.
@@ -96,6 +98,8 @@ impl Comment {
             CommentTarget::Routine(kind, name)
         } else if cursor.eat("extension") {
             CommentTarget::Extension(cursor.ident()?)
+        } else if cursor.eat("publication") {
+            CommentTarget::Publication(cursor.ident()?)
         } else {
             let what = cursor.ident()?.to_uppercase();
             return Err(SqlError::unsupported(format!("COMMENT ON {what}")));

@@ -27,6 +27,7 @@ mod login;
 mod partition;
 mod persistence;
 mod policy;
+mod publication;
 mod range;
 pub(crate) mod reindex;
 mod role;
@@ -80,6 +81,10 @@ pub use login::{LoginSpec, SetHbaRules};
 pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart, PartitionOf};
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
 pub use policy::{AlterPolicy, CreatePolicy, DropPolicy, PolicySpec};
+pub use publication::{
+    AlterPublication, AlterPublicationAction, CreatePublication, DropPublication, PublishedObjects,
+    PublishedTableSpec,
+};
 pub use range::NewRange;
 pub use reindex::{Cluster, FullVacuum, Maintained, Reindex, ReindexTarget};
 pub use role::{
@@ -188,6 +193,9 @@ macro_rules! changes {
             CreateStatistics: "create";
             AlterStatistics: "alter";
             DropStatistics: "drop";
+            CreatePublication: "create";
+            AlterPublication: "alter";
+            DropPublication: "drop";
             Reindex: "reindex";
             Cluster: "cluster";
         }

@@ -65,7 +65,7 @@ pub(super) fn name_and_table(cursor: &mut Cursor<'_>) -> SqlResult<(String, Name
 }
 
 /// Returns the parenthesized text after `keywords`, if they are next.
-fn condition(cursor: &mut Cursor<'_>, keywords: &str) -> SqlResult<Option<String>> {
+pub(super) fn condition(cursor: &mut Cursor<'_>, keywords: &str) -> SqlResult<Option<String>> {
     if !cursor.eat(keywords) {
         return Ok(None);
     }

@@ -21,7 +21,7 @@ impl Binder<'_> {
         moves: bool,
         writes: &WriteEvents,
     ) -> SqlResult<Leaves> {
-        let mut writes = writes.clone();
+        let (stated, mut writes) = (&writes.events, writes.clone());
         if moves && writes.events.contains(&Event::Update) {
             // A row that moves is deleted in one table and inserted in another.
             let more = [Event::Insert, Event::Delete].into_iter();
@@ -53,6 +53,7 @@ impl Binder<'_> {
                 Some(oid) => Some(part_of_index(&self.resolver, root, &table, oid)?),
                 None => None,
             };
+            self.check_replica_identity(&table, stated)?;
             let rules = self.bind_table_rules(&table, root, &writes.below(root, &table))?;
             all.push(Leaf { table, places, row, rules, arbiter });
         }

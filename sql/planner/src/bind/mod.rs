@@ -57,6 +57,7 @@ mod privilege;
 mod qualify;
 mod query;
 mod reference;
+mod replica_identity;
 mod resolve;
 mod returning;
 mod scope;
@@ -299,6 +300,7 @@ pub(crate) struct Subplans {
 pub(crate) struct Access {
     required_privileges: Vec<RequiredPrivilege>,
     policies: policy::PolicyState,
+    refused_writes: Vec<(TableId, SqlError)>,
     /// True if the statement writes.
     writes: bool,
 }
@@ -452,6 +454,7 @@ impl<'a> Binder<'a> {
         filled.sort_unstable();
         plan.only_filled = filled;
         (plan.row_security, plan.ctes) = (self.access.policies.applied, self.subplans.ctes);
+        plan.refused_writes = self.access.refused_writes;
         (plan.writes, plan.looks_up) = (self.access.writes, self.resolver.looks_up);
         Ok(plan)
     }

@@ -33,7 +33,10 @@ impl Binder<'_> {
         let mut own = match target.family() {
             // Each leaf has its own rules.
             Some(_) => WriteRules::default(),
-            None => self.bind_table_rules(table, table, writes)?,
+            None => {
+                self.check_replica_identity(table, &writes.events)?;
+                self.bind_table_rules(table, table, writes)?
+            }
         };
         own.fires.append(&mut self.bind_triggers(table, writes, false)?);
         let (partition, default_of) = self.partition_condition(table)?;

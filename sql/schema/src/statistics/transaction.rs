@@ -54,8 +54,13 @@ impl TxnStatistics {
     }
 
     /// Returns whether a statement of the transaction has written rows of a table.
-    pub(crate) fn is_written(&self, id: TableId) -> bool {
+    pub fn is_written(&self, id: TableId) -> bool {
         self.tables.get(&id).is_some_and(|own| own.is_written)
+    }
+
+    /// Overrides [`Self::is_written`] after a generated UPDATE that only rewrote the rows.
+    pub fn set_written(&mut self, id: TableId, is_written: bool) {
+        self.tables.entry(id).or_default().is_written = is_written;
     }
 
     fn own_record(&self, id: TableId) -> Option<&Record> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::publication;
 
 use super::TxnCatalog;
 use crate::absent_overloads::LIFETIME;
@@ -34,7 +35,11 @@ impl TxnCatalog {
     /// Returns the wait that must follow the commit, if any (O2 of `absent_overloads`).
     pub fn overload_wait(&self) -> Option<BoxFuture<'static, ()>> {
         let mut changed = self.changing.iter().filter_map(|id| self.known_by_id(*id));
-        let must_wait = changed.any(|table| self.overloads_built_in(&table.name));
+        let must_wait = changed.any(|table| {
+            // Once the list of publications exists, no node takes it as absent.
+            self.overloads_built_in(&table.name)
+                && (table.name != publication::DESCRIPTOR_NAME || self.created.contains(&table.id))
+        });
         must_wait.then(|| self.leases.env().clock.sleep(LIFETIME))
     }
 }

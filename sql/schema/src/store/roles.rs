@@ -64,6 +64,7 @@ pub(super) fn roles_in(table: &Descriptor) -> BTreeSet<u32> {
     };
     let all = table.rights.parts.values().chain([&table.rights.own]).flat_map(of_rights);
     let policies = table.relation().into_iter().flat_map(|table| &table.row_security.policies);
+    let all = all.chain(table.publications().iter().map(|publication| publication.owner));
     all.chain(policies.flat_map(|policy| policy.roles.iter().copied())).collect()
 }
 

@@ -28,6 +28,7 @@ use sql_plan::{Effects, Node, Plan};
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::staging::Staging;
+use sql_schema::store::commit_mark::Step;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
@@ -334,6 +335,7 @@ async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> S
         return Ok(false);
     }
     let mut table = (*old).clone();
+    catalog.mark_commit(txn, &old, Step::Load).await?;
     catalog.publish(txn, &mut table, staging).await?;
     catalog.update(txn, &old, table)?;
     staging.set_pending(txn, false)?;

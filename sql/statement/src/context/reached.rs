@@ -166,7 +166,7 @@ impl Reached {
 }
 
 /// Makes the transaction a writer of what a run of the plan has `reached`. Fails with 40001 if the plan
-/// is outdated.
+/// is outdated, and with the plan's error if it may not write one of these tables.
 pub(super) async fn begin_writes(
     catalog: &mut TxnCatalog,
     txn: &mut Txn,
@@ -174,6 +174,9 @@ pub(super) async fn begin_writes(
     reached: &Reached,
 ) -> SqlResult<()> {
     catalog.rely_on(txn, &plan.tables, &reached.tables).await?;
+    if let Some((_, error)) = plan.refused_writes.iter().find(|it| reached.tables.contains(&it.0)) {
+        return Err(error.clone());
+    }
     if reached.keeps_defaults(catalog, txn).await? { Ok(()) } else { Err(concurrent_change()) }
 }
 
