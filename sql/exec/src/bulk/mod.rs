@@ -19,4 +19,5 @@ mod writer;
 pub use inserter::Inserter;
 pub use load::{Load, Phase, Stager};
 pub(crate) use sorted_writer::SortedWriter;
+pub use sorter::{EntrySorter, Merge, Record};
 pub use writer::{BulkWriter, Duplicate, Written, entries, row_of_entry};

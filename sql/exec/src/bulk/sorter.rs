@@ -1,4 +1,4 @@
-//! An external sort of encoded index entries.
+//! An external sort of encoded index entries, or of other pairs of byte strings.
 //!
 //! Entries are packed into one buffer, in the same form as in the temporary file: key length, value
 //! length, row number, key, value.
@@ -20,10 +20,13 @@ const TOUCHED: usize = 32;
 
 /// An entry and the number of the row that produced it.
 #[derive(Clone, Copy)]
-pub(super) struct Record<'a> {
-    pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
-    pub(super) row: u64,
+pub struct Record<'a> {
+    /// The sort key.
+    pub key: &'a [u8],
+    /// The payload.
+    pub value: &'a [u8],
+    /// Orders records with equal keys.
+    pub row: u64,
 }
 
 impl<'a> Record<'a> {
@@ -62,7 +65,7 @@ type Block = (u64, usize);
 
 /// Sorts records by key, then by row number.
 #[derive(Default)]
-pub(super) struct EntrySorter {
+pub struct EntrySorter {
     /// The length of the prefix that all keys share.
     shared: usize,
     buffer: Vec<u8>,
@@ -76,7 +79,8 @@ impl EntrySorter {
         EntrySorter { shared, ..EntrySorter::default() }
     }
 
-    pub(super) fn push(&mut self, record: Record<'_>) {
+    /// Buffers a record.
+    pub fn push(&mut self, record: Record<'_>) {
         let (rest, mut head) = (&record.key[self.shared..], [0; 16]);
         let length = rest.len().min(head.len());
         head[..length].copy_from_slice(&rest[..length]);
@@ -87,7 +91,7 @@ impl EntrySorter {
     }
 
     /// Returns the memory that the buffered records use.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.buffer.len() + size_of_val(&self.slots[..])
     }
 
@@ -103,7 +107,7 @@ impl EntrySorter {
 
     /// Moves the buffered records to a run in the temporary file. After an error they are still
     /// buffered, and only [`EntrySorter::take_sorted`] may follow.
-    pub(super) fn spill(&mut self, pool: &Pool) -> SqlResult<()> {
+    pub fn spill(&mut self, pool: &Pool) -> SqlResult<()> {
         self.sort();
         let file = match &mut self.file {
             Some(file) => file,
@@ -124,7 +128,7 @@ impl EntrySorter {
     }
 
     /// Removes all records, in order.
-    pub(super) fn take_sorted(&mut self) -> SqlResult<Merge> {
+    pub fn take_sorted(&mut self) -> SqlResult<Merge> {
         self.sort();
         let empty = EntrySorter::new(self.shared);
         let EntrySorter { buffer, slots, file, runs, .. } = std::mem::replace(self, empty);
@@ -206,17 +210,19 @@ impl PartialEq for Cursor {
 impl Eq for Cursor {}
 
 /// The sorted records of all runs.
-pub(super) struct Merge {
+pub struct Merge {
     file: Option<TempFile>,
     cursors: BinaryHeap<Cursor>,
 }
 
 impl Merge {
-    pub(super) fn peek(&self) -> Option<Record<'_>> {
+    /// Returns the least remaining record.
+    pub fn peek(&self) -> Option<Record<'_>> {
         self.cursors.peek().map(Cursor::record)
     }
 
-    pub(super) fn advance(&mut self) -> SqlResult<()> {
+    /// Removes that record.
+    pub fn advance(&mut self) -> SqlResult<()> {
         let Some(mut least) = self.cursors.peek_mut() else { return Ok(()) };
         // The heap must not compare a cursor that has no record.
         let advanced = least.advance(self.file.as_ref());
