@@ -87,6 +87,9 @@ pub(crate) struct Sim {
     /// Run only the drill of hot rows whose commits are lost.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "no_observer", "grow", "strict", "isolation", "histories"])]
     hot_rows: bool,
+    /// Run only the scenario of logical replication.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "hot_rows", "no_observer", "grow", "strict", "isolation", "histories"])]
+    replication: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -106,6 +109,7 @@ impl Sim {
             _ if self.schedules => Parts::Schedules,
             _ if self.single_node => Parts::SingleNode,
             _ if self.hot_rows => Parts::HotRows,
+            _ if self.replication => Parts::Replication,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,

@@ -50,6 +50,7 @@ mod night;
 mod partitions;
 mod recovery;
 mod replicas;
+mod replication;
 pub mod restore;
 pub mod scale;
 mod schedules;

@@ -41,7 +41,7 @@ use crate::sim::tally::Tally;
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
     backup, bad_blocks, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night,
-    recovery, schedules, schema, single_node, upgrade,
+    recovery, replication, schedules, schema, single_node, upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -101,6 +101,8 @@ pub enum Parts {
     BulkLoad,
     /// Only the scenario of schedules and row-level TTL.
     Schedules,
+    /// Only the scenario of logical replication.
+    Replication,
     /// Only the scenario of backups, restores and database copies.
     Backup,
     /// Only the scenario of a single node that others join. It also follows the drills of every
@@ -387,6 +389,9 @@ async fn run_part(
     } else if options.parts == Parts::Schedules {
         let result = observer.guard(Box::pin(schedules::run(cluster.clone()))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --schedules"))
+    } else if options.parts == Parts::Replication {
+        let result = observer.guard(Box::pin(replication::run(cluster.clone()))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --replication"))
     } else if options.parts == Parts::Ingestion {
         let scenario = Box::pin(ingestion::run(cluster.clone()));
         let result = observer.guard(Box::pin(then_compare(&cluster, scenario))).await.flatten();

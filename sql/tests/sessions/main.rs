@@ -48,6 +48,7 @@ mod partition_locks;
 mod passwords;
 mod procedural;
 mod programs;
+mod publications;
 mod pushdown;
 mod renames;
 mod reported_version;

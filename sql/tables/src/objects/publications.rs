@@ -75,7 +75,8 @@ fn tables(
 ) -> SqlResult<()> {
     let listed = tables_of(ctx.catalog, std::slice::from_ref(publication))?;
     for PublishedTable { table, columns, filter } in listed {
-        let all = || table.publishable_columns().map(|column| column.id).collect();
+        // As in PostgreSQL 15, this includes generated columns, which are never sent.
+        let all = || table.columns.iter().filter(|it| !it.hidden).map(|it| it.id).collect();
         let names = columns.unwrap_or_else(all).into_iter().map(|id| column_text(&table, id));
         let filter = filter.map(|filter| ctx.catalog.shown_over(&(&table).into(), &filter, false));
         rows.add(&[
