@@ -30,6 +30,7 @@ const CRATES: [&str; 21] = [
     "sql/statement",
     "sql/ddl",
     "sql/backup",
+    "sql/replication",
     "tidy",
 ];
 

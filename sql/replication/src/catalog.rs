@@ -1,0 +1,278 @@
+//! A database's descriptors at the decoder's timestamp, and the tables that it follows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::publication::{self, Publication, Published};
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableDescriptor, TableId};
+use sql_catalog::{CatalogView, system};
+use sql_rows::pages::{Pages, snapshot};
+use sql_rows::row;
+use sql_schema::{codec, commit_mark, image};
+use sql_statement::engine::SqlEngine;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::extension::Extension;
+use sql_values::types::SqlType;
+use txn::Timestamp;
+use txn::feed::Change;
+
+use crate::options::Format;
+use crate::source::Source;
+use crate::{pgoutput, test_decoding};
+
+/// A table as it was just before a commit that may have changed how it is sent.
+pub(crate) struct Earlier {
+    /// `None` if the commit created it.
+    pub(crate) table: Option<Arc<TableDescriptor>>,
+    pub(crate) was_followed: bool,
+    /// If the commit dropped a followed table, the source of its last changes.
+    pub(crate) dropped: Option<SqlResult<Option<Arc<Source>>>>,
+}
+
+/// The descriptors of one database.
+pub(crate) struct Catalog {
+    format: Format,
+    span: Range<Bytes>,
+    descriptors: BTreeMap<TableId, Descriptor>,
+    /// The descriptor of all publications.
+    publications: Option<Descriptor>,
+    /// The tables whose changes are sent. A source is built at the table's first change.
+    followed: BTreeMap<TableId, Option<Arc<Source>>>,
+}
+
+impl Catalog {
+    /// Reads the catalog at a timestamp that the node's clock has reached.
+    pub(crate) async fn load(
+        engine: &SqlEngine,
+        format: &Format,
+        ts: Timestamp,
+    ) -> SqlResult<Self> {
+        let span = image::descriptor_span(engine.database);
+        let (mut txn, mut pages) = (snapshot(&engine.db, ts), Pages::new(span.clone()));
+        let (descriptors, followed) = (BTreeMap::new(), BTreeMap::new());
+        let mut catalog =
+            Catalog { format: format.clone(), span, descriptors, publications: None, followed };
+        while let Some(page) = pages.next(&mut txn).await? {
+            for (_, stored) in page.iter() {
+                let descriptor = codec::read_table(stored, engine.db.version())?;
+                catalog.put(descriptor.id, Some(descriptor));
+            }
+        }
+        let ids: Vec<_> = catalog.descriptors.keys().copied().collect();
+        ids.into_iter().for_each(|id| catalog.reconsider(id));
+        Ok(catalog)
+    }
+
+    fn put(&mut self, id: TableId, descriptor: Option<Descriptor>) {
+        let Some(descriptor) = descriptor else {
+            self.publications.take_if(|known| known.id == id);
+            self.descriptors.remove(&id);
+            return;
+        };
+        if matches!(descriptor.definition(), Some(ObjectDefinition::Publications(_))) {
+            self.publications = Some(descriptor.clone());
+        }
+        self.descriptors.insert(id, descriptor);
+    }
+
+    /// Returns whether a key is that of a descriptor.
+    pub(crate) fn has_key(&self, key: &Bytes) -> bool {
+        self.span.contains(key)
+    }
+
+    pub(crate) fn stored_table(&self, id: TableId) -> Option<&Arc<TableDescriptor>> {
+        self.descriptors.get(&id)?.relation()
+    }
+
+    pub(crate) fn follows(&self, id: TableId) -> bool {
+        self.followed.contains_key(&id)
+    }
+
+    fn all_publications(&self) -> &[Publication] {
+        self.publications.as_ref().map_or(&[], Descriptor::publications)
+    }
+
+    pub(crate) fn has_publications_in(&self, id: TableId) -> bool {
+        self.publications.as_ref().is_some_and(|descriptor| descriptor.id == id)
+    }
+
+    /// Returns the requested publications that do not exist.
+    pub(crate) fn missing_publications(&self) -> Vec<String> {
+        let Format::PgOutput(options) = &self.format else { return Vec::new() };
+        let is_missing =
+            |name: &&String| self.all_publications().iter().all(|it| it.name != **name);
+        options.publications.iter().filter(is_missing).cloned().collect()
+    }
+
+    /// Returns the spans of the descriptors, and of the followed tables' marks and rows, in order.
+    pub(crate) fn spans(&self) -> Vec<Range<Bytes>> {
+        let mut spans = vec![self.span.clone()];
+        for table in self.followed.keys().filter_map(|id| self.stored_table(*id)) {
+            let mark = row::prefix_span(&commit_mark::key(table.place()));
+            let rows = row::index_span(table.place(), table.primary_id());
+            match mark.end == rows.start {
+                true => spans.push(mark.start..rows.end),
+                false => spans.extend([mark, rows]),
+            }
+        }
+        spans
+    }
+
+    /// Applies one commit's changes of descriptors, and returns the tables that they may affect.
+    pub(crate) fn apply(
+        &mut self,
+        engine: &SqlEngine,
+        changes: &[Change],
+    ) -> SqlResult<BTreeMap<TableId, Earlier>> {
+        let mut decoded = Vec::new();
+        for Change { key, value, .. } in changes {
+            let id = key.last_chunk().map(|id| TableId(u32::from_be_bytes(*id)));
+            let id = id.ok_or_else(|| SqlError::internal("a descriptor's key has no ID"))?;
+            let read = |stored: &Bytes| codec::read_table(stored, engine.db.version());
+            decoded.push((id, value.as_ref().map(read).transpose()?));
+        }
+        let mut earlier = BTreeMap::new();
+        for id in self.affected(&decoded) {
+            let (table, was_followed) = (self.stored_table(id).cloned(), self.follows(id));
+            // The changes are in key order, which is that of the IDs.
+            let change = decoded.binary_search_by_key(&id, |(id, _)| *id);
+            let is_dropped = was_followed && change.is_ok_and(|at| decoded[at].1.is_none());
+            let dropped = is_dropped.then(|| self.source(id));
+            earlier.insert(id, Earlier { table, was_followed, dropped });
+        }
+        decoded.into_iter().for_each(|(id, descriptor)| self.put(id, descriptor));
+        earlier.keys().for_each(|id| self.reconsider(*id));
+        Ok(earlier)
+    }
+
+    /// Returns the changed objects and their partitions, or all objects if publications or the
+    /// schemas of extensions' types may have changed.
+    fn affected(&self, changes: &[(TableId, Option<Descriptor>)]) -> BTreeSet<TableId> {
+        let mut affected: BTreeSet<_> = changes.iter().map(|(id, _)| *id).collect();
+        let mut definitions = changes.iter().filter_map(|(_, new)| new.as_ref()?.definition());
+        let is_general = |definition: &ObjectDefinition| {
+            matches!(
+                definition,
+                ObjectDefinition::Publications(_) | ObjectDefinition::Extension(..)
+            )
+        };
+        if definitions.any(is_general) {
+            affected.extend(self.descriptors.keys());
+            return affected;
+        }
+        // A partition that joins or leaves changes too, so the old lists of children suffice.
+        let mut unvisited: Vec<_> = affected.iter().copied().collect();
+        while let Some(id) = unvisited.pop() {
+            let parent = self.stored_table(id).filter(|table| table.is_partitioned());
+            let children = parent.into_iter().flat_map(|table| &table.family.children);
+            unvisited.extend(children.map(|child| child.table).filter(|id| affected.insert(*id)));
+        }
+        affected
+    }
+
+    fn reconsider(&mut self, id: TableId) {
+        // Conflicting column lists are an error only if the table changes while they conflict.
+        let is_followed = self.stored_table(id).is_some_and(|table| {
+            table.is_publishable()
+                && match &self.format {
+                    Format::PgOutput(options) => {
+                        !matches!(self.published(&options.publications, table), Ok(None))
+                    }
+                    Format::TestDecoding(_) => true,
+                }
+        });
+        match is_followed {
+            true => self.followed.insert(id, None),
+            false => self.followed.remove(&id),
+        };
+    }
+
+    fn published(&self, names: &[String], table: &TableDescriptor) -> SqlResult<Option<Published>> {
+        let requested = self.all_publications().iter().filter(|it| names.contains(&it.name));
+        let lineage = std::iter::successors(Some(table), |table| {
+            let parent = table.family.parents.first().filter(|_| table.family.is_partition)?;
+            self.stored_table(*parent).map(Arc::as_ref)
+        });
+        publication::published(&Vec::from_iter(requested), &Vec::from_iter(lineage))
+    }
+
+    /// Returns the source of a table's current version, if the table is followed.
+    pub(crate) fn source(&mut self, id: TableId) -> SqlResult<Option<Arc<Source>>> {
+        let (Some(None), Some(table)) = (self.followed.get(&id), self.stored_table(id)) else {
+            return Ok(self.followed.get(&id).cloned().flatten());
+        };
+        let source = self.source_of(table)?;
+        self.followed.insert(id, source.clone());
+        Ok(source)
+    }
+
+    /// Builds the source of a table's current version, or of one from within the last commit.
+    pub(crate) fn source_of(&self, table: &Arc<TableDescriptor>) -> SqlResult<Option<Arc<Source>>> {
+        let versions = (table, &**self.stored_table(table.id).unwrap_or(table));
+        let Format::PgOutput(options) = &self.format else {
+            let mut source = Source::new(versions, table, None)?;
+            source.labels = test_decoding::labels(&source, self)?;
+            return Ok(Some(Arc::new(source)));
+        };
+        let Some(published) = self.published(&options.publications, table)? else {
+            return Ok(None);
+        };
+        let ancestor = self.stored_table(published.relation).filter(|it| it.id != table.id);
+        let mut source = Source::new(versions, ancestor.unwrap_or(table), Some(&published))?;
+        source.descriptions = pgoutput::descriptions(&source, self)?;
+        Ok(Some(Arc::new(source)))
+    }
+
+    fn named(&self, schema: Option<&str>, name: &str) -> impl Iterator<Item = &Descriptor> {
+        let schema = schema.unwrap_or("public");
+        self.descriptors.values().filter(move |it| it.name == name && it.schema == schema)
+    }
+}
+
+/// Names the objects in `reg` values as of the commit, under the default search path.
+impl CatalogView for Catalog {
+    fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let own = || self.named(schema, name).find_map(Descriptor::relation).cloned();
+        Ok(system::table(schema.unwrap_or("pg_catalog"), name).or_else(own))
+    }
+
+    fn type_descriptor(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Descriptor>> {
+        Ok(self.named(schema, name).find(|it| it.is_type()).cloned())
+    }
+
+    fn installed(&self, extension: Extension) -> SqlResult<Option<Descriptor>> {
+        let is_it = |descriptor: &&Descriptor| matches!(descriptor.definition(), Some(ObjectDefinition::Extension(it, _)) if *it == extension);
+        Ok(self.descriptors.values().find(is_it).cloned())
+    }
+
+    fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>> {
+        Ok(self.descriptors.get(&id).cloned().or_else(|| system::table_by_id(id).map(Into::into)))
+    }
+
+    fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
+        Ok(self.descriptors.values().filter(|it| it.schema == schema).cloned().collect())
+    }
+
+    fn roles(&self) -> Option<&Roles> {
+        self.descriptors.get(&ROLES)?.roles()
+    }
+
+    fn type_named(&self, text: &str) -> SqlResult<SqlType> {
+        Err(SqlError::internal(format!("logical decoding cannot look up the type {text}")))
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        vec!["pg_catalog".to_owned(), "public".to_owned()]
+    }
+
+    fn database(&self) -> &str {
+        ""
+    }
+
+    fn user(&self) -> &str {
+        ""
+    }
+}

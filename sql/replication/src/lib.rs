@@ -1,0 +1,48 @@
+//! Logical decoding: a database's commits as the messages of PostgreSQL's output plugins
+//! (`docs/internals/logical-decoding.md`).
+//!
+//! ```text
+//!  txn::feed ─▶ reader ─▶ transaction ─▶ output ─▶ decoder
+//!                 │  │        │  │
+//!           catalog  │   source  order
+//!              old_values
+//! ```
+//!
+//! - L1. A snapshot at a slot's start, followed by the slot's stream, equals the tables.
+//! - L2. Transactions arrive whole and in commit order. Versions carry no transaction ID, so all
+//!   commits with one timestamp are one transaction, which has each row's net change.
+//! - L3. A transaction's messages depend only on the stored history and the [`Request`]'s options
+//!   and format: not on the node, the position, the batches of the feed or the available memory.
+//!   Only the omission of schema messages depends on what a stream has sent.
+//! - L4. History that has been collected is an error, never a gap.
+//!
+//! The modules are listed in reading order.
+
+mod options;
+mod position;
+
+mod message;
+
+mod source;
+
+mod pgoutput;
+mod test_decoding;
+
+mod catalog;
+mod old_values;
+mod spill;
+
+mod order;
+
+mod transaction;
+
+mod output;
+
+mod reader;
+
+mod decoder;
+
+pub use decoder::{Decoder, Request, Until};
+pub use message::{Event, Message, MessageKind};
+pub use options::{Options, Plugin};
+pub use position::{Lsn, Position, protected_spans};

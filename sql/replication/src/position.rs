@@ -1,0 +1,144 @@
+//! Log sequence numbers (LSNs), and the position of a slot.
+//!
+//! There is no log to point into, so an LSN is computed from a commit timestamp. Its upper 42 bits
+//! are the timestamp's millisecond, and its lower 22 bits number the messages of that millisecond.
+//!
+//! ```text
+//!  boundary                       anchor of counter 0       anchor of counter 1       boundary
+//!     ├──── ··· ──── Begin row row commit end ──── ··· ──── Begin row commit end ── ··· ──┤
+//! ```
+//!
+//! - P1. A transaction has consecutive LSNs: Begin, each change, the commit, and its end. They lie
+//!   above the end of the previous transaction and above the boundary of its millisecond.
+//! - P2. A transaction ends at the *anchor* of its timestamp if it fits below, and otherwise as
+//!   early as P1 allows. Streams of different publications or plugins therefore agree on the end of
+//!   every transaction that fits, so a subscriber may change its publications and resume.
+//! - P3. A transaction that does not fit in its millisecond *carries* into the next ones, by less
+//!   than [`LOOK_BACK`]. A decoder starts to count that much earlier, so a slot stores no carry.
+//! - P4. A stream from position `p` has exactly the transactions whose commit LSN is at least `p`,
+//!   each from its Begin. This is PostgreSQL's rule.
+
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_rows::{OrSql, row};
+use sql_schema::image;
+use sql_statement::engine::SqlEngine;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Timestamp;
+use txn::db::TxnOptions;
+
+/// The number of LSNs in a millisecond.
+const PER_MILLISECOND: u64 = 1 << 22;
+/// The distance between the anchors of consecutive timestamps.
+const ANCHOR_SPACING: u64 = 1 << 10;
+/// Timestamps with a higher counter share the last anchor, which leaves them a million LSNs.
+const LAST_ANCHOR: u64 = 1 << 10;
+/// Bounds the carry (P3) to about 400 million messages.
+const LOOK_BACK: Duration = Duration::from_millis(100);
+
+/// A position in the stream of changes, comparable across slots and nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Lsn(pub u64);
+
+impl Lsn {
+    /// Returns the boundary at which the timestamp's millisecond begins.
+    pub fn boundary_of(ts: Timestamp) -> Lsn {
+        Lsn(ts.raw() - ts.counter())
+    }
+
+    /// Returns the last timestamp before this LSN's millisecond. For a boundary, a snapshot there
+    /// has exactly the transactions that a slot starting at the boundary does not stream.
+    pub fn snapshot(self) -> Timestamp {
+        Timestamp::from_raw((self.0 - self.0 % PER_MILLISECOND).saturating_sub(1))
+    }
+
+    /// Returns the time of this position in Unix milliseconds, for reporting lag as time.
+    pub fn unix_millis(self) -> u64 {
+        Timestamp::from_raw(self.0).wall_ms()
+    }
+
+    /// Returns the first boundary above every acknowledged commit, and waits until the node's clock
+    /// has reached it. This is `pg_current_wal_lsn()`, and the start of a new slot.
+    #[txn::boxed]
+    pub async fn current(engine: &SqlEngine) -> SqlResult<Lsn> {
+        let horizon = engine.db.begin(TxnOptions::default()).export_snapshot().await.or_sql()?;
+        let boundary = horizon.next_millisecond();
+        engine.env.clock.reach(boundary).await;
+        Ok(Lsn(boundary.raw()))
+    }
+}
+
+impl fmt::Display for Lsn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:X}/{:X}", self.0 >> 32, self.0 as u32)
+    }
+}
+
+/// Where a stream begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The boundary at which the slot was created, from [`Lsn::current`]. It never changes.
+    pub start: Lsn,
+    /// The client has every transaction whose commit LSN is lower (P4). Any value is valid.
+    pub confirmed: Lsn,
+}
+
+impl Position {
+    /// Returns the position of a new slot.
+    pub fn new(start: Lsn) -> Position {
+        Position { start, confirmed: start }
+    }
+
+    /// Returns the oldest timestamp that a decoder from here reads. A slot must protect
+    /// [`protected_spans`] at this timestamp.
+    pub fn oldest_read(&self) -> Timestamp {
+        self.confirmed.snapshot().saturating_sub(LOOK_BACK).max(self.start.snapshot())
+    }
+}
+
+/// Returns the spans that a decoder may read: the database's descriptors and all its tables, since
+/// any of them may be published later.
+pub fn protected_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
+    vec![image::descriptor_span(database), row::prefix_span(&row::database_prefix(database))]
+}
+
+/// The LSNs of one transaction. Its changes follow `begin`.
+#[derive(Clone, Copy)]
+pub(crate) struct Numbers {
+    pub(crate) begin: Lsn,
+    pub(crate) commit: Lsn,
+    pub(crate) end: Lsn,
+}
+
+/// Numbers transactions in commit order.
+#[derive(Default)]
+pub(crate) struct Numbering {
+    last_end: Lsn,
+}
+
+impl Numbering {
+    /// Returns the LSNs of the next transaction, which has `changes` messages between its Begin and
+    /// its Commit.
+    pub(crate) fn assign(&mut self, ts: Timestamp, changes: u64) -> SqlResult<Numbers> {
+        let boundary = Lsn::boundary_of(ts).0;
+        let anchor =
+            boundary + PER_MILLISECOND / 2 + ts.counter().min(LAST_ANCHOR) * ANCHOR_SPACING;
+        let end = anchor.max(self.last_end.0.max(boundary) + changes + 3);
+        if end >= Lsn::boundary_of(ts.saturating_add(LOOK_BACK)).0 {
+            let text = format!("a transaction of {changes} changes is too large to be decoded");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        self.last_end = Lsn(end);
+        Ok(Numbers { begin: Lsn(end - changes - 2), commit: Lsn(end - 1), end: Lsn(end) })
+    }
+
+    /// Returns a position below all later messages, once every transaction up to `resolved` has
+    /// been numbered.
+    pub(crate) fn progress(&self, resolved: Timestamp) -> Lsn {
+        self.last_end.max(Lsn::boundary_of(resolved.next()))
+    }
+}

@@ -1,0 +1,320 @@
+//! Follows the catalog and the published tables in one feed, and assembles its transactions.
+//!
+//! A feed returns a commit's changes in key order: descriptors first, then each table's mark
+//! (`sql_schema::commit_mark`) and rows. The reader therefore knows how to treat a row when it
+//! arrives, even if the commit comes in many batches.
+//!
+//! - R1. The feed covers the tables that were followed just before a commit. If the commit makes a
+//!   table followed, marks it or replaces its primary index, the reader ignores the feed's rows of
+//!   that table and reads the table's part of the commit separately.
+//! - R2. After a commit that changes the followed spans, the feed restarts at its timestamp.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::TableId;
+use sql_rows::pages::{Pages, snapshot};
+use sql_rows::{OrSql, row};
+use sql_schema::commit_mark::{self, Reading};
+use sql_statement::engine::SqlEngine;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Pool;
+use sql_values::types::TextFormat;
+use txn::Timestamp;
+use txn::feed::{Change, Feed, FeedBatch, FeedOptions, History};
+
+use crate::catalog::{Catalog, Earlier};
+use crate::old_values::OldValues;
+use crate::options::Format;
+use crate::output::Output;
+use crate::position::Lsn;
+use crate::source::{Context, Source};
+use crate::transaction::Transaction;
+
+/// The changes that are decoded without yielding.
+const SLICE: usize = 512;
+
+/// A commit whose changes are arriving.
+struct Commit {
+    ts: Timestamp,
+    /// The changes of descriptors that have not been applied.
+    descriptors: Vec<Change>,
+    /// The tables that the applied ones may affect.
+    earlier: BTreeMap<TableId, Earlier>,
+    marks: BTreeMap<TableId, Bytes>,
+    /// The table of the last change, and its part unless its rows are ignored.
+    table: Option<(TableId, Option<u32>)>,
+    transaction: Transaction,
+}
+
+/// What follows a commit.
+#[derive(PartialEq, Eq)]
+enum Next {
+    Continue,
+    /// The followed spans have changed (R2).
+    Restart,
+    /// The commit is beyond the requested end.
+    Stop,
+}
+
+/// The state of a stream.
+pub(crate) struct Reader {
+    pub(crate) engine: Arc<SqlEngine>,
+    pub(crate) format: Format,
+    pub(crate) text: TextFormat,
+    pub(crate) pool: Pool,
+    pub(crate) catalog: Catalog,
+    pub(crate) output: Output,
+}
+
+impl Reader {
+    /// Sends the commits after `from`, at which the catalog was read, up to `to`.
+    pub(crate) async fn run(&mut self, from: Timestamp, to: Option<Timestamp>) -> SqlResult<()> {
+        self.check_publications().await?;
+        let mut feed = self.feed(self.catalog.spans(), from);
+        let (mut open, mut old_values) = (None, OldValues::new());
+        // Known changes of the catalog. Reading past one might have to be repeated (R2).
+        let mut stops = VecDeque::new();
+        loop {
+            let resolved = feed.resolved();
+            while stops.pop_front_if(|stop| *stop <= resolved).is_some() {}
+            let batch = match stops.front().copied().or(to) {
+                Some(stop) if stop <= resolved => return self.output.end(stop).await,
+                Some(stop) => feed.catch_up(stop).await.or_sql()?,
+                None => feed.next().await.or_sql()?,
+            };
+            // Old values are read at timestamps of the batch, which another node may have chosen.
+            let last = batch.changes.last().map(|change| Timestamp::from_raw(change.ts));
+            self.engine.env.clock.reach(last.unwrap_or_default()).await;
+            match self.consume(&batch, &mut open, &mut old_values).await? {
+                (Next::Continue, _) => {}
+                (Next::Stop, ts) => return self.output.end(ts).await,
+                (Next::Restart, ts) => {
+                    feed.restart(self.catalog.spans(), ts);
+                    let of_catalog =
+                        batch.changes.iter().filter(|it| self.catalog.has_key(&it.key));
+                    if stops.is_empty() {
+                        stops.extend(of_catalog.map(|change| Timestamp::from_raw(change.ts)));
+                    }
+                }
+            }
+            self.output.report(feed.resolved()).await?;
+        }
+    }
+
+    fn feed(&self, spans: Vec<Range<Bytes>>, from: Timestamp) -> Feed {
+        self.engine.db.subscribe_spans(spans, from, FeedOptions::default())
+    }
+
+    fn context(&self) -> Context<'_> {
+        Context { catalog: &self.catalog, format: &self.text, pool: &self.pool }
+    }
+
+    /// Fails if a requested publication exists neither at the stream's position nor now. Streaming
+    /// nothing instead would let a client confirm the changes that it wanted.
+    async fn check_publications(&self) -> SqlResult<()> {
+        let missing = self.catalog.missing_publications();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let now = Lsn::current(&self.engine).await?.snapshot();
+        let still = Catalog::load(&self.engine, &self.format, now).await?.missing_publications();
+        let Some(name) = missing.iter().find(|name| still.contains(name)) else { return Ok(()) };
+        let text = format!("publication \"{name}\" does not exist");
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text))
+    }
+
+    /// Sends the commits that a batch completes. Unless the result is [`Next::Continue`], ignores the
+    /// batch's changes after the returned timestamp.
+    async fn consume(
+        &mut self,
+        batch: &FeedBatch,
+        open: &mut Option<Commit>,
+        old_values: &mut OldValues,
+    ) -> SqlResult<(Next, Timestamp)> {
+        old_values.clear();
+        for at in 0..=batch.changes.len() {
+            let change = batch.changes.get(at);
+            let is_complete = |commit: &mut Commit| match change {
+                Some(change) => change.ts != commit.ts.raw(),
+                None => commit.ts <= batch.resolved,
+            };
+            if let Some(commit) = open.take_if(is_complete) {
+                let ts = commit.ts;
+                match self.finish(commit).await? {
+                    Next::Continue => {}
+                    next => return Ok((next, ts)),
+                }
+            }
+            let Some(change) = change else { break };
+            let commit = open.get_or_insert_with(|| Commit {
+                ts: Timestamp::from_raw(change.ts),
+                descriptors: Vec::new(),
+                earlier: BTreeMap::new(),
+                marks: BTreeMap::new(),
+                table: None,
+                transaction: Transaction::new(&self.pool),
+            });
+            if self.catalog.has_key(&change.key) {
+                commit.descriptors.push(change.clone());
+                continue;
+            }
+            let is_first = commit.table.is_none();
+            if let Some(part) = self.part_of(commit, change)? {
+                if old_values.get(at).is_none() {
+                    old_values.read(&self.engine.db, &batch.changes, at, is_first).await?;
+                }
+                let old = old_values.get(at).flatten().map(Bytes::as_ref);
+                let stored = (old, change.value.as_deref());
+                commit.transaction.add(part, stored, &self.format, &self.context())?;
+            }
+            if at % SLICE == SLICE - 1 {
+                self.engine.env.tasks.give_way().await;
+            }
+        }
+        Ok((Next::Continue, batch.resolved))
+    }
+
+    fn apply_descriptors(&mut self, commit: &mut Commit) -> SqlResult<()> {
+        if !commit.descriptors.is_empty() {
+            commit.earlier = self.catalog.apply(&self.engine, &commit.descriptors)?;
+            commit.descriptors = Vec::new();
+        }
+        Ok(())
+    }
+
+    /// Returns the part that a change of a table belongs to, or `None` to ignore it.
+    fn part_of(&mut self, commit: &mut Commit, change: &Change) -> SqlResult<Option<u32>> {
+        let place = row::table_of_key(&change.key);
+        let place = place.ok_or_else(|| SqlError::internal("a feed returned a key of no table"))?;
+        if let Some((_, part)) = commit.table.filter(|(table, _)| *table == place.id) {
+            return Ok(part);
+        }
+        self.apply_descriptors(commit)?;
+        // A table's mark precedes its rows. Only dropping the table deletes it.
+        let is_mark = change.key == commit_mark::key(place);
+        if is_mark {
+            commit.marks.extend(change.value.clone().map(|mark| (place.id, mark)));
+        }
+        let is_ignored = is_mark || self.has_new_rows(commit, place.id);
+        let source = if is_ignored { None } else { self.source(commit, place.id)? };
+        let part = source.map(|source| commit.transaction.begin_part(source, 0));
+        commit.table = Some((place.id, part));
+        Ok(part)
+    }
+
+    /// Returns whether the feed lacks the primary index of a table that is followed after a commit.
+    fn has_new_rows(&self, commit: &Commit, id: TableId) -> bool {
+        let Some(earlier) = commit.earlier.get(&id).filter(|_| self.catalog.follows(id)) else {
+            return false;
+        };
+        let indexes = [earlier.table.as_ref(), self.catalog.stored_table(id)];
+        let [before, after] = indexes.map(|table| table.map(|table| table.primary_id()));
+        !earlier.was_followed || before != after
+    }
+
+    fn source(&mut self, commit: &Commit, id: TableId) -> SqlResult<Option<Arc<Source>>> {
+        let dropped = commit.earlier.get(&id).and_then(|earlier| earlier.dropped.clone());
+        dropped.unwrap_or_else(|| self.catalog.source(id))
+    }
+
+    /// Completes a commit and sends it.
+    async fn finish(&mut self, mut commit: Commit) -> SqlResult<Next> {
+        self.apply_descriptors(&mut commit)?;
+        let unread = commit.earlier.keys().filter(|id| self.has_new_rows(&commit, **id));
+        let mut unread: BTreeSet<TableId> = unread.copied().collect();
+        let has_left = |(id, earlier): (&TableId, &Earlier)| {
+            earlier.was_followed && !self.catalog.follows(*id)
+        };
+        let has_new_spans = !unread.is_empty() || commit.earlier.iter().any(has_left);
+        unread.extend(commit.marks.keys());
+        for id in unread {
+            self.read_table(&mut commit, id).await?;
+        }
+
+        let Commit { ts, earlier, mut transaction, .. } = commit;
+        let messages = transaction.finish(&self.engine.env, &self.format, &self.context()).await?;
+        // `test_decoding` shows a schema change as an empty transaction.
+        let is_shown = matches!(self.format, Format::TestDecoding(_)) && !earlier.is_empty();
+        if (messages.0 > 0 || is_shown)
+            && !self.output.send(ts, &transaction, messages, (&self.format, &self.text)).await?
+        {
+            return Ok(Next::Stop);
+        }
+        for (id, _) in earlier.iter().filter(|(_, earlier)| earlier.dropped.is_some()) {
+            self.output.forget(id.0);
+        }
+        if earlier.keys().any(|id| self.catalog.has_publications_in(*id)) {
+            self.check_publications().await?;
+        }
+        Ok(if has_new_spans { Next::Restart } else { Next::Continue })
+    }
+
+    /// Reads a table's part of a commit without the feed (R1).
+    async fn read_table(&mut self, commit: &mut Commit, id: TableId) -> SqlResult<()> {
+        let (ts, after) = (commit.ts, self.catalog.stored_table(id).cloned());
+        let earlier = commit.earlier.get(&id);
+        let before = earlier.map_or_else(|| after.clone(), |earlier| earlier.table.clone());
+        let mut mark = commit.marks.remove(&id);
+        if let Some(table) = &before
+            && earlier.is_some_and(|earlier| !earlier.was_followed)
+        {
+            let mut marks = self.history(row::prefix_span(&commit_mark::key(table.place())), ts);
+            while let Some(page) = marks.next_page().await.or_sql()? {
+                mark = page.into_iter().find_map(|change| change.value).or(mark);
+            }
+        }
+        let done = commit_mark::interpret(before.as_ref(), after.as_ref(), mark.as_deref())?;
+        if !done.truncations.is_empty()
+            && let Some(source) = self.source(commit, id)?
+        {
+            done.truncations.into_iter().for_each(|it| commit.transaction.truncate(it, &source));
+        }
+        let is_sent = self.catalog.follows(id) || after.is_none();
+        for (stage, part) in (0..).zip(done.parts).filter(|_| is_sent) {
+            let span = row::index_span(part.table.place(), part.table.primary_id());
+            // The source is built only for a row, because building it may fail.
+            let mut number = None;
+            let mut add = |stored: (Option<&[u8]>, Option<&[u8]>)| {
+                if number.is_none() {
+                    let source = self.catalog.source_of(&part.table)?;
+                    number = Some(source.map(|it| commit.transaction.begin_part(it, stage)));
+                }
+                let Some(Some(number)) = number else { return Ok(()) };
+                commit.transaction.add(number, stored, &self.format, &self.context())
+            };
+            match part.reading {
+                Reading::Nothing => {}
+                Reading::AllRows => {
+                    let (mut txn, mut pages) = (snapshot(&self.engine.db, ts), Pages::new(span));
+                    while let Some(page) = pages.next(&mut txn).await? {
+                        page.iter().try_for_each(|(_, row)| add((None, Some(row))))?;
+                        self.engine.env.tasks.give_way().await;
+                    }
+                }
+                Reading::Changes => {
+                    let (mut history, mut old_values) = (self.history(span, ts), OldValues::new());
+                    while let Some(page) = history.next_page().await.or_sql()? {
+                        old_values.clear();
+                        for (at, change) in page.iter().enumerate() {
+                            if old_values.get(at).is_none() {
+                                old_values.read(&self.engine.db, &page, at, false).await?;
+                                self.engine.env.tasks.give_way().await;
+                            }
+                            let old = old_values.get(at).flatten().map(Bytes::as_ref);
+                            add((old, change.value.as_deref()))?;
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a span's changes at one timestamp.
+    fn history(&self, span: Range<Bytes>, ts: Timestamp) -> History {
+        History::new(self.feed(vec![span], ts.prev().unwrap_or_default()), ts)
+    }
+}
