@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::publication::{self, Publication, Published};
-use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableDescriptor, TableId};
 use sql_catalog::{CatalogView, system};
 use sql_rows::pages::{Pages, snapshot};
@@ -273,6 +273,6 @@ impl CatalogView for Catalog {
     }
 
     fn user(&self) -> &str {
-        ""
+        BOOTSTRAP_NAME
     }
 }
