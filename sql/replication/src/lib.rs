@@ -45,4 +45,4 @@ mod decoder;
 pub use decoder::{Decoder, Request, Until};
 pub use message::{Event, Message, MessageKind};
 pub use options::{Options, Plugin};
-pub use position::{Lsn, Position, protected_spans};
+pub use position::{Lsn, Position};

@@ -19,13 +19,9 @@
 //!   each from its Begin. This is PostgreSQL's rule.
 
 use std::fmt;
-use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
-use sql_catalog::descriptor::database::DatabaseId;
-use sql_rows::{OrSql, row};
-use sql_schema::image;
+use sql_rows::OrSql;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
@@ -93,17 +89,11 @@ impl Position {
         Position { start, confirmed: start }
     }
 
-    /// Returns the oldest timestamp that a decoder from here reads. A slot must protect
-    /// [`protected_spans`] at this timestamp.
+    /// Returns the oldest timestamp that a decoder from here reads. A slot must protect its
+    /// database's descriptors and all its tables there, since any of them may be published later.
     pub fn oldest_read(&self) -> Timestamp {
         self.confirmed.snapshot().saturating_sub(LOOK_BACK).max(self.start.snapshot())
     }
-}
-
-/// Returns the spans that a decoder may read: the database's descriptors and all its tables, since
-/// any of them may be published later.
-pub fn protected_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
-    vec![image::descriptor_span(database), row::prefix_span(&row::database_prefix(database))]
 }
 
 /// The LSNs of one transaction. Its changes follow `begin`.

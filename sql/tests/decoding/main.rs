@@ -6,6 +6,7 @@ mod support;
 mod wire;
 
 mod bulk;
+mod carry;
 mod model;
 mod order;
 mod positions;
