@@ -43,7 +43,6 @@ pub mod zone;
 
 mod absent_overloads;
 pub mod comments;
-pub mod commit_mark;
 pub mod credentials;
 pub mod databases;
 mod descriptor_cache;
@@ -52,8 +51,6 @@ pub mod level;
 pub mod links;
 pub mod sequence;
 pub mod sequence_queue;
-
-pub mod salvage;
 
 pub mod claim;
 pub mod survey;
@@ -73,6 +70,10 @@ pub mod lease;
 mod deadlock;
 mod pending_drops;
 pub mod presence;
+
+pub mod slots;
+
+pub mod salvage;
 
 pub mod schema_lock;
 pub mod staging;
