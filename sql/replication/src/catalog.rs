@@ -11,7 +11,8 @@ use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableDescriptor, Tab
 use sql_catalog::{CatalogView, system};
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::row;
-use sql_schema::{codec, commit_mark, image};
+use sql_schema::store::commit_mark;
+use sql_schema::{codec, image};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;

@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
-use sql_schema::commit_mark::Truncation;
+use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, UserType};
 

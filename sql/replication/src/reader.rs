@@ -1,7 +1,7 @@
 //! Follows the catalog and the published tables in one feed, and assembles its transactions.
 //!
 //! A feed returns a commit's changes in key order: descriptors first, then each table's mark
-//! (`sql_schema::commit_mark`) and rows. The reader therefore knows how to treat a row when it
+//! (`sql_schema::store::commit_mark`) and rows. The reader therefore knows how to treat a row when it
 //! arrives, even if the commit comes in many batches.
 //!
 //! - R1. The feed covers the tables that were followed just before a commit. If the commit makes a
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, row};
-use sql_schema::commit_mark::{self, Reading};
+use sql_schema::store::commit_mark::{self, Reading};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use bytes::{BufMut, BytesMut};
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableDescriptor;
-use sql_schema::commit_mark::Truncation;
+use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat};

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut};
 use sql_catalog::descriptor::publication::Action;
 use sql_exec::bulk::Merge;
 use sql_rows::Row;
-use sql_schema::commit_mark::Truncation;
+use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use txn::Env;

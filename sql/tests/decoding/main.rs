@@ -1,6 +1,7 @@
 //! Tests logical decoding: sessions write, and a `Decoder` reads their commits.
 
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
+#![allow(clippy::unwrap_used, reason = "the helpers of tests fail by panicking too")]
 
 mod support;
 mod wire;
