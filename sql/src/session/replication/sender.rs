@@ -169,7 +169,8 @@ impl Sender {
                 Woken::Decoded(Err(error)) if holdings::is_loss(&error) => {
                     let held = self.held.clone();
                     let mark = async move { Err(held.lock().await.lose().await) };
-                    (self.decoder, self.storing) = (None, Some(Box::pin(mark)));
+                    self.decoder = None;
+                    self.storing = Some(Box::pin(mark));
                 }
                 Woken::Decoded(Err(error)) => return Err(error),
             }
@@ -236,7 +237,8 @@ impl Sender {
             let clock = self.engine.env.clock.clone();
             let store =
                 async move { clock.timeout(STORE_TIMEOUT, owned.store()).await.unwrap_or(Ok(())) };
-            (self.storing, self.stored_at) = (Some(Box::pin(store)), now);
+            self.storing = Some(Box::pin(store));
+            self.stored_at = now;
         }
         Ok(())
     }
