@@ -34,6 +34,7 @@ pub(crate) struct Earlier {
 }
 
 /// The descriptors of one database.
+#[derive(Clone)]
 pub(crate) struct Catalog {
     format: Format,
     span: Range<Bytes>,
@@ -147,6 +148,21 @@ impl Catalog {
         decoded.into_iter().for_each(|(id, descriptor)| self.put(id, descriptor));
         earlier.keys().for_each(|id| self.reconsider(*id));
         Ok(earlier)
+    }
+
+    /// Returns whether the last commit gave a followed table a span that was not followed before.
+    pub(crate) fn has_new_rows(&self, earlier: &BTreeMap<TableId, Earlier>, id: TableId) -> bool {
+        let Some(earlier) = earlier.get(&id).filter(|_| self.follows(id)) else { return false };
+        let versions = [earlier.table.as_ref(), self.stored_table(id)];
+        let [before, after] = versions.map(|table| table.map(|table| table.primary_id()));
+        !earlier.was_followed || before != after
+    }
+
+    /// Returns whether the last commit changed [`Catalog::spans`].
+    pub(crate) fn has_new_spans(&self, earlier: &BTreeMap<TableId, Earlier>) -> bool {
+        earlier.iter().any(|(id, table)| {
+            table.was_followed && !self.follows(*id) || self.has_new_rows(earlier, *id)
+        })
     }
 
     /// Returns the changed objects and their partitions, or all objects if publications or the

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, row};
+use sql_schema::image;
 use sql_schema::store::commit_mark::{self, Reading};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -35,6 +36,8 @@ use crate::transaction::Transaction;
 
 /// The changes that are decoded without yielding.
 const SLICE: usize = 512;
+/// The search for restarts ends after about this many.
+const MAX_RESTARTS: usize = 4_096;
 
 /// A commit whose changes are arriving.
 struct Commit {
@@ -75,7 +78,7 @@ impl Reader {
         self.check_publications().await?;
         let mut feed = self.feed(self.catalog.spans(), from);
         let (mut open, mut old_values) = (None, OldValues::new());
-        // Known changes of the catalog. Reading past one might have to be repeated (R2).
+        // Known restarts (R2). What the feed has read beyond one would be read again.
         let mut stops = VecDeque::new();
         loop {
             let resolved = feed.resolved();
@@ -93,15 +96,39 @@ impl Reader {
                 (Next::Stop, ts) => return self.output.end(ts).await,
                 (Next::Restart, ts) => {
                     feed.restart(self.catalog.spans(), ts);
-                    let of_catalog =
-                        batch.changes.iter().filter(|it| self.catalog.has_key(&it.key));
-                    if stops.is_empty() {
-                        stops.extend(of_catalog.map(|change| Timestamp::from_raw(change.ts)));
+                    if stops.back().is_none_or(|last| *last <= ts) {
+                        self.output.flush().await?;
+                        stops = self.restarts_after(ts, to).await?;
                     }
                 }
             }
             self.output.report(feed.resolved()).await?;
         }
+    }
+
+    /// Returns the next timestamps at which the followed spans change, up to `to` or the present.
+    async fn restarts_after(
+        &self,
+        from: Timestamp,
+        to: Option<Timestamp>,
+    ) -> SqlResult<VecDeque<Timestamp>> {
+        let to = to.unwrap_or_else(|| self.engine.env.clock.now());
+        let mut feed = self.feed(vec![image::descriptor_span(self.engine.database)], from);
+        let (mut catalog, mut changes, mut restarts) = (None, Vec::new(), VecDeque::new());
+        while feed.resolved() < to && restarts.len() < MAX_RESTARTS {
+            let batch = feed.catch_up(to).await.or_sql()?;
+            changes.extend(batch.changes);
+            let whole = changes.partition_point(|change| change.ts <= batch.resolved.raw());
+            for commit in changes[..whole].chunk_by(|a, b| a.ts == b.ts) {
+                let catalog = catalog.get_or_insert_with(|| self.catalog.clone());
+                let earlier = catalog.apply(&self.engine, commit)?;
+                if catalog.has_new_spans(&earlier) {
+                    restarts.push_back(Timestamp::from_raw(commit[0].ts));
+                }
+            }
+            changes.drain(..whole);
+        }
+        Ok(restarts)
     }
 
     fn feed(&self, spans: Vec<Range<Bytes>>, from: Timestamp) -> Feed {
@@ -198,21 +225,11 @@ impl Reader {
         if is_mark {
             commit.marks.extend(change.value.clone().map(|mark| (place.id, mark)));
         }
-        let is_ignored = is_mark || self.has_new_rows(commit, place.id);
+        let is_ignored = is_mark || self.catalog.has_new_rows(&commit.earlier, place.id);
         let source = if is_ignored { None } else { self.source(commit, place.id)? };
         let part = source.map(|source| commit.transaction.begin_part(source, 0));
         commit.table = Some((place.id, part));
         Ok(part)
-    }
-
-    /// Returns whether the feed lacks the primary index of a table that is followed after a commit.
-    fn has_new_rows(&self, commit: &Commit, id: TableId) -> bool {
-        let Some(earlier) = commit.earlier.get(&id).filter(|_| self.catalog.follows(id)) else {
-            return false;
-        };
-        let indexes = [earlier.table.as_ref(), self.catalog.stored_table(id)];
-        let [before, after] = indexes.map(|table| table.map(|table| table.primary_id()));
-        !earlier.was_followed || before != after
     }
 
     fn source(&mut self, commit: &Commit, id: TableId) -> SqlResult<Option<Arc<Source>>> {
@@ -223,12 +240,9 @@ impl Reader {
     /// Completes a commit and sends it.
     async fn finish(&mut self, mut commit: Commit) -> SqlResult<Next> {
         self.apply_descriptors(&mut commit)?;
-        let unread = commit.earlier.keys().filter(|id| self.has_new_rows(&commit, **id));
+        let unread =
+            commit.earlier.keys().filter(|id| self.catalog.has_new_rows(&commit.earlier, **id));
         let mut unread: BTreeSet<TableId> = unread.copied().collect();
-        let has_left = |(id, earlier): (&TableId, &Earlier)| {
-            earlier.was_followed && !self.catalog.follows(*id)
-        };
-        let has_new_spans = !unread.is_empty() || commit.earlier.iter().any(has_left);
         unread.extend(commit.marks.keys());
         for id in unread {
             self.read_table(&mut commit, id).await?;
@@ -249,7 +263,7 @@ impl Reader {
         if earlier.keys().any(|id| self.catalog.has_publications_in(*id)) {
             self.check_publications().await?;
         }
-        Ok(if has_new_spans { Next::Restart } else { Next::Continue })
+        Ok(if self.catalog.has_new_spans(&earlier) { Next::Restart } else { Next::Continue })
     }
 
     /// Reads a table's part of a commit without the feed (R1).

@@ -82,25 +82,29 @@ async fn write_runs_and_range_tombstones_are_single_rows() {
 #[tokio::test(start_paused = true)]
 async fn a_large_transaction_spills_and_keeps_its_messages() {
     let mut world = World::new(
-        "create table t (id int primary key, u int unique deferrable, pad text); create publication p for all tables
-         insert into t select g, g, repeat('x', 6000) from generate_series(1, 3000) g",
+        "create table t (id int primary key, u int unique, pad text); create publication p for all tables
+         insert into t select g, g, repeat('x', 60000) from generate_series(1, 300) g",
     )
     .await;
     // Over 16 MiB, so the feed returns it in parts. Each update waits for the next.
-    world.ok("update t set u = u + 1").await;
+    world.ok("update t set u = -u; update t set u = 1 - u").await;
     world.ok("delete from t where id = 1").await;
     let expected = world.peek(PGOUTPUT).await;
     let updates = super::wire::show(expected.iter().map(|message| &message.data[..]));
     let is_in_order =
         |(line, id): (&String, i32)| line.starts_with(&format!("U t N({id}|{}|", id + 1));
-    assert!(updates[2..].iter().zip((1..=3_000).rev()).all(is_in_order));
-    assert_eq!(updates.len(), 3_006);
+    assert!(updates[2..].iter().zip((1..=300).rev()).all(is_in_order));
+    assert_eq!(updates.len(), 306);
 
     let memory = Memory::new(4 << 20);
     let small = engine(&world.cluster, memory.clone());
     let request = Request { work_mem: 64 << 10, ..world.request(PGOUTPUT) };
     let mut decoder = Decoder::open(&small, request.clone());
-    let Event::Messages(first) = decoder.next().await.unwrap() else { panic!() };
+    let first = loop {
+        if let Event::Messages(first) = decoder.next().await.unwrap() {
+            break first;
+        }
+    };
     assert!(first.len() < 100 && first[0].kind == MessageKind::Begin);
     assert!(memory.temp().used() > 16 << 20);
     drop(decoder);
@@ -117,8 +121,31 @@ async fn a_million_rows_stream_in_bounded_memory() {
     let small = engine(&world.cluster, Memory::new(16 << 20));
     let mut decoder = Decoder::open(&small, world.request(PGOUTPUT));
     let mut count = 0;
-    while let Event::Messages(messages) = decoder.next().await.unwrap() {
-        count += messages.len();
+    loop {
+        match decoder.next().await.unwrap() {
+            Event::Messages(messages) => count += messages.len(),
+            Event::Progress(_) => {}
+            Event::End(_) => break,
+        }
     }
     assert_eq!(count, 1_000_003);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_is_not_read_again_for_each_new_table() {
+    let mut world = World::new(TABLE).await;
+    for table in 0..20 {
+        world.ok(&format!("create table t{table} as select {table}")).await;
+        world.ok("create temp table passing () on commit drop").await;
+    }
+    let last = world.now().await;
+    world.ok("insert into t values (1, 1)").await;
+    let (before, lines) = (world.cluster.sent().len(), world.changes_of("").await);
+    assert_eq!((lines.len(), &*lines[19], &*lines[20]), (21, "I t19 N(19)", "I t N(1|1)"));
+    let reaches_the_end = |batch: &&txn::api::BatchRequest| {
+        let is_of_rows = |request: &txn::api::Request| matches!(&request.kind, Some(txn::api::RequestKind::Changes(asked)) if asked.span.start[0] == sql::row::DATA_PREFIX);
+        batch.requests.iter().any(is_of_rows) && batch.txn.as_ref().unwrap().read_ts >= last.0
+    };
+    let reads = world.cluster.sent()[before..].iter().filter(reaches_the_end).count();
+    assert!((1..=4).contains(&reads), "{reads}");
 }

@@ -176,7 +176,8 @@ async fn collected_history_is_an_error_and_the_oldest_read_suffices() {
     let lost = world.request(PGOUTPUT);
     world.position.confirmed = world.now().await;
     world.ok("delete from t where id = 2").await;
-    world.cluster.keep_since(world.position.oldest_read());
+    // A protection keeps the threshold just below its timestamp.
+    world.cluster.keep_since(world.position.oldest_read().prev().unwrap());
     assert_eq!(world.changes_of("").await, ["D t K(2)"]);
     let mut decoder = Decoder::open(&world.engine, lost);
     for _ in 0..2 {
