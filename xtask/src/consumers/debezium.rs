@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use super::balancer;
 use super::source::{Source, eventually, expect, script};
 use crate::external::install;
 use crate::external::process::{Result, Service, run};
@@ -21,6 +22,7 @@ plugin.name=pgoutput
 publication.name=everything
 publication.autocreate.mode=disabled
 table.include.list=public.accounts,public.transfers
+database.hostname=127.0.0.1
 database.sslmode=require
 converter.schemas.enable=false
 offset.storage.file.filename=offsets
@@ -46,11 +48,9 @@ impl Debezium {
         })?;
         let login = &source.logins[0];
         let (slot, user, password) = (format!("{}_dbz", login.user), &login.user, &login.password);
-        // The connector appends the port to the host name, so this makes a list for the driver.
-        let others = source.logins[1..].iter().map(|it| format!("127.0.0.1:{},", it.port));
-        let (hosts, port) = (others.collect::<String>() + "127.0.0.1", login.port);
+        let port = balancer::start(source.logins.iter().rev().map(|it| it.port).collect())?;
         let properties = format!(
-            "{PROPERTIES}slot.name={slot}\ndatabase.hostname={hosts}\ndatabase.port={port}\n\
+            "{PROPERTIES}slot.name={slot}\ndatabase.port={port}\n\
              database.dbname={user}\ndatabase.user={user}\ndatabase.password={password}\n"
         );
         fs::write(source.directory.join("debezium.properties"), properties)?;

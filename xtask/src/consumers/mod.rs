@@ -1,7 +1,12 @@
 //! `cargo xtask consumers`: streams changes from three nodes to real consumers.
 
-#![expect(clippy::disallowed_methods, reason = "consumers use real files, threads and time")]
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "consumers use real files, sockets, threads and time"
+)]
 
+mod balancer;
 mod source;
 
 mod debezium;

@@ -14,6 +14,8 @@ use crate::external::servers::{Login, Server, default_binary};
 /// The time between two faults.
 const FAULT_INTERVAL: Duration = Duration::from_secs(10);
 const DOWNTIME: Duration = Duration::from_secs(5);
+/// How much longer a scenario may run until each consumer has met a fault.
+const OVERTIME: Duration = Duration::from_secs(600);
 /// A process ID divided by this is its node's ID.
 const PID_BLOCK: u32 = 1 << 20;
 
@@ -94,7 +96,14 @@ impl Scenario {
         slots.extend(debezium.iter().map(|it| it.slot.clone()));
         let (began, before) = (Instant::now(), self.progress(source)?);
         let (mut kills, mut fault_at) = (0, began + FAULT_INTERVAL);
-        while began.elapsed() < self.duration {
+        let least_kills = if self.has_faults { slots.len() } else { 0 };
+        while began.elapsed() < self.duration
+            || kills < least_kills
+            || debezium.as_ref().is_some_and(|it| it.halts() == 0)
+        {
+            if began.elapsed() > self.duration + OVERTIME {
+                return Err("a consumer has not streamed long enough to meet its faults".into());
+            }
             debezium.iter_mut().try_for_each(Debezium::revive)?;
             // Without an owner, the slot is still recovering from the last fault.
             if self.has_faults
@@ -110,11 +119,6 @@ impl Scenario {
         let after = self.progress(source)?;
         if before.iter().zip(&after).any(|(before, after)| before >= after) {
             return Err("a workload has committed nothing".into());
-        }
-        if self.has_faults && kills < slots.len()
-            || debezium.as_ref().is_some_and(|it| it.halts() == 0)
-        {
-            return Err("too few faults have happened: raise --seconds".into());
         }
         Ok((subscribers, debezium, vec![format!("{kills} kills")]))
     }
