@@ -108,10 +108,12 @@ async fn any_node_peeks_consumes_and_advances() {
 async fn bad_calls_are_refused_and_consume_nothing() {
     let node = engine(&LocalCluster::new());
     let mut session = with_slot(&node).await;
-    ok(&mut session, "insert into t select generate_series(1, 2000)").await;
+    ok(&mut session, "create table big as select repeat('x', 100000) from generate_series(1, 20)")
+        .await;
     ok(&mut session, "select pg_create_logical_replication_slot('p', plugin => 'pgoutput')").await;
     ok(&mut session, "set cluster setting max_replication_slots = 2").await;
     ok(&mut session, "set work_mem = '64kB'").await;
+    node.memory.set_limit(1 << 20);
     for (call, expected) in [
         ("pg_create_logical_replication_slot('s', 'pgoutput')", "42710"),
         ("pg_create_logical_replication_slot('S', 'pgoutput')", "42602"),
@@ -130,9 +132,18 @@ async fn bad_calls_are_refused_and_consume_nothing() {
     ] {
         assert_eq!(state(&mut session, &format!("select * from {call}")).await, expected, "{call}");
     }
-    ok(&mut session, "reset work_mem").await;
-    assert_eq!(first(&mut session, PEEK).await, "2002");
+    node.memory.set_limit(sql::memory::DEFAULT_NODE_BYTES);
+    assert_eq!(first(&mut session, PEEK).await, "22");
     assert_eq!(first(&mut session, "show max_replication_slots").await, "2");
+}
+
+/// Debezium reads the labels of every type in that category when it starts.
+#[tokio::test(start_paused = true)]
+async fn only_real_enums_have_the_enum_category() {
+    let mut session = new_session();
+    ok(&mut session, "create type mood as enum ('ok')").await;
+    let enums = "select typname from pg_type where typcategory = 'E'";
+    assert_eq!(rows(&mut session, enums).await, ["mood"]);
 }
 
 #[tokio::test(start_paused = true)]

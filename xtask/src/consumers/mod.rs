@@ -33,16 +33,20 @@ const CHECKS: &[(&str, Check)] = &[
     ("postgres15", |cluster, source, options| calm(&[15], false, options).run(cluster, source)),
     ("postgres18", |cluster, source, options| calm(&[18], false, options).run(cluster, source)),
     ("debezium", |cluster, source, options| calm(&[], true, options).run(cluster, source)),
-    ("faults", |cluster, source, options| {
-        let (tpcc_scale, has_faults) = (Some(options.scale), true);
-        Scenario { tpcc_scale, has_faults, ..calm(&[15], true, options) }.run(cluster, source)
-    }),
+    ("faults", |cluster, source, options| faulty(&[15], false, options).run(cluster, source)),
+    ("faults_debezium", |cluster, source, options| faulty(&[], true, options).run(cluster, source)),
 ];
 
 /// Returns the bank workload without faults.
 fn calm(subscribers: &'static [u32], has_debezium: bool, options: &Options) -> Scenario {
     let duration = options.duration;
     Scenario { subscribers, has_debezium, tpcc_scale: None, has_faults: false, duration }
+}
+
+/// Returns the bank workload and TPC-C with faults.
+fn faulty(subscribers: &'static [u32], has_debezium: bool, options: &Options) -> Scenario {
+    let tpcc_scale = Some(options.scale);
+    Scenario { tpcc_scale, has_faults: true, ..calm(subscribers, has_debezium, options) }
 }
 
 /// The arguments of `cargo xtask consumers`.
@@ -87,7 +91,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let began = Instant::now();
         let outcome = Source::create(&cluster, name, &directory)
             .and_then(|source| check(&mut cluster, &source, options));
-        print!("{name:<12}{:>6.1} s  ", began.elapsed().as_secs_f64());
+        print!("{name:<16}{:>6.1} s  ", began.elapsed().as_secs_f64());
         match outcome {
             Ok(summary) => println!("ok: {summary}"),
             Err(error) => {
