@@ -13,6 +13,7 @@ mod acquire;
 mod browse;
 mod by_key;
 mod children;
+pub mod commit_mark;
 mod dependents;
 mod epoch;
 mod fork;
@@ -819,6 +820,7 @@ impl TxnCatalog {
             }
         }
         if self.is_changing() || !self.role_changes.named.is_empty() {
+            Box::pin(self.finish_commit_marks(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }
