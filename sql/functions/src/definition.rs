@@ -172,6 +172,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3778, "pg_tablespace_location", &[OID], TEXT, tablespace_location).stable(),
     scalar(3842, "pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, is_updatable).stable(),
     scalar(3843, "pg_column_is_updatable", &[REGCLASS, INT2, BOOL], BOOL, is_column_updatable).stable(),
-    set(6119, "pg_get_publication_tables", &[TEXT], RECORD, publication::tables, &["relid", "attrs", "qual"]).columns(&[SqlType::Oid, SqlType::Int2Vector, SqlType::PgNodeTree]).variadic().stable(),
+    set(6119, "pg_get_publication_tables", &[TEXT_ARRAY], RECORD, publication::tables, &["relid", "attrs", "qual"]).columns(&[SqlType::Oid, SqlType::Int2Vector, SqlType::PgNodeTree]).variadic().stable(),
     scalar(6120, "pg_get_replica_identity_index", &[REGCLASS], REGCLASS, replica_identity).stable(),
 ];

@@ -31,7 +31,10 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
         Keyword::VALUES,
     ];
     let first = tokens.iter().find(|token| token.token != Token::LParen);
-    if !word(first).is_some_and(|first| reads.contains(&first)) {
+    let is_publication = matches!(tokens.get(1).map(|token| &token.token),
+        Some(Token::Word(word)) if word.value.eq_ignore_ascii_case("publication"))
+        && word(first) == Some(Keyword::CREATE);
+    if is_publication || !word(first).is_some_and(|first| reads.contains(&first)) {
         return;
     }
     let is_name = |token: Option<&TokenWithSpan>| {

@@ -37,3 +37,4 @@ create sequence shared.my_counter;
 reset role;
 create cast (mood as bigint) with inout;
 create text search configuration words (copy = english);
+create publication sent for table secret;

@@ -53,6 +53,7 @@ create trigger t before insert on visible for each row execute function pass()
 create or replace trigger guard before insert on secret for each row execute function pass()
 create policy p on secret using (true)
 create statistics s on id, n from secret
+create publication p for table secret
 create cast (mood as int) with inout
 create text search configuration t (copy = english)
 create role r
@@ -90,6 +91,8 @@ alter domain amount rename to t
 alter collation plain owner to guest
 alter extension citext update
 alter statistics spread rename to t
+alter publication sent add table shared.mine
+alter publication sent owner to guest
 alter text search configuration words rename to t
 alter text search configuration words drop mapping for word
 alter schema closed rename to t
@@ -137,6 +140,7 @@ drop function shared.one()
 drop trigger guard on secret
 drop policy everyone on secret
 drop statistics spread
+drop publication sent
 drop cast (mood as bigint)
 drop text search configuration words
 drop schema closed

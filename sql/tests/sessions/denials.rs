@@ -19,12 +19,13 @@ const USE_ALL: &str = "begin;
     grant select on secret, visible, shown, kept, counter to spare;
     grant execute on function shared.one() to spare;
     grant usage on schema closed, shared to spare; grant usage on type mood to spare;
+    alter publication sent set (publish = 'insert');
     create table twin (like secret including statistics);
     alter role staff createdb; alter role boss createdb; alter role spare createdb";
 
 /// Needs the strongest lock on every object.
 const CHANGE_ALL: &str = "begin;
-    lock shared.mine, shared.my_whole; drop statistics spread;
+    lock shared.mine, shared.my_whole; drop statistics spread; drop publication sent;
     drop cast (mood as bigint); drop text search configuration words;
     drop table secret, visible, whole cascade; drop sequence counter; drop type mood, pair;
     drop domain amount; drop collation plain; drop extension citext;

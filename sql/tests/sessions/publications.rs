@@ -95,7 +95,7 @@ async fn publications_survive_a_copy_and_a_restore() {
     for (engine, database) in [(&old, "copy"), (&new, "shop")] {
         let mut client = session_in(engine, database).await;
         let tables = rows(&mut client, "select * from pg_publication_tables order by 1").await;
-        assert_eq!(tables, ["p,public,t,{id,b},(a > 0)", "q,s,u,{a},NULL"]);
+        assert_eq!(tables, ["p,public,t,{id,b},(a > 0)", "q,s,u,{a},"]);
         let own = "select pubowner::regrole, obj_description(oid, 'pg_publication')
             from pg_publication where pubname = 'p'";
         assert_eq!(first(&mut client, own).await, "ann,kept");
@@ -151,7 +151,8 @@ async fn table_at(
     name: &str,
     ts: Timestamp,
 ) -> Option<Arc<TableDescriptor>> {
-    let all = descriptors_of(&mut snapshot(&db(cluster), ts), DatabaseId::FIRST).await.unwrap();
+    let all =
+        descriptors_of(&mut snapshot(&db(cluster), ts), DatabaseId::FIRST).await.expect("reads");
     all.into_iter().find(|it| it.name == name)?.into_relation()
 }
 
@@ -203,15 +204,17 @@ async fn decoded(setup: &str, transaction: &str) -> String {
     ok(&mut client, setup).await;
     let start = cluster.env.clock.now();
     ok(&mut client, transaction).await;
-    let place = table_at(&cluster, "t", start).await.unwrap().place();
-    let mut feed = db.subscribe(row::table_span(place), start, FeedOptions::default());
-    let changes = feed.catch_up(cluster.env.clock.now()).await.unwrap().changes;
+    let place = table_at(&cluster, "t", start).await.expect("reads").place();
+    let spans = vec![commit_mark::span(place.database), row::table_span(place)];
+    let mut feed = db.subscribe_spans(spans, start, FeedOptions::default());
+    let changes = feed.catch_up(cluster.env.clock.now()).await.expect("reads").changes;
     let mark = changes.iter().find(|change| change.key == commit_mark::key(place));
     let Some(mark) = mark else { return "no mark".into() };
     let at = Timestamp::from_raw(mark.ts);
-    let before = at.prev().unwrap();
+    let before = at.prev().expect("reads");
     let (old, new) = (table_at(&cluster, "t", before).await, table_at(&cluster, "t", at).await);
-    let commit = commit_mark::interpret(old.as_ref(), new.as_ref(), mark.value.as_deref()).unwrap();
+    let commit =
+        commit_mark::interpret(old.as_ref(), new.as_ref(), mark.value.as_deref()).expect("reads");
     let mut words = Vec::new();
     for truncation in &commit.truncations {
         let cascade = if truncation.cascade { "+cascade" } else { "" };
@@ -223,7 +226,7 @@ async fn decoded(setup: &str, transaction: &str) -> String {
     for part in &commit.parts {
         let (table, span) = (&part.table, row::index_span(place, part.table.primary_id()));
         let shown = |value: Option<&[u8]>| {
-            let values = value.map(|value| row::decode_row(table, value).unwrap());
+            let values = value.map(|value| row::decode_row(table, value).expect("reads"));
             let all = values.iter().flatten().zip(&table.columns).filter(|(_, it)| !it.hidden);
             all.map(|(value, it)| value.to_text(it.ty, &TextFormat::UTC))
                 .collect::<Vec<_>>()
@@ -232,13 +235,13 @@ async fn decoded(setup: &str, transaction: &str) -> String {
         match part.reading {
             Reading::Nothing => {}
             Reading::AllRows => {
-                let rows = snapshot(&db, at).scan(span.start, span.end, 99).await.unwrap();
+                let rows = snapshot(&db, at).scan(span.start, span.end, 99).await.expect("reads");
                 words.extend(rows.iter().map(|row| format!(">{}", shown(Some(&row.value)))));
             }
             Reading::Changes => {
                 for change in changes.iter().filter(|it| it.ts == mark.ts && span.contains(&it.key))
                 {
-                    let old = snapshot(&db, before).get(change.key.clone()).await.unwrap();
+                    let old = snapshot(&db, before).get(change.key.clone()).await.expect("reads");
                     words.push(format!(
                         "{}>{}",
                         shown(old.as_deref()),
@@ -304,4 +307,20 @@ async fn no_mark_is_written_before_the_upgrade_is_finalized() {
     let now = cluster.env.clock.now();
     let key = commit_mark::key(table_at(&cluster, "t", now).await.unwrap().place());
     assert_eq!(snapshot(&db(&cluster), now).get(key).await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mark_is_a_system_key_that_goes_with_its_table() {
+    let cluster = LocalCluster::new();
+    let (mut root, span) = (session(&engine(&cluster)), commit_mark::span(DatabaseId::FIRST));
+    // A nearly full disk accepts no other keys, and TRUNCATE must work there.
+    assert_eq!(span.start[0], kv::range::bootstrap::SYSTEM_PREFIX);
+    ok(&mut root, "create table t (a int); create table u (a int)").await;
+    for (text, marks) in [("truncate t", 1), ("truncate u; drop table u", 1), ("drop table t", 0)] {
+        ok(&mut root, text).await;
+        pause(5_000).await;
+        let mut txn = snapshot(&db(&cluster), cluster.env.clock.now());
+        let found = txn.scan(span.start.clone(), span.end.clone(), 9).await.unwrap();
+        assert_eq!(found.len(), marks, "{text}");
+    }
 }

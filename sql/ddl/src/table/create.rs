@@ -131,7 +131,7 @@ pub(crate) async fn create_table(
 
 /// Fails with 42701 for `tableoid`. A column may hide the other system columns, because
 /// applications of earlier releases have columns with their names.
-pub(crate) fn check_not_system_column(name: &str) -> SqlResult<()> {
+pub(super) fn check_not_system_column(name: &str) -> SqlResult<()> {
     if name != "tableoid" {
         return Ok(());
     }

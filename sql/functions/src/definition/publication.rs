@@ -5,14 +5,13 @@ use sql_catalog::published::{PublishedTable, publications, tables_of};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use crate::signature::text;
+use crate::signature::{array, optional_text};
 use crate::{EvalContext, SetRows};
 
 /// Has the columns of PostgreSQL 15, and takes several names as later versions do.
 pub(super) fn tables(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let (all, mut named) = (publications(ctx.catalog)?, Vec::new());
-    for at in 0..args.len() {
-        let name = text(args, at)?;
+    for name in array(args, 0)?.iter().filter_map(optional_text) {
         named.push(all.iter().find(|it| it.name == name).cloned().ok_or_else(|| {
             SqlError::new(
                 SqlState::UNDEFINED_OBJECT,

@@ -2,8 +2,8 @@
 //!
 //! The row changes alone cannot: TRUNCATE of a small table deletes each row as DELETE does, and a
 //! load, a TRUNCATE and a rewrite of a large table all replace its primary index. The transaction
-//! therefore writes one more key in the table's span. Each version of that key describes only the
-//! commit that wrote it.
+//! therefore writes one more key. Each version of that key describes only the commit that wrote it.
+//! It lies in the catalog, because TRUNCATE must work when a full disk accepts only system keys.
 //!
 //! - M1. The mark is one of the transaction's writes, so every kind of rollback restores it.
 //! - M2. A replaced primary index keeps the transaction's writes until after the commit, and the
@@ -12,24 +12,36 @@
 //! - M3. A rewrite in place mixes its rows with such writes. If there are any, the mark asks the
 //!   reader to send the table again. DDL avoids this for published tables.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::database::QualifiedTableId;
-use sql_catalog::descriptor::{IndexId, TableDescriptor, TableId};
-use sql_rows::{OrSql, row};
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult};
 use txn::db::Txn;
 
-use crate::codec;
+use crate::{codec, keys};
 
-/// No index has this ID.
-const MARK_INDEX: IndexId = IndexId(0);
+/// Marks are stored like the links of a table with this ID, which no table has. Backups omit links.
+const NO_TABLE: TableId = TableId(0);
 
-/// Returns the key of a table's mark. It sorts before the table's rows.
+/// Returns the key of a table's mark. It sorts after all descriptors, and before all rows.
 pub fn key(table: QualifiedTableId) -> Bytes {
-    row::index_prefix(table, MARK_INDEX).into()
+    keys::viewed(table.database, NO_TABLE, table.id)
+}
+
+/// Returns the span of a database's marks.
+pub fn span(database: DatabaseId) -> Range<Bytes> {
+    let (start, end) = keys::all_viewed(database, NO_TABLE);
+    start..end
+}
+
+/// Returns the table of a key in [`span`].
+pub fn table_of(key: &[u8]) -> Option<TableId> {
+    keys::viewed_in(key)
 }
 
 /// One TRUNCATE statement.

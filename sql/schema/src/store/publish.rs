@@ -1,6 +1,7 @@
 //! Publishes staged indexes (`staging`) in a transaction, and records such steps for logical
 //! decoding (`commit_mark`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
@@ -22,6 +23,8 @@ pub struct Staged {
     /// Finished loads, each with the timestamp at which all its rows are visible.
     pub loads: Vec<(Arc<Staging>, Timestamp)>,
     published: Vec<Arc<Staging>>,
+    /// The tables whose commit marks the transaction may have written.
+    marked: BTreeSet<TableId>,
 }
 
 impl TxnCatalog {
@@ -93,6 +96,7 @@ impl TxnCatalog {
         if !self.needs_commit_mark(txn, table) {
             return Ok(());
         }
+        self.staged.marked.insert(table.id);
         commit_mark::record(txn, table, step).await
     }
 
@@ -106,14 +110,23 @@ impl TxnCatalog {
     /// Corrects the marks of tables that were rewritten in place and also written (M3 of
     /// `commit_mark`).
     pub(super) async fn finish_commit_marks(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        if !txn.version().is_active(Gate::LogicalReplication) {
-            return Ok(());
-        }
-        for &id in self.changing.difference(&self.created) {
-            if self.statistics.is_written(id) {
-                commit_mark::send_again(txn, self.place(id)).await?;
-            }
+        for &id in self.staged.marked.iter().filter(|id| self.statistics.is_written(**id)) {
+            commit_mark::send_again(txn, self.place(id)).await?;
         }
         Ok(())
+    }
+
+    /// Deletes the mark of a table that the transaction drops.
+    pub(super) fn drop_commit_mark(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+        let key = commit_mark::key(self.place(id));
+        if self.staged.marked.contains(&id) {
+            // The transaction's own mark must be a part of its commit.
+            return self.schedule_deletion(txn, key.to_vec());
+        }
+        // Another node may learn of the new cluster version first, so ask what may be read.
+        match txn.version().check_readable(Gate::LogicalReplication) {
+            Ok(()) => txn.delete(key).or_sql(),
+            Err(_) => Ok(()),
+        }
     }
 }

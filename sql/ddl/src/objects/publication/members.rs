@@ -9,13 +9,12 @@ use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::row_filter;
+use super::row_filter::{self, SYSTEM_COLUMNS};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
 use crate::errors::{duplicate_object, invalid_value, no_schema, syntax_error, undefined_object};
 use crate::publications;
-use crate::table::create::check_not_system_column;
 
 const VIA_ROOT: &str = "publish_via_partition_root";
 
@@ -281,10 +280,11 @@ fn column_list(table: &TableDescriptor, names: &[String]) -> SqlResult<Vec<Colum
             let text = format!("cannot use {kind} column \"{name}\" in publication column list");
             SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text)
         };
-        let column = column(table, name).map_err(|error| match check_not_system_column(name) {
-            Ok(()) => error,
-            Err(_) => refused("system"),
-        })?;
+        let column =
+            column(table, name).map_err(|error| match SYSTEM_COLUMNS.contains(&name.as_str()) {
+                true => refused("system"),
+                false => error,
+            })?;
         if column.generated.is_some() {
             return Err(refused("generated"));
         }

@@ -17,6 +17,8 @@ use crate::columns::columns_in;
 use crate::definition;
 use crate::errors::not_supported;
 
+pub(super) const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
+
 const OTHER: &str = "Only columns, constants, built-in operators, built-in data types, built-in collations, and immutable built-in functions are allowed.";
 const FUNCTIONS: &str = "User-defined or built-in mutable functions are not allowed.";
 const TYPES: &str = "User-defined types are not allowed.";
@@ -51,7 +53,7 @@ pub(super) async fn bind(
         sql_parse::mentions_column(&text, name)
             && table.columns.iter().all(|column| column.hidden || column.name != *name)
     };
-    if ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"].iter().any(is_system) {
+    if SYSTEM_COLUMNS.iter().any(is_system) {
         return Err(invalid("System columns are not allowed."));
     }
     let bound = definition::bind_new(cx, &text, Usage::Check(table)).await.map_err(reworded)?;
