@@ -51,6 +51,7 @@ mod programs;
 mod publications;
 mod pushdown;
 mod renames;
+mod replication;
 mod reported_version;
 mod roles;
 mod row_addresses;
