@@ -5,11 +5,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_rows::OrSql;
-use sql_rows::pages::snapshot;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::Db;
+use txn::db::{Db, TxnOptions};
 use txn::feed::Change;
+use txn::rows::RowsBuilder;
 
 const FIRST_KEYS: usize = 16;
 const MAX_KEYS: usize = 1_024;
@@ -62,14 +62,21 @@ impl OldValues {
         let mut by_key: Vec<usize> = (0..chunk.len()).collect();
         by_key.sort_by_key(|at| &chunk[*at].key);
         let versions = || by_key.chunk_by(|a, b| chunk[*a].key == chunk[*b].key);
-        let keys: Vec<Bytes> = versions().map(|of_key| chunk[of_key[0]].key.clone()).collect();
-        let stored = snapshot(db, Timestamp::from_raw(ts - 1)).get_many(&keys).await.or_sql()?;
+        let mut keys = RowsBuilder::default();
+        versions().for_each(|of_key| keys.push(&chunk[of_key[0]].key, &[]));
+        let count = keys.len();
+        // Unlike a historical transaction, this one reads a local leaseholder without requests.
+        let mut txn = db.begin(TxnOptions::default());
+        txn.import_snapshot(Timestamp::from_raw(ts - 1)).await.or_sql()?;
+        let stored = txn.fetch_rows(keys.finish()).await.or_sql()?;
 
-        let bytes: usize = stored.iter().flatten().map(Bytes::len).sum();
-        let fitting = READ_BYTES * keys.len() / bytes.max(1);
+        let fitting = READ_BYTES * count / stored.bytes().max(1);
         self.limit = fitting.clamp(1, MAX_KEYS).min(self.limit * 4);
         self.values = vec![None; chunk.len()];
-        for (of_key, mut previous) in versions().zip(stored) {
+        let mut stored = stored.to_vec().into_iter().peekable();
+        for of_key in versions() {
+            let row = stored.next_if(|row| row.key == chunk[of_key[0]].key);
+            let mut previous = row.map(|row| row.value);
             for at in of_key {
                 self.values[*at] = std::mem::replace(&mut previous, chunk[*at].value.clone());
             }

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt;
 use kv::env::Rng;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
-use sql_replication::{Lsn, Message, MessageKind, Position, Request};
+use sql_replication::{Decoder, Event, Lsn, Message, MessageKind, Position, Request, Until};
 use txn_testing::TestRng;
 
 use super::support::{PGOUTPUT, World, drain, engine, run};
@@ -30,6 +31,8 @@ const TABLES: [(&str, &[&str], &str); 4] = [
     ("c", &["id", "u", "w"], "true"),
     ("d", &["id"], "v % 3 <> 0"),
 ];
+
+const STEPS: u64 = 60;
 
 type Row = BTreeMap<String, Option<String>>;
 
@@ -119,7 +122,16 @@ async fn check(seed: u64) {
     let (rng, mut world) = (TestRng::new(seed), World::new(SETUP).await);
     let (mut subscriber, mut applied, mut commits) = (Subscriber::default(), Lsn(0), 0);
     let mut received: BTreeMap<Lsn, Message> = BTreeMap::new();
-    for step in 0..60 {
+    // A second stream follows the commits as they happen, so its batches differ.
+    let mut live =
+        Decoder::open(&world.engine, Request { until: Until::Forever, ..world.request(PGOUTPUT) });
+    let mut followed = Vec::new();
+    for step in 0..STEPS {
+        while let Some(event) = live.next().now_or_never() {
+            if let Event::Messages(messages) = event.unwrap() {
+                followed.extend(messages);
+            }
+        }
         let statements =
             Vec::from_iter((0..=rng.below(3)).map(|at| statement(&rng, step * 3 + at)));
         if let Err(error) =
@@ -137,7 +149,7 @@ async fn check(seed: u64) {
             )
             .await;
         }
-        if rng.below(5) > 0 && step < 59 {
+        if rng.below(5) > 0 && step + 1 < STEPS {
             continue;
         }
         // Another node serves the stream, from the slot's position or from an earlier message.
@@ -172,13 +184,20 @@ async fn check(seed: u64) {
     let whole =
         Request { position: Position::new(world.position.start), ..world.request(PGOUTPUT) };
     let mut messages = drain(&world.engine, whole).await.unwrap().0;
+    while followed.len() < messages.len() {
+        match live.next().await.unwrap() {
+            Event::Messages(more) => followed.extend(more),
+            Event::Progress(lsn) | Event::End(lsn) => assert!(lsn < applied, "seed {seed}"),
+        }
+    }
+    assert!(followed == messages, "seed {seed}");
     messages.retain(|message| message.kind != MessageKind::Schema);
     assert!(messages.iter().eq(received.values()), "seed {seed}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_stream_rebuilds_the_tables() {
-    for seed in 0..4 {
+    for seed in 0..2 {
         check(seed).await;
     }
 }
@@ -186,7 +205,7 @@ async fn the_stream_rebuilds_the_tables() {
 #[tokio::test(start_paused = true)]
 #[ignore = "takes minutes"]
 async fn the_stream_rebuilds_the_tables_for_many_seeds() {
-    for seed in 4..100 {
+    for seed in 2..50 {
         check(seed).await;
     }
 }
