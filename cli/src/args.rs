@@ -57,6 +57,7 @@ impl Args {
             | Command::Import(_)
             | Command::Init(_)
             | Command::Generate(_)
+            | Command::Migrate(_)
             | Command::MigrateStore(_)
             | Command::Node(_)
             | Command::Recover(_)
@@ -87,6 +88,8 @@ pub(crate) enum Command {
     Import(crate::transfer::options::Import),
     /// Write a table or a query's result to a CSV or Parquet file.
     Export(crate::transfer::options::Export),
+    /// Move a live PostgreSQL database into Meridian.
+    Migrate(crate::migrate::options::Options),
     /// Create, restore, list, verify and expire backups.
     #[command(subcommand)]
     Backup(Backup),
@@ -584,7 +587,7 @@ fn parse_bytes(text: &str, min: usize) -> Result<usize, String> {
 }
 
 /// A duration of one or more parts: `5m`, `1.5h`, `1h30m`.
-fn parse_duration(mut text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(mut text: &str) -> Result<Duration, String> {
     let mut total = 0_u64;
     loop {
         let (millis, rest) = quantity(text, |unit| match unit {

@@ -15,6 +15,7 @@ mod client;
 mod command;
 mod config;
 mod logging;
+mod migrate;
 mod shell;
 mod transfer;
 mod workload;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         Command::Init(init) => command::init::run(&runtime, init),
         Command::Node(node) => command::node::run(&runtime, node),
         Command::Recover(args) => command::recover::run(&runtime, args),
+        Command::Migrate(options) => migrate::run(&runtime, &options),
         Command::MigrateStore(args) => command::migrate_store::run(&runtime, &args),
         Command::Generate(generate) => command::generate::run(generate),
         Command::Workload(command) => workload::run(&runtime, command),

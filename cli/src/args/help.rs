@@ -35,6 +35,13 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("node", &["status --certs-dir n1/certs", "token --single-use --ttl 1h --certs-dir n1/certs"]),
     ("cert", &["create-client app --certs-dir n1/certs --out app-certs"]),
     ("sql", &["--certs-dir n1/certs", "--url postgresql://app@db1:26257/shop -e 'SELECT 1'"]),
+    (
+        "migrate",
+        &[
+            "--from postgresql://admin@old/shop --to postgresql://root@db1:26257/shop --check",
+            "--from postgresql://admin@old/shop --to postgresql://root@db1:26257/shop --cutover",
+        ],
+    ),
 ];
 
 /// Returns the command as `--help` shows it. Parsing is unchanged.

@@ -1,6 +1,9 @@
 //! Connection settings. Each comes from the URL, else from its `PG*` variable, else a default.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fmt;
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -185,7 +188,22 @@ impl Config {
         self.retarget(target.each_ref().map(Option::as_deref))
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    /// Returns the variables that make a libpq program connect to the first server with these
+    /// settings. Unlike arguments, they are hidden from other users.
+    pub(crate) fn environment(&self) -> BTreeMap<&'static str, OsString> {
+        let given = VARIABLES.iter().filter_map(|(name, key)| Some((*key, self.get(name)?.into())));
+        let mut all: BTreeMap<_, OsString> = given.collect();
+        all.extend([("PGUSER", self.user().into()), ("PGDATABASE", self.database().into())]);
+        all.remove("PGHOSTADDR");
+        if let Some(Server { host, address, port }) = self.servers.first() {
+            all.extend([("PGHOST", host.into()), ("PGPORT", port.to_string().into())]);
+            all.extend((address != host).then(|| ("PGHOSTADDR", address.into())));
+        }
+        all.extend(self.known_password.clone().map(|it| ("PGPASSWORD", OsString::from_vec(it))));
+        all
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.parameters.get(name).map(String::as_str)
     }
 

@@ -6,6 +6,7 @@ mod connect;
 mod connection_string;
 mod password;
 mod prepared;
+mod streaming;
 mod tls;
 
 use std::net::SocketAddr;
@@ -288,12 +289,17 @@ impl Client {
             if let Some(message) = Message::parse(&mut self.input)? {
                 return Ok(message);
             }
-            self.input.reserve(16 << 10);
-            match self.stream.read_buf(&mut self.input).await {
-                Ok(1..) => {}
-                Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => bail!(error),
-                _ => bail!("the server has closed the connection"),
-            }
+            self.fill().await?;
+        }
+    }
+
+    /// Waits for more input.
+    async fn fill(&mut self) -> anyhow::Result<()> {
+        self.input.reserve(16 << 10);
+        match self.stream.read_buf(&mut self.input).await {
+            Ok(1..) => Ok(()),
+            Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => bail!(error),
+            _ => bail!("the server has closed the connection"),
         }
     }
 }

@@ -41,7 +41,7 @@ fn isolation_line(level: &str) -> String {
 }
 
 /// Completes on SIGTERM or Ctrl-C.
-async fn shutdown_signal() -> anyhow::Result<()> {
+pub(crate) async fn shutdown_signal() -> anyhow::Result<()> {
     tokio::select! {
         biased;
         ended = terminated() => ended,

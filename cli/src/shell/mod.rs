@@ -23,7 +23,7 @@ mod progress;
 mod pset;
 mod reconnect;
 mod source;
-mod split;
+pub(crate) mod split;
 mod statement;
 mod typed_data;
 mod variables;

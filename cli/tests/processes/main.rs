@@ -39,6 +39,7 @@ mod large;
 mod links;
 mod locks;
 mod metrics;
+mod migrate;
 mod migrate_store;
 mod postgres_version;
 mod private;

@@ -1,0 +1,203 @@
+//! Verifies the copy, and moves the writes from the source to Meridian.
+//!
+//! All rows are compared while applications still write. The pause then compares only what has
+//! changed since, so its length does not grow with the database. One commit in the target decides
+//! the cutover. Before it, any failure lets the source write again.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+
+use super::follow::{Follower, Touched};
+use super::migration::Migration;
+use super::slot::{self, Snapshot};
+use super::state::{FINAL, IDENTITIES, Phase};
+use super::text::print;
+use super::{copy, fallback, large_objects, read_only, rows, unlogged};
+
+/// Writes stop once catching up takes no longer than this.
+const CAUGHT_UP: Duration = Duration::from_millis(500);
+/// After this many rounds of catching up, twice that time has to do for each further one.
+const QUICK_ROUNDS: u32 = 5;
+/// How many rounds may take longer than the one before.
+const MAX_SETBACKS: u32 = 10;
+
+/// How often one command tries to cut over.
+const MAX_CUTOVERS: u32 = 5;
+
+/// Returns a follower that is close to the source's present.
+async fn catch_up(
+    migration: &mut Migration<'_>,
+    touched: Option<Touched>,
+) -> anyhow::Result<Follower> {
+    let mut follower = Follower::start(migration).await?;
+    follower.touched = touched;
+    let (mut rounds, mut setbacks, mut last) = (0, 0, Duration::MAX);
+    loop {
+        let (start, goal) = (Instant::now(), slot::mark(&mut migration.source).await?);
+        follower.reach(migration, goal).await?;
+        let time = start.elapsed();
+        if time <= CAUGHT_UP * (1 + rounds / QUICK_ROUNDS).min(4) {
+            return Ok(follower);
+        }
+        (rounds, setbacks, last) = (rounds + 1, setbacks + u32::from(time >= last), time);
+        ensure!(
+            setbacks < MAX_SETBACKS,
+            "the source changes faster than Meridian applies the changes. Resume at a quieter time"
+        );
+    }
+}
+
+/// Copies what the stream does not carry.
+async fn copy_unlogged(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, tables, .. } = migration;
+    unlogged::copy_tables(source, target, tables, Some(state)).await?;
+    large_objects::copy(source, target, Some(state)).await?;
+    unlogged::copy_sequences(source, target).await
+}
+
+/// Compares all tables at one position, and brings everything else up to date. Returns the tables
+/// that were truncated before they could be compared.
+pub(super) async fn verify(migration: &mut Migration<'_>) -> anyhow::Result<Touched> {
+    eprintln!("Catching up with the source.");
+    let mut follower = catch_up(migration, None).await?;
+    let snapshot = Snapshot::take(&migration.job.source).await?;
+    follower.reach(migration, snapshot.position).await?;
+    // The target stays at this position. An unread stream would keep the source from shutting down.
+    drop(follower);
+    migration.ensure_same_schema().await?;
+    eprintln!("Verifying the tables at position {}.", snapshot.position);
+    let Migration { source, target, tables, .. } = migration;
+    let mut skipped = Touched::new();
+    for (at, table) in tables.iter().enumerate().filter(|(_, table)| table.is_logged) {
+        if snapshot.open(source, table).await? {
+            let checksum = rows::verify(source, target, table, None).await?;
+            source.run("COMMIT").await?;
+            eprintln!("Verified {}: {checksum}", table.shown());
+        } else {
+            eprintln!("{} has just been truncated. The cutover verifies it.", table.shown());
+            skipped.insert(at, None);
+        }
+    }
+    drop(snapshot);
+    copy::carry_roles(migration).await?;
+    copy_unlogged(migration).await?;
+    let views = unlogged::materialized_views(&mut migration.source).await?;
+    unlogged::refresh(&mut migration.target, &views).await?;
+    Ok(skipped)
+}
+
+/// Cuts over, and returns when the writes stopped.
+pub(super) async fn run(migration: &mut Migration<'_>) -> anyhow::Result<Instant> {
+    let job = migration.job;
+    job.cutovers.set(job.cutovers.get() + 1);
+    ensure!(job.cutovers.get() <= MAX_CUTOVERS, "the cutover was interrupted {MAX_CUTOVERS} times");
+    let touched = verify(migration).await?;
+    prepare_target(migration).await?;
+    let mut follower = catch_up(migration, Some(touched)).await?;
+    migration.state.enter(&mut migration.target, Phase::Pause).await?;
+    eprintln!("Stopping the source's writes.");
+    let start = Instant::now();
+    job.pause.replace(Some(migration.state.owner.clone()));
+    let work = Box::pin(while_paused(migration, &mut follower));
+    tokio::time::timeout(job.options.max_pause, work)
+        .await
+        .ok()
+        .context("--max-pause has expired")??;
+    // From here on, only the stored state can tell whether Meridian has taken over.
+    job.pause.replace(None);
+    migration.state.phase = Phase::Cleanup;
+    migration.state.commit(&mut migration.target).await?;
+    Ok(start)
+}
+
+/// Does what it can of the cutover before the pause.
+async fn prepare_target(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { job, source, target, state, tables, .. } = migration;
+    // The dump had the identities that the migration gave. A fallback still needs them.
+    let identities = IDENTITIES.read(target).await?;
+    for table in tables.iter() {
+        if let Some(original) = identities.get(&table.oid.to_string()) {
+            let identity = if state.has_fallback { "FULL" } else { original };
+            target
+                .run(&format!("ALTER TABLE ONLY {} REPLICA IDENTITY {identity}", table.name))
+                .await?;
+        }
+    }
+    if state.has_fallback {
+        let address =
+            fallback::address(&job.target.config, job.options.fallback_connection.as_deref())?;
+        fallback::prepare(source, target, &state.name(), tables, &address).await?;
+    }
+    Ok(())
+}
+
+/// Stops the writes, drains and verifies. Leaves open the transaction that decides the cutover.
+async fn while_paused(
+    migration: &mut Migration<'_>,
+    follower: &mut Follower,
+) -> anyhow::Result<()> {
+    read_only::impose(&mut migration.source, &migration.state.owner).await?;
+    let end = slot::mark(&mut migration.source).await?;
+    follower.reach(migration, end).await?;
+    copy_unlogged(migration).await?;
+    let Migration { source, target, tables, .. } = migration;
+    let touched = follower.touched.replace(Touched::new()).unwrap_or_default();
+    for (at, keys) in &touched {
+        rows::verify(source, target, &tables[*at], keys.as_ref()).await?;
+    }
+    eprintln!("Verified the last changes. Tables that had any: {}.", touched.len());
+    migration.ensure_same_schema().await?;
+    let end = slot::mark(&mut migration.source).await?;
+    follower.reach(migration, end).await?;
+    ensure!(
+        follower.touched.as_ref().is_some_and(Touched::is_empty),
+        "a session still writes to the source, as a replica or with disabled triggers"
+    );
+    let Migration { target, state, .. } = migration;
+    if state.has_fallback {
+        fallback::create_slot(target, &state.name()).await?;
+    }
+    state.begin(target).await?;
+    for statement in FINAL.read_list(target).await? {
+        target.run(&statement).await?;
+    }
+    Ok(())
+}
+
+/// Reverts a cutover that was interrupted before it was decided.
+pub(super) async fn revert(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    if read_only::lift(source, None).await? {
+        eprintln!("The last cutover did not finish. The source accepts writes again.");
+    }
+    if state.has_fallback {
+        fallback::remove(source, target, &state.name()).await?;
+    }
+    state.enter(target, Phase::Follow).await
+}
+
+/// Announces the cutover, and removes the slot. `paused` is when this attempt stopped the writes.
+pub(super) async fn clean_up(
+    migration: &mut Migration<'_>,
+    paused: Option<Instant>,
+) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    if state.has_fallback {
+        fallback::enable(source, &state.name()).await?;
+    }
+    if let Some(paused) = paused {
+        print(&format!("Writes were paused for {:.2} s.", paused.elapsed().as_secs_f64()));
+    }
+    announce(state.has_fallback);
+    slot::remove(source, &state.name()).await?;
+    slot::restore_identities(source, IDENTITIES.read(target).await?).await?;
+    state.enter(target, Phase::Done).await
+}
+
+pub(super) fn announce(has_fallback: bool) {
+    print("Cut over. Point applications at Meridian. The source is read-only.");
+    if has_fallback {
+        print("The source follows Meridian. --switch-back returns to it, and --finish ends that.");
+    }
+}

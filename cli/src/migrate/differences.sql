@@ -1,0 +1,80 @@
+-- What will behave differently without an error, with the remedy.
+WITH this AS (
+    SELECT d.*, to_jsonb(d) AS fields FROM pg_database d WHERE datname = current_database()
+), relations AS (
+    SELECT c.*, c.oid::regclass::text AS name FROM pg_class c
+    WHERE oid >= 16384 AND relpersistence <> 't' AND relnamespace <> 'information_schema'::regnamespace
+), columns AS (
+    SELECT format('%s.%I', name, attname) AS name, coalesce(element.typname, t.typname) AS type
+    FROM relations r JOIN pg_attribute ON attrelid = r.oid JOIN pg_type t ON t.oid = atttypid
+    LEFT JOIN pg_type element ON element.oid IN (t.typelem, t.typbasetype)
+    WHERE relkind = 'r' AND attnum > 0 AND NOT attisdropped
+), code AS (
+    SELECT 'Function ' || oid::regprocedure AS name, prosrc AS text FROM pg_proc WHERE oid >= 16384
+    UNION ALL SELECT 'View ' || name, pg_get_viewdef(oid) FROM relations WHERE relkind IN ('v', 'm')
+), locale AS (
+    SELECT coalesce(fields ->> 'daticulocale', fields ->> 'datlocale', datcollate::text) AS name FROM this
+)
+SELECT format('The source sorts text by the locale %s, and Meridian by bytes. ORDER BY, comparisons, min and max can give other results.', name),
+    'Where the order matters, give the column or the query an ICU collation, such as COLLATE "en-x-icu".'
+FROM locale WHERE name !~* '^(C|POSIX|C\.UTF-?8|PG_UNICODE_FAST)$'
+UNION ALL
+SELECT format('%s is partitioned by ranges of text. The copy fails if a row is outside its partition in byte order.', r.name),
+    'Make sure that the bounds divide the rows in the same way under COLLATE "C".'
+FROM locale, relations r JOIN pg_partitioned_table ON partrelid = r.oid
+WHERE partstrat = 'r' AND 100 = ANY (partcollation::oid[]) AND locale.name !~* '^(C|POSIX|C\.UTF-?8|PG_UNICODE_FAST)$'
+UNION ALL
+SELECT 'The source treats only ASCII characters as letters. On Meridian, upper, lower, ILIKE and regular expressions know all of Unicode.',
+    'Use COLLATE "C" where only ASCII letters may count.'
+FROM this WHERE datctype IN ('C', 'POSIX')
+UNION ALL
+SELECT format('The source stores %s, and Meridian stores UTF-8. The copy fails at text that cannot be converted.', pg_encoding_to_char(encoding)),
+    'Correct such text, and set client_encoding in applications that do not use UTF-8.'
+FROM this WHERE pg_encoding_to_char(encoding) <> 'UTF8'
+UNION ALL
+VALUES ('ctid follows the primary key and does not change with an update. xmin is a hash, not a transaction ID.',
+        'Use ctid only to find a row again, and xmin only for optimistic locking. Do not keep either across the cutover.'),
+    ('Without ORDER BY, rows tend to arrive in key order instead of insertion order.', 'Add ORDER BY where the order matters.'),
+    ('pg_hba.conf and most of postgresql.conf are not carried over.', 'Set hba_rules and the cluster settings on Meridian.')
+UNION ALL
+SELECT name || ' mentions ctid, xmin or xmax.', 'Make sure that it works with Meridian''s values.'
+FROM code WHERE text ~* '\m(ctid|xmin|xmax)\M'
+UNION ALL
+SELECT 'Meridian''s sequences can leave larger gaps.', 'Do not rely on consecutive values.'
+WHERE EXISTS (SELECT FROM relations WHERE relkind = 'S')
+UNION ALL
+SELECT format('%s is unlogged, so its changes cannot be followed. It is copied while writes are stopped.', name),
+    format('If it is large, run ALTER TABLE %s SET LOGGED first.', name)
+FROM relations WHERE relkind = 'r' AND relpersistence = 'u'
+UNION ALL
+SELECT format('Materialized view %s is computed again shortly before the cutover. It can then be fresher than in the source.', name),
+    'If it must keep older rows, store them in a table.'
+FROM relations WHERE relkind = 'm' AND relispopulated
+UNION ALL
+SELECT format('%s holds OIDs. Large objects keep theirs, but tables, types and roles get new ones.', name),
+    'Store the names of such objects instead.'
+FROM columns WHERE type = 'oid'
+UNION ALL
+SELECT format('%s holds money, which Meridian shows in dollars and cents whatever lc_monetary is.', name),
+    'If the source uses another currency format, change the column to numeric first.'
+FROM columns WHERE type = 'money'
+UNION ALL
+SELECT format('Publication %I is not carried over.', pubname), 'Create it on Meridian, and point its consumers there after the cutover.'
+FROM pg_publication WHERE pubname !~ '^meridian_migrate_'
+UNION ALL
+SELECT format('Subscription %I is not carried over.', subname), 'Feed its tables in another way.'
+FROM pg_subscription, this WHERE subdbid = this.oid
+UNION ALL
+SELECT 'Tablespaces are not carried over.', 'Place data with zone configurations.'
+WHERE EXISTS (SELECT FROM relations WHERE reltablespace <> 0)
+UNION ALL
+SELECT 'On Meridian, a CONNECTION LIMIT applies to each node.', 'Divide the limits by the number of nodes.'
+FROM this WHERE datconnlimit >= 0 OR EXISTS (SELECT FROM pg_roles WHERE rolconnlimit >= 0)
+UNION ALL
+SELECT format('The slot %s of another migration retains WAL in the source.', slot_name),
+    format('If that migration is over, run SELECT pg_drop_replication_slot(%L); DROP PUBLICATION %I.', slot_name, slot_name)
+FROM pg_replication_slots WHERE slot_name ~ '^meridian_migrate_' AND database = current_database()
+UNION ALL
+SELECT 'If the migration falls behind by more than max_slot_wal_keep_size, it has to start again.',
+    'Make sure that the limit covers the WAL that is written during the copy.'
+WHERE current_setting('max_slot_wal_keep_size') <> '-1'

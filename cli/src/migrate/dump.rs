@@ -1,0 +1,130 @@
+//! Gets the source's schema from `pg_dump`, and decides when each statement runs.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, ensure};
+
+use super::connection::{APPLICATION, Endpoint};
+use super::text::shown;
+use crate::shell::split::{Token, code_tokens, token};
+
+/// The statements of a dump.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Schema {
+    /// Before the copy. A load into an empty table builds its indexes as it goes.
+    pub early: Vec<String>,
+    /// Once all tables are at one position: triggers, foreign keys and unvalidated constraints.
+    pub late: Vec<String>,
+    /// At the cutover: what makes a trigger fire even for replicated changes.
+    pub last: Vec<String>,
+}
+
+pub(super) async fn read(
+    program: &Path,
+    source: &Endpoint,
+    snapshot: Option<&str>,
+) -> anyhow::Result<Schema> {
+    let mut command = Command::new(program);
+    command.args(["--schema-only", "--no-password", "--encoding=UTF8", "--no-tablespaces"]);
+    command.args(["--no-publications", "--no-subscriptions", "--lock-wait-timeout=60s"]);
+    command.args(snapshot.map(|name| format!("--snapshot={name}")));
+    for name in ["PGSERVICE", "PGHOSTADDR", "MERIDIAN_FROM", "MERIDIAN_TO"] {
+        command.env_remove(name);
+    }
+    let options = source.config.get("options").unwrap_or_default();
+    command.envs(source.config.environment()).env("PGAPPNAME", APPLICATION);
+    command.env("PGOPTIONS", format!("{options} -c standard_conforming_strings=on"));
+    let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output()).await?;
+    let advice = "--pg-dump must name a pg_dump that is at least as new as the source";
+    let output = output.with_context(|| format!("cannot run {}: {advice}", program.display()))?;
+    let errors = shown(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " "));
+    ensure!(output.status.success(), "pg_dump failed ({advice}): {errors}");
+    arrange(str::from_utf8(&output.stdout)?)
+}
+
+fn arrange(dump: &str) -> anyhow::Result<Schema> {
+    let mut schema = Schema::default();
+    for statement in split(dump)? {
+        // pg_dump writes keywords in capitals, and quotes every name that has any.
+        let words = code_tokens(statement).filter(|(kind, ..)| *kind == Token::Word);
+        let words: Vec<_> = words.map(|(_, _, word)| word).collect();
+        let has = |phrase: [&str; 2]| words.windows(2).any(|pair| pair == phrase);
+        let part = match words[..] {
+            // The connections have their own settings.
+            ["SET", ..] | ["SELECT", "pg_catalog", "set_config", ..] => continue,
+            ["ALTER", ..] if has(["ALWAYS", "TRIGGER"]) || has(["REPLICA", "TRIGGER"]) => {
+                &mut schema.last
+            }
+            ["ALTER", ..] if has(["FOREIGN", "KEY"]) || has(["NOT", "VALID"]) => &mut schema.late,
+            ["ALTER", ..] if has(["DISABLE", "TRIGGER"]) => &mut schema.late,
+            ["CREATE", "TRIGGER" | "CONSTRAINT", ..]
+            | ["COMMENT", "ON", "TRIGGER" | "CONSTRAINT", ..] => &mut schema.late,
+            _ => &mut schema.early,
+        };
+        part.push(statement.to_owned());
+    }
+    Ok(schema)
+}
+
+/// Returns the statements without their semicolons. Unlike the shell's rule for bodies, this one
+/// accepts a parameter named `begin`.
+fn split(dump: &str) -> anyhow::Result<Vec<&str>> {
+    let (mut statements, mut start, mut at) = (Vec::new(), None, 0);
+    let (mut depth, mut previous) = (0_usize, "");
+    while at < dump.len() {
+        let (kind, end) = token(dump, at);
+        let mut end = end.unwrap_or(dump.len());
+        let text = &dump[at..end];
+        match text {
+            _ if kind == Token::Comment || text.trim_ascii().is_empty() => {
+                at = end;
+                continue;
+            }
+            // A command for psql, such as \restrict.
+            "\\" if start.is_none() => end = dump[at..].find('\n').map_or(dump.len(), |n| at + n),
+            ";" if depth == 0 => statements.extend(start.take().map(|start| &dump[start..at])),
+            "(" | "CASE" => depth += 1,
+            "ATOMIC" if previous == "BEGIN" => depth += 1,
+            ")" | "END" => depth = depth.saturating_sub(1),
+            _ => start = start.or(Some(at)),
+        }
+        (previous, at) = (text, end);
+    }
+    ensure!(start.is_none(), "the output of pg_dump ends within a statement");
+    Ok(statements)
+}
+
+/// Returns the beginning of a statement, for messages.
+pub(super) fn summary(statement: &str) -> String {
+    let words = statement.split_whitespace().flat_map(|word| word.chars().chain([' ']));
+    let text: String = words.take(120).collect();
+    shown(text.trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_are_split_and_ordered_whatever_the_names_say() {
+        let early = [
+            "CREATE FUNCTION f(begin date) RETURNS int BEGIN ATOMIC SELECT CASE WHEN a THEN 1 END; END",
+            "ALTER TABLE \"x; FOREIGN KEY\n\\\" ADD CONSTRAINT k PRIMARY KEY (always, trigger)",
+            "CREATE FUNCTION g() RETURNS int AS $_$ BEGIN; $$ $_$",
+        ];
+        let late = [
+            "ALTER TABLE t ADD CONSTRAINT c CHECK (a > 0) NOT VALID",
+            "CREATE TRIGGER r AFTER INSERT ON t EXECUTE FUNCTION g()",
+            "ALTER TABLE ONLY t ADD CONSTRAINT f FOREIGN KEY (a) REFERENCES u(a)",
+        ];
+        let last = ["ALTER TABLE t ENABLE ALWAYS TRIGGER r"];
+        let all = [&late[..1], &early, &last, &late[1..]].concat().join(";\n-- it's\n");
+        let dump = format!("\\restrict a1\nSET a = 0;\n{all};\n\\unrestrict a1\n");
+        let schema = arrange(&dump).unwrap();
+        assert_eq!(schema.early, early);
+        assert_eq!(schema.late, late);
+        assert_eq!(schema.last, last);
+        assert!(arrange("CREATE TABLE t (").is_err());
+    }
+}

@@ -1,0 +1,140 @@
+//! The ways to end a migration: abandon it, switch back, or finish.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, bail, ensure};
+
+use super::connection::Connection;
+use super::migration::Migration;
+use super::roles::{self, Carried};
+use super::state::{IDENTITIES, Phase, ROLES, SCHEMA, UNDO};
+use super::text::{print, quote, shown};
+use super::{fallback, large_objects, read_only, rows, slot, tables, unlogged};
+
+/// Restores the source, and empties the target.
+pub(super) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    ensure!(
+        !matches!(state.phase, Phase::Cleanup | Phase::Done | Phase::Reopen),
+        "Meridian has taken over and may have the only copy of new rows. Use --switch-back or --finish"
+    );
+    // In other phases, a read-only source is the work of another migration.
+    if state.phase == Phase::Pause {
+        read_only::lift(source, None).await?;
+    }
+    state.enter(target, Phase::Abandon).await?;
+    if state.has_fallback {
+        fallback::remove(source, target, &state.name()).await?;
+    }
+    slot::remove(source, &state.name()).await?;
+    slot::restore_identities(source, IDENTITIES.read(target).await?).await?;
+
+    read_only::lift(target, None).await?;
+    let sql = format!(
+        "SELECT nspname FROM pg_namespace \
+         WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{SCHEMA}')"
+    );
+    state.begin(target).await?;
+    for schema in target.column(&sql).await? {
+        target.run(&format!("DROP SCHEMA {} CASCADE", quote(&schema))).await?;
+    }
+    target.run("SELECT count(lo_unlink(oid)) FROM pg_largeobject_metadata").await?;
+    let public = "CREATE SCHEMA public AUTHORIZATION pg_database_owner; \
+        GRANT USAGE ON SCHEMA public TO PUBLIC";
+    target.run(public).await?;
+    let mut carried = Carried { undo: UNDO.read_list(target).await?, ..Carried::default() };
+    roles::revert(target, &mut carried).await?;
+    for role in ROLES.read_list(target).await?.iter().map(|role| quote(role)) {
+        if let Some(error) =
+            target.attempt(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await?
+        {
+            eprintln!("Role {} stays: {}.", shown(&role), shown(&error.message));
+        }
+    }
+    target.run(&format!("DROP SCHEMA {SCHEMA} CASCADE; COMMIT")).await?;
+    print("Abandoned. The source has no slot of this migration, and the target is empty.");
+    Ok(())
+}
+
+/// Ends the fallback, and removes the state.
+pub(super) async fn finish(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    ensure!(state.phase == Phase::Done, "--finish needs a completed cutover. See --status");
+    if state.has_fallback {
+        fallback::remove(source, target, &state.name()).await?;
+    }
+    state.begin(target).await?;
+    target.run(&format!("DROP SCHEMA {SCHEMA} CASCADE; COMMIT")).await?;
+    print("Finished. The source stays read-only, and does not follow Meridian.");
+    Ok(())
+}
+
+/// Moves the writes back to the source, once that is known to have all of Meridian's.
+pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let job = migration.job;
+    if migration.state.phase == Phase::Done {
+        // An earlier attempt may have been killed halfway through stopping the writes.
+        read_only::lift(&mut migration.target, None).await?;
+        ensure_same_columns(&mut migration.source, &mut migration.target).await?;
+        eprintln!("Stopping Meridian's writes.");
+        job.pause.replace(Some(migration.state.owner.clone()));
+        Box::pin(copy_back(migration)).await?;
+        job.pause.replace(None);
+        migration.state.enter(&mut migration.target, Phase::Reopen).await?;
+    }
+    let Migration { source, target, state, .. } = migration;
+    if state.phase == Phase::Reopen {
+        if state.has_fallback {
+            fallback::remove(source, target, &state.name()).await?;
+        }
+        read_only::lift(source, None).await?;
+        state.enter(target, Phase::SwitchedBack).await?;
+    }
+    ensure!(
+        state.phase == Phase::SwitchedBack,
+        "--switch-back needs a completed cutover. See --status"
+    );
+    print("Switched back. Point applications at the source. Meridian's copy is read-only.");
+    Ok(())
+}
+
+async fn copy_back(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    read_only::impose(target, &state.owner).await?;
+    ensure_same_columns(source, target).await?;
+    if state.has_fallback {
+        fallback::drain(target, &state.name()).await?;
+    }
+    let tables = tables::read(source).await?;
+    for table in tables.iter().filter(|table| table.is_logged) {
+        let outcome = rows::verify(source, target, table, None).await;
+        let checksum = outcome.context("switching back would lose writes")?;
+        eprintln!("Verified {}: {checksum}", table.shown());
+    }
+    unlogged::copy_tables(target, source, &tables, None).await?;
+    large_objects::copy(target, source, None).await?;
+    unlogged::copy_sequences(target, source).await?;
+    let views = unlogged::materialized_views(source).await?;
+    unlogged::refresh(source, &views).await
+}
+
+/// Fails if a table or a column exists on one side only, since its values could not go back.
+async fn ensure_same_columns(
+    source: &mut Connection,
+    target: &mut Connection,
+) -> anyhow::Result<()> {
+    let sql = format!(
+        "SELECT nspname, relname, attname FROM pg_attribute \
+         JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace \
+         WHERE relkind = 'r' AND relpersistence <> 't' AND attnum > 0 AND NOT attisdropped \
+         AND nspname NOT IN ('pg_catalog', 'information_schema', '{SCHEMA}')"
+    );
+    let old = BTreeSet::from_iter(source.rows::<3>(&sql).await?);
+    let new = BTreeSet::from_iter(target.rows::<3>(&sql).await?);
+    if let Some(column) = old.symmetric_difference(&new).next() {
+        let server = if old.contains(column) { source.name } else { target.name };
+        let column = shown(&column.join("."));
+        bail!("only the {server} has the column {column}. Make the schemas equal to switch back");
+    }
+    Ok(())
+}

@@ -1,0 +1,200 @@
+//! The way back: a subscription of the source to a publication of Meridian.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, ensure};
+
+use super::connection::{Connection, sqlstate};
+use super::findings::Findings;
+use super::slot;
+use super::tables::{Table, names};
+use super::text::{literal, quote};
+use crate::client::Config;
+
+/// How long the subscription may stand still before switching back fails.
+const STALL: Duration = Duration::from_secs(30);
+
+/// Lists what would keep the subscription from starting or from applying a change.
+pub(super) async fn check(
+    source: &mut Connection,
+    target: &mut Connection,
+    tables: &[Table],
+    findings: &mut Findings,
+) -> anyhow::Result<()> {
+    let without = "or migrate without --fallback";
+    target.run("BEGIN").await?;
+    let probe = "CREATE PUBLICATION meridian_migrate_probe; \
+        SELECT pg_current_wal_lsn(), 'pg_create_logical_replication_slot'::regproc";
+    if let Some(error) = target.attempt(probe).await? {
+        findings.refuse(
+            format!("--fallback needs publications and slots in the target: {}.", error.message),
+            format!("Upgrade Meridian and finalize the upgrade, {without}."),
+        );
+    }
+    target.run("ROLLBACK").await?;
+    let is_able = "current_setting('is_superuser') = 'on' \
+        AND current_setting('max_logical_replication_workers') <> '0'";
+    if !source.holds(is_able).await? {
+        findings.refuse(
+            "--fallback needs a superuser of the source, and a logical replication worker.",
+            format!("Change --from or raise max_logical_replication_workers, {without}."),
+        );
+    }
+    let sql = "SELECT quote_ident(tgname), tgrelid::regclass FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
+    for [trigger, table] in source.rows(sql).await? {
+        findings.refuse(
+            format!("Trigger {trigger} on {table} would fire again for changes from Meridian."),
+            format!("Run ALTER TABLE {table} ENABLE TRIGGER {trigger}, {without}."),
+        );
+    }
+    for table in tables.iter().filter(|table| table.is_logged && table.key.is_empty()) {
+        // A subscriber finds such rows by comparing all their columns.
+        let columns = names(table.all_columns());
+        let probe = format!("SELECT FROM {} GROUP BY ({columns}) LIMIT 0", table.name);
+        let lacks_equality = match source.run(&probe).await {
+            Err(error) if sqlstate(&error) == Some("42883") => true,
+            outcome => outcome.map(|()| false)?,
+        };
+        if lacks_equality || !table.generated.is_empty() {
+            findings.refuse(
+                format!(
+                    "The source could not find the rows of {} that Meridian changes: it has no \
+                     usable key, and a column that is generated or has no equality.",
+                    table.name
+                ),
+                format!("Give it a primary key of ordinary columns, {without}."),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns the parameters with which the source reaches the target. Later ones override earlier ones.
+pub(super) fn address(target: &Config, overrides: Option<&str>) -> anyhow::Result<String> {
+    let overrides = overrides.unwrap_or_default();
+    ensure!(
+        !overrides.contains("://") && !overrides.contains("password"),
+        "--fallback-connection takes name=value pairs without a password: the fallback has its own role"
+    );
+    let join = |part: fn(&crate::client::Server) -> String| {
+        target.servers.iter().map(part).collect::<Vec<_>>().join(",")
+    };
+    let mut text = parameter("host", &join(|server| server.host.clone()));
+    text += &parameter("port", &join(|server| server.port.to_string()));
+    for name in ["sslmode", "sslrootcert", "channel_binding"] {
+        text.extend(target.get(name).map(|value| parameter(name, value)));
+    }
+    Ok(format!("{text}connect_timeout=10 {overrides} "))
+}
+
+fn parameter(name: &str, value: &str) -> String {
+    format!("{name}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"))
+}
+
+/// Creates the publication and a disabled subscription, which proves that the source can connect.
+/// The source has to store a password, so the subscription gets a role that can do nothing else.
+pub(super) async fn prepare(
+    source: &mut Connection,
+    target: &mut Connection,
+    name: &str,
+    tables: &[Table],
+    address: &str,
+) -> anyhow::Result<()> {
+    remove(source, target, name).await?;
+    let mut secret = [0; 24];
+    let random = node::real::pki::provider().secure_random.fill(&mut secret);
+    random.map_err(|_| anyhow!("cannot generate a password"))?;
+    let password: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let verifier = postgres_protocol::password::scram_sha_256(password.as_bytes());
+    let sql = format!(
+        "CREATE ROLE {name} LOGIN REPLICATION PASSWORD {}; GRANT CONNECT ON DATABASE {} TO {name}",
+        literal(&verifier),
+        quote(target.database())
+    );
+    target.run(&sql).await?;
+    target.run(&slot::publication(name, tables)).await?;
+    let database = parameter("dbname", target.database());
+    let connection = literal(&format!("{address}{database}user={name} password={password}"));
+    let quiet = "SET log_statement = none; SET log_min_error_statement = panic; \
+        SET log_min_duration_statement = -1; SET log_min_duration_sample = -1";
+    source.run(quiet).await?;
+    let sql = format!(
+        "CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} \
+         WITH (enabled = false, create_slot = false, copy_data = false, synchronous_commit = local)"
+    );
+    let outcome = source.run(&sql).await;
+    // Repeating the cutover would not help, so the error loses its SQLSTATE.
+    outcome
+        .map_err(|error| anyhow!(format!("{error:#}").replace(&password, "...")))
+        .context("the source cannot subscribe to Meridian (see --fallback-connection)")
+}
+
+/// Starts recording Meridian's changes. This follows the last change from the source.
+pub(super) async fn create_slot(target: &mut Connection, name: &str) -> anyhow::Result<()> {
+    target.run(&format!("SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')")).await
+}
+
+pub(super) async fn enable(source: &mut Connection, name: &str) -> anyhow::Result<()> {
+    source.run(&format!("ALTER SUBSCRIPTION {name} ENABLE")).await
+}
+
+/// Waits until the source has stored all that Meridian has committed.
+pub(super) async fn drain(target: &mut Connection, name: &str) -> anyhow::Result<()> {
+    let end = literal(&target.value("SELECT pg_current_wal_lsn()").await?);
+    let sql = format!(
+        "SELECT confirmed_flush_lsn >= {end}, confirmed_flush_lsn FROM pg_replication_slots \
+         WHERE slot_name = '{name}'"
+    );
+    let (mut last, mut moved) = (String::new(), Instant::now());
+    loop {
+        let row = target.rows(&sql).await?.pop();
+        let [is_done, position] = row.with_context(|| format!("Meridian has no slot {name}"))?;
+        if is_done == "t" {
+            return Ok(());
+        } else if position != last {
+            (last, moved) = (position, Instant::now());
+        }
+        ensure!(
+            moved.elapsed() < STALL,
+            "the source's subscription {name} is not applying changes: the source's log says why"
+        );
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Drops whatever exists of the subscription, the slot, the publication and the role.
+pub(super) async fn remove(
+    source: &mut Connection,
+    target: &mut Connection,
+    name: &str,
+) -> anyhow::Result<()> {
+    if source
+        .holds(&format!("EXISTS (SELECT FROM pg_subscription WHERE subname = '{name}')"))
+        .await?
+    {
+        source.run(&format!("ALTER SUBSCRIPTION {name} DISABLE")).await?;
+        source.run(&format!("ALTER SUBSCRIPTION {name} SET (slot_name = NONE)")).await?;
+        source.run(&format!("DROP SUBSCRIPTION {name}")).await?;
+    }
+    slot::remove(target, name).await?;
+    if target.holds(&format!("EXISTS (SELECT FROM pg_roles WHERE rolname = '{name}')")).await? {
+        target.run(&format!("DROP OWNED BY {name}; DROP ROLE {name}")).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_source_never_gets_the_password_of_the_target() {
+        let url = "postgresql://root:secret@a:1,b:2/d?sslrootcert=it's&sslkey=k";
+        let config = Config::new(url, |_| None).unwrap();
+        assert_eq!(
+            address(&config, Some("port=3")).unwrap(),
+            r"host='a,b' port='1,2' sslrootcert='it\'s' connect_timeout=10 port=3 "
+        );
+        assert!(address(&config, Some("password=secret")).is_err());
+    }
+}

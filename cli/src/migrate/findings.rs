@@ -1,0 +1,39 @@
+//! What the check reports.
+
+use super::text::shown;
+
+#[derive(Default)]
+pub(super) struct Findings {
+    /// What prevents the migration, each with its remedy.
+    refusals: Vec<[String; 2]>,
+    /// What raises no error, but may surprise.
+    differences: Vec<[String; 2]>,
+}
+
+impl Findings {
+    pub(super) fn refuse(&mut self, what: impl Into<String>, remedy: impl Into<String>) {
+        self.refusals.push([what.into(), remedy.into()]);
+    }
+
+    pub(super) fn differ(&mut self, what: impl Into<String>, remedy: impl Into<String>) {
+        self.differences.push([what.into(), remedy.into()]);
+    }
+
+    pub(super) fn has_refusals(&self) -> bool {
+        !self.refusals.is_empty()
+    }
+
+    pub(super) fn report(&self) -> String {
+        let mut text = String::new();
+        for (label, findings) in [("Difference", &self.differences), ("Refusal", &self.refusals)] {
+            for [what, remedy] in findings {
+                text += &format!("{label}: {}\n  Remedy: {}\n", shown(what), shown(remedy));
+            }
+        }
+        text + &format!(
+            "Refusals: {}. Differences: {}.",
+            self.refusals.len(),
+            self.differences.len()
+        )
+    }
+}

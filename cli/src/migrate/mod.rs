@@ -1,0 +1,288 @@
+//! `meridian migrate`: moves a live PostgreSQL database into Meridian.
+//!
+//! The command runs attempts. Each connects, claims the [`state`] in the target, and continues with
+//! the stored phase. A kill, a lost connection, a conflict and an unknown commit outcome are all
+//! handled in that one way.
+
+mod batch;
+mod check;
+mod connection;
+mod copy;
+mod cutover;
+mod definitions;
+mod dump;
+mod ending;
+mod fallback;
+mod findings;
+mod follow;
+mod large_objects;
+mod migration;
+pub(crate) mod options;
+mod pgoutput;
+mod progress;
+mod read_only;
+mod ready;
+mod roles;
+mod rows;
+mod slot;
+mod state;
+mod status;
+mod tables;
+mod text;
+mod unlogged;
+
+use std::cell::{Cell, RefCell};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use tokio::runtime::Runtime;
+
+use self::connection::{Endpoint, Rejection, is_transient};
+use self::definitions::{Definitions, SchemaChange};
+use self::findings::Findings;
+use self::migration::{Job, Migration};
+use self::options::Options;
+use self::ready::Request;
+use self::state::{Phase, State};
+use self::text::print;
+use crate::command::shutdown_signal;
+
+/// How many attempts in a row may fail without progress. Their delays add up to about a minute.
+const MAX_FAILURES: u32 = 15;
+const FIRST_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(6);
+
+/// How long the questions to the source may take when the command ends.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How an attempt ended.
+enum Outcome {
+    Exit(ExitCode),
+    /// Another command has had its turn.
+    Resume,
+}
+
+const SUCCESS: Outcome = Outcome::Exit(ExitCode::SUCCESS);
+
+pub(crate) fn run(runtime: &Runtime, options: &Options) -> anyhow::Result<ExitCode> {
+    runtime.block_on(async {
+        let job = Job {
+            options,
+            source: Endpoint::new("source", &options.from, !options.no_password).await?,
+            target: Endpoint::new("target", &options.to, !options.no_password).await?,
+            name: RefCell::new(None),
+            failures: Cell::new(0),
+            cutovers: Cell::new(0),
+            is_verified: Cell::new(false),
+            pause: RefCell::new(None),
+        };
+        fallback::address(&job.target.config, options.fallback_connection.as_deref())?;
+        let outcome = tokio::select! {
+            outcome = Box::pin(repeat_attempts(&job)) => outcome,
+            _ = shutdown_signal() => Err(anyhow!("interrupted")),
+        };
+        end_pause(&job).await;
+        let outcome = match outcome {
+            Err(error) => Err(explain(&job, error).await),
+            outcome => outcome,
+        };
+        warn_of_leftovers(&job, outcome.is_err()).await;
+        outcome
+    })
+}
+
+async fn repeat_attempts(job: &Job<'_>) -> anyhow::Result<ExitCode> {
+    loop {
+        match Box::pin(attempt(job)).await {
+            Ok(Outcome::Exit(code)) => return Ok(code),
+            Ok(Outcome::Resume) => {}
+            Err(error) if is_transient(&error) && job.failures.get() < MAX_FAILURES => {
+                eprintln!("Trying again, because {error:#}");
+                end_pause(job).await;
+                let failures = job.failures.replace(job.failures.get() + 1);
+                tokio::time::sleep(MAX_DELAY.min(FIRST_DELAY * (1 << failures))).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
+    let options = job.options;
+    let mut target = job.connect_to_target().await?;
+    let (mut source, identity) = job.connect_to_source().await?;
+    let only_reads = options.check || options.status;
+    if !only_reads {
+        job.lock(&mut target).await?;
+    }
+    match State::read(&mut target).await? {
+        Some(state) => {
+            ensure!(state.source == identity, "the target holds a migration from another database");
+            ensure!(!options.check, "the target already holds a migration. See --status");
+            if options.status {
+                return status::show(&mut source, &mut target, &state).await.map(|()| SUCCESS);
+            }
+        }
+        // The last attempt has removed the state, with an unknown outcome.
+        None if job.name.borrow().is_some() && (options.abandon || options.finish) => {
+            return Ok(SUCCESS);
+        }
+        None if job.name.borrow().is_some() => bail!("another command has ended the migration"),
+        None if options.status || options.abandon || options.finish || options.switch_back => {
+            bail!("the target holds no migration")
+        }
+        None => {
+            eprintln!("Checking the source and its schema.");
+            let findings = Box::pin(check::run(&job.source, &mut target, options)).await?;
+            print(&findings.report());
+            if findings.has_refusals() {
+                return Ok(Outcome::Exit(ExitCode::FAILURE));
+            } else if options.check {
+                return Ok(SUCCESS);
+            }
+            State::create(&mut target, &identity).await?;
+        }
+    }
+    let state = State::claim(&mut target).await?.context("the migration's state is gone")?;
+    job.name.replace(Some(state.name()));
+    let (tables, definitions) = (Vec::new(), Definitions::new());
+    let mut migration = Migration { job, source, target, state, tables, definitions };
+    if options.abandon {
+        ending::abandon(&mut migration).await?;
+    } else if options.switch_back {
+        ending::switch_back(&mut migration).await?;
+    } else if options.finish {
+        ending::finish(&mut migration).await?;
+    } else {
+        return Box::pin(resume(migration)).await;
+    }
+    Ok(SUCCESS)
+}
+
+/// Runs the phases that remain.
+async fn resume(mut migration: Migration<'_>) -> anyhow::Result<Outcome> {
+    let (job, mut paused) = (migration.job, None);
+    if migration.state.phase == Phase::Pause {
+        cutover::revert(&mut migration).await?;
+    }
+    if job.options.fallback && !migration.state.has_fallback {
+        add_fallback(&mut migration).await?;
+    }
+    loop {
+        if (Phase::Schema..=Phase::Follow).contains(&migration.state.phase) {
+            migration.read_tables().await?;
+        }
+        match migration.state.phase {
+            Phase::Prepare => copy::prepare(&mut migration).await?,
+            Phase::Schema => copy::create_schema(&mut migration).await?,
+            Phase::Copy => copy::copy_tables(&mut migration).await?,
+            Phase::Constraints => copy::add_constraints(&mut migration).await?,
+            Phase::Follow if job.options.cutover || ready::is_confirmed() => {
+                paused = Some(Box::pin(cutover::run(&mut migration)).await?);
+            }
+            Phase::Follow if !job.is_verified.get() => {
+                Box::pin(cutover::verify(&mut migration)).await?;
+                job.is_verified.set(true);
+            }
+            Phase::Follow if job.options.exit_when_ready => {
+                print("Ready. The same command with --cutover cuts over.");
+                return Ok(SUCCESS);
+            }
+            Phase::Follow => {
+                if let Request::OtherCommand = ready::follow(&mut migration).await? {
+                    eprintln!("Another command is cutting over. Waiting for it.");
+                    return migration.give_turn().await.map(|()| Outcome::Resume);
+                }
+            }
+            Phase::Pause => cutover::revert(&mut migration).await?,
+            Phase::Cleanup => {
+                return cutover::clean_up(&mut migration, paused).await.map(|()| SUCCESS);
+            }
+            Phase::Done => {
+                let is_stopped = read_only::marker(&mut migration.target).await?.is_some();
+                ensure!(!is_stopped, "switching back was interrupted. Repeat --switch-back");
+                cutover::announce(migration.state.has_fallback);
+                return Ok(SUCCESS);
+            }
+            Phase::Reopen => bail!("switching back was interrupted. Repeat --switch-back"),
+            Phase::SwitchedBack => {
+                bail!("the source has taken over again. --abandon drops the copy")
+            }
+            Phase::Abandon => bail!("abandoning was interrupted. Repeat --abandon"),
+        }
+    }
+}
+
+/// Records that the cutover must set up a fallback. Later commands need not repeat the flag.
+async fn add_fallback(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    ensure!(state.phase <= Phase::Follow, "it is too late for --fallback");
+    let (mut findings, tables) = (Findings::default(), tables::read(source).await?);
+    fallback::check(source, target, &tables, &mut findings).await?;
+    ensure!(!findings.has_refusals(), "--fallback is not possible:\n{}", findings.report());
+    state.begin(target).await?;
+    state.has_fallback = true;
+    state.commit(target).await
+}
+
+/// Lets applications write again after a failed attempt to move them.
+async fn end_pause(job: &Job<'_>) {
+    let Some(owner) = job.pause.take() else { return };
+    let server = if job.options.switch_back { &job.target } else { &job.source };
+    let lift = async {
+        let mut connection = server.connect().await?;
+        anyhow::Ok(read_only::lift(&mut connection, Some(&owner)).await?.then_some(connection.name))
+    };
+    match lift.await {
+        Ok(None) => {}
+        Ok(Some(name)) => eprintln!("Nothing was switched. The {name} accepts writes again."),
+        Err(error) => {
+            eprintln!("Writes may still be stopped. Repeat the command. Cause: {error:#}")
+        }
+    }
+}
+
+/// Replaces an error by the schema change that caused it, if there was one.
+async fn explain(job: &Job<'_>, error: anyhow::Error) -> anyhow::Error {
+    let Some(name) = job.name.borrow().clone() else { return error };
+    let look = async {
+        let mut source = job.source.connect().await?;
+        slot::unpublish_unidentified(&mut source, &name).await?;
+        let mut target = job.target.connect().await?;
+        let phase = State::read(&mut target).await?.map(|state| state.phase);
+        if error.is::<Rejection>() && (Some(Phase::Schema)..=Some(Phase::Pause)).contains(&phase) {
+            let expected = state::DEFINITIONS.read(&mut target).await?;
+            definitions::compare(&mut source, &name, &expected).await?;
+        }
+        anyhow::Ok(())
+    };
+    match tokio::time::timeout(FAREWELL_TIMEOUT, look).await {
+        Ok(Err(cause)) if cause.is::<SchemaChange>() => cause,
+        _ => error,
+    }
+}
+
+/// Says what the command leaves in the source.
+async fn warn_of_leftovers(job: &Job<'_>, has_failed: bool) {
+    let Some(name) = job.name.borrow().clone() else { return };
+    let look = async {
+        let mut source = job.source.connect().await?;
+        let size = slot::retained(&mut source, &name).await?;
+        anyhow::Ok((size, read_only::marker(&mut source).await?.is_some()))
+    };
+    let (size, is_read_only) = match tokio::time::timeout(FAREWELL_TIMEOUT, look).await {
+        Ok(Ok(found)) => found,
+        _ => (Some("an unknown amount".to_owned()), false),
+    };
+    let Some(size) = size else { return };
+    if is_read_only && has_failed {
+        eprintln!("The source is read-only. Repeat the command to finish or revert the cutover.");
+    }
+    eprintln!(
+        "The source's slot {name} retains {size} of WAL, and more until the migration resumes. This \
+         can fill the source's disk. Repeat the command to resume, or add --abandon. Without the \
+         target, run this in the source:\n  \
+         SELECT pg_drop_replication_slot('{name}'); DROP PUBLICATION {name};"
+    );
+}

@@ -1,0 +1,105 @@
+//! Stops the writes of a database, in a way that outlasts this process, and lets them resume.
+//!
+//! New sessions are read-only by default, and existing ones are ended. Since a session can override
+//! that default, each table also gets a trigger that rejects writes. Replicated changes do not fire it.
+
+use std::time::Duration;
+
+use super::connection::{APPLICATION, Connection, sqlstate};
+use super::state;
+use super::text::{literal, quote};
+
+/// Holds the triggers' function. Its comment has the attempt that made it, and the earlier default.
+pub(super) const SCHEMA: &str = "meridian_read_only";
+
+/// Keeps a statement of a killed command from overtaking those that revert it.
+const LOCK: &str = "SELECT pg_advisory_xact_lock(1835365481, 3)";
+
+const SETTING: &str = "default_transaction_read_only";
+
+/// Returns once no transaction can commit a write to a table any more.
+pub(super) async fn impose(server: &mut Connection, owner: &str) -> anyhow::Result<()> {
+    let sql = format!(
+        "SELECT split_part(assignment, '=', 2) \
+         FROM (SELECT unnest(setconfig) FROM pg_db_role_setting WHERE setrole = 0 AND setdatabase = \
+         (SELECT oid FROM pg_database WHERE datname = current_database())) AS s (assignment) \
+         WHERE split_part(assignment, '=', 1) = '{SETTING}'"
+    );
+    let earlier = server.column(&sql).await?.pop().unwrap_or_default();
+    let sql = format!(
+        "{LOCK}; CREATE SCHEMA {SCHEMA}; COMMENT ON SCHEMA {SCHEMA} IS {}; \
+         CREATE FUNCTION {SCHEMA}.reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+         RAISE 'meridian migrate has stopped the writes of this database' USING ERRCODE = '25006'; \
+         END $$; ALTER DATABASE {} SET {SETTING} = on",
+        literal(&format!("{owner} {earlier}")),
+        quote(server.database())
+    );
+    server.run(&sql).await?;
+    let sql = format!(
+        "SELECT c.oid::regclass FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+         WHERE relkind IN ('r', 'p') AND relpersistence <> 't' \
+         AND nspname NOT IN ('pg_catalog', 'information_schema', '{}')",
+        state::SCHEMA
+    );
+    let trigger = |table: &String| {
+        format!(
+            "CREATE TRIGGER {SCHEMA} BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON {table} \
+             FOR EACH STATEMENT EXECUTE FUNCTION {SCHEMA}.reject();"
+        )
+    };
+    let triggers: String = server.column(&sql).await?.iter().map(trigger).collect();
+    run_alone(server, &triggers).await
+}
+
+/// Returns the comment of [`SCHEMA`], if writes are stopped.
+pub(super) async fn marker(server: &mut Connection) -> anyhow::Result<Option<String>> {
+    let sql = format!(
+        "{LOCK}; SELECT obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname = '{SCHEMA}'"
+    );
+    Ok(server.column(&sql).await?.into_iter().nth(1))
+}
+
+/// Lets writes resume, and returns whether they were stopped. With an `owner`, leaves alone what
+/// another attempt has imposed.
+pub(super) async fn lift(server: &mut Connection, owner: Option<&str>) -> anyhow::Result<bool> {
+    let Some(marker) = marker(server).await? else { return Ok(false) };
+    let (imposer, earlier) = marker.split_once(' ').unwrap_or_default();
+    if owner.is_some_and(|owner| owner != imposer) {
+        return Ok(false);
+    }
+    let earlier = if earlier.is_empty() { "DEFAULT".to_owned() } else { literal(earlier) };
+    let database = quote(server.database());
+    let sql = format!(
+        "DROP SCHEMA {SCHEMA} CASCADE; ALTER DATABASE {database} SET {SETTING} TO {earlier}"
+    );
+    run_alone(server, &sql).await?;
+    // Sessions keep the default that they started with.
+    end_sessions(server).await?;
+    Ok(true)
+}
+
+/// Runs statements that lock all tables, after ending the sessions that may hold locks.
+async fn run_alone(server: &mut Connection, sql: &str) -> anyhow::Result<()> {
+    let mut tries = 1;
+    loop {
+        end_sessions(server).await?;
+        match server.run(&format!("{LOCK}; SET LOCAL lock_timeout = '2s'; {sql}")).await {
+            Err(error) if matches!(sqlstate(&error), Some("55P03" | "40P01")) && tries < 10 => {}
+            outcome => return outcome,
+        }
+        tries += 1;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Only a superuser can end a superuser's session. The triggers stop those that remain.
+async fn end_sessions(server: &mut Connection) -> anyhow::Result<()> {
+    let sql = format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_roles ON rolname = usename \
+         WHERE datname = current_database() AND application_name <> '{APPLICATION}' \
+         AND coalesce(backend_type, '') IN ('client backend', '') \
+         AND (NOT rolsuper OR current_setting('is_superuser') = 'on') \
+         AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL)"
+    );
+    server.run(&sql).await
+}

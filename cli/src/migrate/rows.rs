@@ -1,0 +1,181 @@
+//! Copies and compares the rows of a table.
+//!
+//! A checksum is the sum of the hashes of the rows, so it needs no order and no collation. This
+//! process computes it for both servers, from text whose form the connections' settings fix.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use anyhow::{Context, ensure};
+
+use super::batch::{CHUNK_BYTES, KEYS_AT_ONCE};
+use super::connection::Connection;
+use super::progress::Progress;
+use super::tables::{Key, Numbers, Table, names};
+
+/// Copies all rows within the open transactions of both connections, and returns their number.
+pub(super) async fn copy(
+    from: &mut Connection,
+    to: &mut Connection,
+    table: &Table,
+) -> anyhow::Result<u64> {
+    let work = async {
+        let query = format!("SELECT {} FROM ONLY {}", names(&table.columns), table.name);
+        from.open_stream(&format!("COPY ({query}) TO STDOUT")).await?;
+        to.open_stream(&table.copy_from_client()).await?;
+        let (mut progress, mut data, mut rows) = (Progress::new("Copying", table), Vec::new(), 0);
+        while let Some(row) = from.read_stream().await? {
+            data.extend_from_slice(&row);
+            rows += 1;
+            progress.update(rows);
+            if data.len() >= CHUNK_BYTES {
+                to.write_rows(&data).await?;
+                data.clear();
+            }
+        }
+        if !data.is_empty() {
+            to.write_rows(&data).await?;
+        }
+        let stored = to.close_stream().await?;
+        ensure!(stored == rows, "the {} stored {stored} of {rows} rows", to.name);
+        Ok(rows)
+    };
+    work.await.with_context(|| format!("cannot copy {}", table.shown()))
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Checksum {
+    rows: u64,
+    sum: u64,
+}
+
+impl fmt::Display for Checksum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} rows, checksum {:016x}", self.rows, self.sum)
+    }
+}
+
+impl Checksum {
+    /// Adds a line of COPY data. `numbers` has an entry for each column, or none if all are text.
+    fn add(&mut self, line: &[u8], numbers: &[Numbers]) {
+        let mut hasher = DefaultHasher::new();
+        if numbers.is_empty() {
+            hasher.write(line);
+        }
+        for (field, numbers) in line.split(|byte| *byte == b'\t').zip(numbers) {
+            hash_field(field, *numbers, &mut hasher);
+        }
+        self.rows += 1;
+        self.sum = self.sum.wrapping_add(hasher.finish());
+    }
+}
+
+fn hash_field(field: &[u8], numbers: Numbers, hasher: &mut DefaultHasher) {
+    if numbers == Numbers::AsText {
+        return field.hash(hasher);
+    }
+    let is_delimiter = |byte: &u8| b"{}[]()<>,;\"\n".contains(byte);
+    for part in field.split_inclusive(is_delimiter) {
+        let delimiter = part.last().filter(|byte| is_delimiter(byte));
+        let digits = &part[..part.len() - usize::from(delimiter.is_some())];
+        let value = str::from_utf8(digits).ok().and_then(|text| match numbers {
+            Numbers::Single => text.parse::<f32>().ok().map(f64::from),
+            Numbers::Vector => text.parse::<f32>().ok().map(|value| f64::from(value + 0.0)),
+            Numbers::Double | Numbers::AsText => text.parse().ok(),
+        });
+        (value.map(f64::to_bits).ok_or(digits), delimiter).hash(hasher);
+    }
+}
+
+async fn checksum(
+    server: &mut Connection,
+    table: &Table,
+    conditions: &[String],
+    mut progress: Option<Progress>,
+) -> anyhow::Result<Checksum> {
+    let mut numbers: Vec<_> = table.all_columns().map(|column| column.numbers).collect();
+    if numbers.iter().all(|it| *it == Numbers::AsText) {
+        numbers.clear();
+    }
+    let (mut checksum, columns) = (Checksum::default(), names(table.all_columns()));
+    for condition in conditions {
+        let query = format!("SELECT {columns} FROM ONLY {} WHERE {condition}", table.name);
+        server.open_stream(&format!("COPY ({query}) TO STDOUT")).await?;
+        while let Some(line) = server.read_stream().await? {
+            checksum.add(&line, &numbers);
+            progress.iter_mut().for_each(|progress| progress.update(checksum.rows));
+        }
+    }
+    Ok(checksum)
+}
+
+/// Returns both servers' checksums of all rows, or of those with the given keys.
+pub(super) async fn checksums(
+    source: &mut Connection,
+    target: &mut Connection,
+    table: &Table,
+    keys: Option<&BTreeSet<Key>>,
+) -> anyhow::Result<(Checksum, Checksum)> {
+    let conditions = match keys.map(Vec::from_iter) {
+        Some(keys) => {
+            keys.chunks(KEYS_AT_ONCE).map(|it| table.has_key(it.iter().copied())).collect()
+        }
+        None => vec!["true".to_owned()],
+    };
+    let progress = keys.is_none().then(|| Progress::new("Verifying", table));
+    let both = tokio::try_join!(
+        checksum(source, table, &conditions, None),
+        checksum(target, table, &conditions, progress)
+    );
+    both.with_context(|| format!("cannot verify {}", table.shown()))
+}
+
+/// Like [`checksums`], but fails unless they are equal.
+pub(super) async fn verify(
+    source: &mut Connection,
+    target: &mut Connection,
+    table: &Table,
+    keys: Option<&BTreeSet<Key>>,
+) -> anyhow::Result<Checksum> {
+    let (expected, found) = checksums(source, target, table, keys).await?;
+    ensure!(
+        expected == found,
+        "{} differs{}: the {} has {expected}, and the {} has {found}",
+        table.shown(),
+        if keys.is_some() { " in recently changed rows" } else { "" },
+        source.name,
+        target.name
+    );
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sum(lines: &[&str], numbers: &[Numbers]) -> Checksum {
+        let mut checksum = Checksum::default();
+        lines.iter().for_each(|line| checksum.add(line.as_bytes(), numbers));
+        checksum
+    }
+
+    #[test]
+    fn order_does_not_count_but_duplicates_do() {
+        assert_eq!(sum(&["a\n", "b\n"], &[]), sum(&["b\n", "a\n"], &[]));
+        assert_ne!(sum(&["a\n", "a\n"], &[]), sum(&["b\n", "b\n"], &[]));
+        assert_ne!(sum(&["a\tb\n"], &[]), sum(&["ab\t\n"], &[]));
+    }
+
+    #[test]
+    fn floats_are_compared_by_value() {
+        let numbers = [Numbers::AsText, Numbers::Double, Numbers::Vector];
+        let of = |line| sum(&[line], &numbers);
+        let expected = of("1.0\t{1e+23,NaN}\t[0,1]\n");
+        assert_eq!(of("1.0\t{9.999999999999999e+22,NaN}\t[-0,1]\n"), expected);
+        assert_ne!(of("1.00\t{1e+23,NaN}\t[0,1]\n"), expected);
+        assert_ne!(of("1.0\t{1e+23,NULL}\t[0,1]\n"), expected);
+        assert_ne!(of("1.0\t{1.0000000000000001e+23,NaN}\t[0,1]\n"), expected);
+        assert_ne!(of("1.0\t{1e+23,NaN}\t[1,0]\n"), expected);
+    }
+}

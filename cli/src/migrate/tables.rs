@@ -1,0 +1,133 @@
+//! The source's tables, and the parts of statements about them.
+
+use super::connection::Connection;
+use super::text::{list, literal, quote, shown};
+
+/// OIDs below this belong to built-in objects.
+const FIRST_USER_OID: u32 = 16_384;
+
+/// How the numbers in a value are compared. Servers may print one number with different digits.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Numbers {
+    #[default]
+    AsText,
+    Single,
+    Double,
+    /// Single precision, without a negative zero.
+    Vector,
+}
+
+#[derive(Default)]
+pub(super) struct Column {
+    pub name: String,
+    pub type_name: String,
+    pub type_oid: u32,
+    pub modifier: i32,
+    pub numbers: Numbers,
+    pub is_virtual: bool,
+}
+
+impl Column {
+    /// Returns a constant of this column's type.
+    pub(super) fn constant(&self, value: &str) -> String {
+        format!("{}::{}", literal(value), self.type_name)
+    }
+
+    pub(super) fn is_built_in(&self) -> bool {
+        self.type_oid < FIRST_USER_OID
+    }
+}
+
+/// The values of a table's key columns.
+pub(super) type Key = Vec<String>;
+
+/// A table or a leaf partition.
+#[derive(Default)]
+pub(super) struct Table {
+    pub oid: u32,
+    pub schema: String,
+    pub relation: String,
+    /// The qualified and quoted name.
+    pub name: String,
+    /// False if its changes are not in the log.
+    pub is_logged: bool,
+    pub estimated_rows: u64,
+    pub is_referenced: bool,
+    /// Its replica identity, if that does not identify rows.
+    pub weak_identity: Option<String>,
+    /// The columns that can be written.
+    pub columns: Vec<Column>,
+    pub generated: Vec<Column>,
+    /// Positions in `columns`. Without a key, rows are found by all their values.
+    pub key: Vec<usize>,
+}
+
+impl Table {
+    pub(super) fn shown(&self) -> String {
+        shown(&self.name)
+    }
+
+    pub(super) fn all_columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().chain(&self.generated)
+    }
+
+    pub(super) fn copy_from_client(&self) -> String {
+        match self.columns.is_empty() {
+            true => format!("COPY {} FROM STDIN", self.name),
+            false => format!("COPY {} ({}) FROM STDIN", self.name, names(&self.columns)),
+        }
+    }
+
+    /// Returns a condition that selects the rows with these keys.
+    pub(super) fn has_key<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> String {
+        let columns = || self.key.iter().map(|at| &self.columns[*at]);
+        let row = |key: &Key| {
+            format!("({})", list(columns().zip(key).map(|(column, value)| column.constant(value))))
+        };
+        format!("({}) IN ({})", names(columns()), list(keys.into_iter().map(row)))
+    }
+}
+
+pub(super) fn names<'a>(columns: impl IntoIterator<Item = &'a Column>) -> String {
+    list(columns.into_iter().map(|column| quote(&column.name)))
+}
+
+pub(super) async fn read(source: &mut Connection) -> anyhow::Result<Vec<Table>> {
+    let mut tables: Vec<Table> = Vec::new();
+    for row in source.rows::<15>(include_str!("tables.sql")).await? {
+        let [oid, schema, relation, name, is_logged, rows, is_referenced, identity, column @ ..] =
+            row;
+        let oid = oid.parse()?;
+        let mut table = match tables.pop_if(|last| last.oid == oid) {
+            Some(table) => table,
+            None => Table {
+                oid,
+                schema,
+                relation,
+                name,
+                is_logged: is_logged == "t",
+                estimated_rows: rows.parse()?,
+                is_referenced: is_referenced == "t",
+                weak_identity: Some(identity).filter(|it| !it.is_empty()),
+                ..Table::default()
+            },
+        };
+        let [name, type_name, type_oid, modifier, generated, is_key, base] = column;
+        if !name.is_empty() {
+            let numbers = match base.as_str() {
+                "" => Numbers::AsText,
+                "float4" => Numbers::Single,
+                "vector" | "halfvec" => Numbers::Vector,
+                _ => Numbers::Double,
+            };
+            let (type_oid, modifier, is_virtual) =
+                (type_oid.parse()?, modifier.parse()?, generated == "v");
+            let column = Column { name, type_name, type_oid, modifier, numbers, is_virtual };
+            table.key.extend((is_key == "t").then_some(table.columns.len()));
+            if generated.is_empty() { &mut table.columns } else { &mut table.generated }
+                .push(column);
+        }
+        tables.push(table);
+    }
+    Ok(tables)
+}

@@ -1,0 +1,93 @@
+//! Copies the other things that the stream does not carry: sequences, unlogged tables and the
+//! contents of materialized views.
+
+use anyhow::{Context, ensure};
+
+use super::batch::clear;
+use super::connection::Connection;
+use super::rows;
+use super::state::State;
+use super::tables::Table;
+use super::text::{literal, shown};
+
+/// Gives each sequence of `to` the value that it has in `from`.
+pub(super) async fn copy_sequences(
+    from: &mut Connection,
+    to: &mut Connection,
+) -> anyhow::Result<()> {
+    let sql = "SELECT oid::regclass FROM pg_class WHERE relkind = 'S' AND relpersistence <> 't'";
+    for names in from.column(sql).await?.chunks(200) {
+        let read = |name| format!("SELECT last_value, is_called FROM {name};");
+        let read: String = names.iter().map(read).collect();
+        let (wanted, found) = tokio::try_join!(from.rows::<2>(&read), to.rows::<2>(&read))?;
+        let mut statements = String::new();
+        for ((name, wanted), found) in names.iter().zip(&wanted).zip(&found) {
+            if wanted != found {
+                let [name, value, is_called] = [name, &wanted[0], &wanted[1]].map(|it| literal(it));
+                statements += &format!("SELECT setval({name}, {value}, {is_called});");
+            }
+        }
+        if !statements.is_empty() {
+            to.run(&statements).await?;
+            ensure!(
+                to.rows::<2>(&read).await? == wanted,
+                "a sequence of the {} is in use",
+                to.name
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the rows of each unlogged table that differs. With a state, `to` is the target.
+pub(super) async fn copy_tables(
+    from: &mut Connection,
+    to: &mut Connection,
+    tables: &[Table],
+    state: Option<&State>,
+) -> anyhow::Result<()> {
+    for table in tables.iter().filter(|table| !table.is_logged) {
+        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+        from.run(&format!("{begin}; LOCK TABLE ONLY {} IN ACCESS SHARE MODE", table.name)).await?;
+        let (expected, found) = rows::checksums(from, to, table, None).await?;
+        if expected != found {
+            match state {
+                Some(state) => state.begin(to).await?,
+                None => to.run("BEGIN; SET LOCAL session_replication_role = replica").await?,
+            }
+            to.run(&clear(table)).await?;
+            rows::copy(from, to, table).await?;
+            to.run("COMMIT").await?;
+            eprintln!("Copied {}: {}", table.shown(), rows::verify(from, to, table, None).await?);
+        }
+        from.run("COMMIT").await?;
+    }
+    Ok(())
+}
+
+/// Returns the source's populated materialized views, each after those that it reads.
+pub(super) async fn materialized_views(source: &mut Connection) -> anyhow::Result<Vec<String>> {
+    let sql = "WITH RECURSIVE reader (oid, depth) AS ( \
+        SELECT oid, 0 FROM pg_class WHERE relkind = 'm' \
+        UNION SELECT ev_class, depth + 1 FROM reader \
+        JOIN pg_depend ON refclassid = 'pg_class'::regclass AND refobjid = reader.oid \
+        JOIN pg_rewrite r ON classid = 'pg_rewrite'::regclass AND objid = r.oid \
+        WHERE ev_class <> reader.oid AND depth < 100) \
+        SELECT oid::regclass FROM reader JOIN pg_class USING (oid) \
+        WHERE relkind = 'm' AND relispopulated GROUP BY oid ORDER BY max(depth), oid";
+    source.column(sql).await
+}
+
+/// No statement can write rows into a materialized view, so the server computes them.
+pub(super) async fn refresh(server: &mut Connection, views: &[String]) -> anyhow::Result<()> {
+    for view in views {
+        // The view's functions may expect the settings that applications have.
+        let sql = format!(
+            "SET LOCAL search_path TO DEFAULT; SET LOCAL TimeZone TO DEFAULT; \
+             SET LOCAL row_security = on; REFRESH MATERIALIZED VIEW {view}"
+        );
+        server.run(&sql).await.with_context(|| format!("cannot refresh {}", shown(view)))?;
+        eprintln!("Refreshed {}", shown(view));
+    }
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! A temporary PostgreSQL server, and psql.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Output, Stdio};
+
+use tempfile::TempDir;
+
+use crate::harness::{free, text, wait_until};
+
+pub(super) const PASSWORD: &str = "source-secret";
+
+/// The user `nobody`, since PostgreSQL does not run as root.
+const NOBODY: u32 = 65_534;
+
+pub(super) fn program(name: &str) -> PathBuf {
+    let directory = std::env::var_os("PG_BINDIR");
+    directory.map_or("/usr/lib/postgresql/15/bin".into(), PathBuf::from).join(name)
+}
+
+pub(super) fn try_psql(url: &str, sql: &str) -> Output {
+    let mut command = Command::new(program("psql"));
+    command.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-d", url, "-c", sql]);
+    command.stdin(Stdio::null()).output().unwrap()
+}
+
+pub(super) fn psql(url: &str, sql: &str) -> String {
+    let output = try_psql(url, sql);
+    assert!(output.status.success(), "{sql}: {}", text(&output.stderr));
+    text(&output.stdout).trim_end().to_owned()
+}
+
+/// A process that is killed on drop.
+pub(super) struct Process(pub Child);
+
+impl Process {
+    pub(super) fn is_alive(&mut self) -> bool {
+        self.0.try_wait().unwrap().is_none()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+pub(super) struct Postgres {
+    server: Child,
+    /// The URL of the database `shop`.
+    pub url: String,
+    pub directory: TempDir,
+}
+
+impl Postgres {
+    /// Returns `None` if PostgreSQL is not installed. CI sets `PG_BINDIR`, which makes that an error.
+    pub(super) fn start() -> Option<Postgres> {
+        if std::env::var_os("PG_BINDIR").is_none() && !program("initdb").exists() {
+            eprintln!("skipped: install PostgreSQL 15, or set PG_BINDIR");
+            return None;
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let is_root = path.metadata().unwrap().uid() == 0;
+        std::fs::write(path.join("password"), PASSWORD).unwrap();
+        for file in [path, &path.join("password")].into_iter().filter(|_| is_root) {
+            std::os::unix::fs::chown(file, Some(NOBODY), Some(NOBODY)).unwrap();
+        }
+        let command = |name| {
+            let mut command = Command::new(program(name));
+            if is_root {
+                command.uid(NOBODY).gid(NOBODY);
+            }
+            command.current_dir(path).env("LC_ALL", "C.UTF-8").args(["-D", "data"]);
+            command
+        };
+        let arguments =
+            ["-U", "postgres", "--auth=scram-sha-256", "--pwfile=password", "--no-sync"];
+        let output = command("initdb").args(arguments).output().unwrap();
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        let [address] = free();
+        let (host, port) = address.split_once(':').unwrap();
+        let mut server = command("postgres");
+        server.args(["-h", host, "-p", port, "-k", "", "-F", "--wal_level=logical"]);
+        let server = server.stderr(File::create(path.join("log")).unwrap()).spawn().unwrap();
+        let url = format!("postgresql://postgres:{PASSWORD}@{address}");
+        let postgres = Postgres { server, url: format!("{url}/shop"), directory };
+        let create =
+            || try_psql(&format!("{url}/postgres"), "CREATE DATABASE shop").status.success();
+        wait_until("PostgreSQL starts", create);
+        Some(postgres)
+    }
+
+    /// Starts pgbench, which exits at the first statement that fails.
+    pub(super) fn pgbench(&self, arguments: &[&str]) -> Process {
+        let mut command = Command::new(program("pgbench"));
+        let log = File::create(self.directory.path().join("pgbench.log")).unwrap();
+        command.args(arguments).arg(&self.url).stdout(Stdio::null()).stderr(log);
+        Process(command.spawn().unwrap())
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        // Unlike SIGKILL, this also ends the server's children.
+        let _ = Command::new("kill").args(["-QUIT", &self.server.id().to_string()]).status();
+        let _ = self.server.wait();
+        for name in ["log", "pgbench.log"].into_iter().filter(|_| std::thread::panicking()) {
+            let log = text(&std::fs::read(self.directory.path().join(name)).unwrap_or_default());
+            let earlier = log.lines().count().saturating_sub(10);
+            log.lines().skip(earlier).for_each(|line| eprintln!("  {name}: {line}"));
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Stands before the target, and causes a fault at a chosen query.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use crate::harness::text;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    /// Withholds the query and all that follows.
+    HangBefore,
+    /// Lets the query run, and withholds all that follows.
+    HangAfter,
+    /// Replaces the query by 40001.
+    Conflict,
+    /// Lets the query run, and then reports 40003.
+    Unknown,
+    /// Sends the query, and drops the connection.
+    Disconnect,
+}
+
+/// A fault at the first query that has the last text, after queries with the earlier texts.
+type Plan = Option<(Vec<&'static str>, Fault)>;
+
+pub(super) struct Proxy {
+    pub address: String,
+    plan: Arc<Mutex<Plan>>,
+}
+
+impl Proxy {
+    pub(super) fn start(target: &str) -> Proxy {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy =
+            Proxy { address: listener.local_addr().unwrap().to_string(), plan: Arc::default() };
+        let (target, plan) = (target.to_owned(), proxy.plan.clone());
+        std::thread::spawn(move || {
+            for client in listener.incoming().map(Result::unwrap) {
+                let (server, plan) = (TcpStream::connect(&target).unwrap(), plan.clone());
+                let ends = Arc::new([client, server]);
+                ends.iter().for_each(|end| end.set_nodelay(true).unwrap());
+                let other = ends.clone();
+                std::thread::spawn(move || io::copy(&mut &other[1], &mut &other[0]));
+                std::thread::spawn(move || {
+                    let _ = forward(&ends[0], &ends[1], &plan);
+                    ends.iter().for_each(|end| drop(end.shutdown(Shutdown::Both)));
+                });
+            }
+        });
+        proxy
+    }
+
+    pub(super) fn plan(&self, texts: &[&'static str], fault: Fault) {
+        *self.plan.lock().unwrap() = Some((texts.to_vec(), fault));
+    }
+
+    pub(super) fn has_struck(&self) -> bool {
+        self.plan.lock().unwrap().is_none()
+    }
+}
+
+fn read_body(mut client: &TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    client.read_exact(&mut length)?;
+    let mut body = vec![0; u32::from_be_bytes(length) as usize - 4];
+    client.read_exact(&mut body).map(|()| body)
+}
+
+fn send(mut server: &TcpStream, tag: &[u8], body: &[u8]) -> io::Result<()> {
+    server.write_all(&[tag, &(body.len() as u32 + 4).to_be_bytes(), body].concat())
+}
+
+fn due(plan: &mut Plan, query: &str) -> Option<Fault> {
+    let (texts, _) = plan.as_mut()?;
+    if query.contains(texts[0]) {
+        texts.remove(0);
+    }
+    plan.take_if(|(texts, _)| texts.is_empty()).map(|(_, fault)| fault)
+}
+
+fn forward(mut client: &TcpStream, server: &TcpStream, plan: &Mutex<Plan>) -> io::Result<()> {
+    send(server, &[], &read_body(client)?)?;
+    loop {
+        let mut tag = [0];
+        client.read_exact(&mut tag)?;
+        let body = read_body(client)?;
+        let query = if tag == *b"Q" { text(&body[..body.len() - 1]) } else { String::new() };
+        let raise = |code| format!("DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$\0");
+        let fault = due(&mut plan.lock().unwrap(), &query);
+        match fault {
+            None | Some(Fault::HangAfter | Fault::Disconnect) => send(server, &tag, &body)?,
+            Some(Fault::Conflict) => send(server, &tag, raise(40001).as_bytes())?,
+            Some(Fault::Unknown) => {
+                send(server, &tag, format!("{query}; {}", raise(40003)).as_bytes())?
+            }
+            Some(Fault::HangBefore) => {}
+        }
+        match fault {
+            Some(Fault::Disconnect) => return Ok(()),
+            Some(Fault::HangBefore | Fault::HangAfter) => {
+                return io::copy(&mut client, &mut io::sink()).map(drop);
+            }
+            _ => {}
+        }
+    }
+}
