@@ -98,7 +98,7 @@ pub(super) async fn run(migration: &mut Migration<'_>) -> anyhow::Result<Instant
     migration.state.enter(&mut migration.target, Phase::Pause).await?;
     eprintln!("Stopping the source's writes.");
     let start = Instant::now();
-    job.pause.replace(Some(migration.state.owner.clone()));
+    job.pause.replace(Some(migration.state.attempt()));
     let work = Box::pin(while_paused(migration, &mut follower));
     tokio::time::timeout(job.options.max_pause, work)
         .await
@@ -137,7 +137,7 @@ async fn while_paused(
     migration: &mut Migration<'_>,
     follower: &mut Follower,
 ) -> anyhow::Result<()> {
-    read_only::impose(&mut migration.source, &migration.state.owner).await?;
+    read_only::impose(&mut migration.source, &migration.state.attempt()).await?;
     let end = slot::mark(&mut migration.source).await?;
     follower.reach(migration, end).await?;
     copy_unlogged(migration).await?;
@@ -168,7 +168,7 @@ async fn while_paused(
 /// Reverts a cutover that was interrupted before it was decided.
 pub(super) async fn revert(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
-    if read_only::lift(source, None).await? {
+    if read_only::lift(source, &state.name()).await? {
         eprintln!("The last cutover did not finish. The source accepts writes again.");
     }
     if state.has_fallback {

@@ -18,10 +18,7 @@ pub(super) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()>
         !matches!(state.phase, Phase::Cleanup | Phase::Done | Phase::Reopen),
         "Meridian has taken over and may have the only copy of new rows. Use --switch-back or --finish"
     );
-    // In other phases, a read-only source is the work of another migration.
-    if state.phase == Phase::Pause {
-        read_only::lift(source, None).await?;
-    }
+    read_only::lift(source, &state.name()).await?;
     state.enter(target, Phase::Abandon).await?;
     if state.has_fallback {
         fallback::remove(source, target, &state.name()).await?;
@@ -29,7 +26,7 @@ pub(super) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()>
     slot::remove(source, &state.name()).await?;
     slot::restore_identities(source, IDENTITIES.read(target).await?).await?;
 
-    read_only::lift(target, None).await?;
+    read_only::lift(target, &state.name()).await?;
     let sql = format!(
         "SELECT nspname FROM pg_namespace \
          WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '{SCHEMA}')"
@@ -74,10 +71,10 @@ pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
     let job = migration.job;
     if migration.state.phase == Phase::Done {
         // An earlier attempt may have been killed halfway through stopping the writes.
-        read_only::lift(&mut migration.target, None).await?;
+        read_only::lift(&mut migration.target, &migration.state.name()).await?;
         ensure_same_columns(&mut migration.source, &mut migration.target).await?;
         eprintln!("Stopping Meridian's writes.");
-        job.pause.replace(Some(migration.state.owner.clone()));
+        job.pause.replace(Some(migration.state.attempt()));
         Box::pin(copy_back(migration)).await?;
         job.pause.replace(None);
         migration.state.enter(&mut migration.target, Phase::Reopen).await?;
@@ -87,7 +84,7 @@ pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
         if state.has_fallback {
             fallback::remove(source, target, &state.name()).await?;
         }
-        read_only::lift(source, None).await?;
+        read_only::lift(source, &state.name()).await?;
         state.enter(target, Phase::SwitchedBack).await?;
     }
     ensure!(
@@ -100,7 +97,7 @@ pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
 
 async fn copy_back(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
-    read_only::impose(target, &state.owner).await?;
+    read_only::impose(target, &state.attempt()).await?;
     ensure_same_columns(source, target).await?;
     if state.has_fallback {
         fallback::drain(target, &state.name()).await?;

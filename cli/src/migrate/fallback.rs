@@ -118,9 +118,12 @@ pub(super) async fn prepare(
     let quiet = "SET log_statement = none; SET log_min_error_statement = panic; \
         SET log_min_duration_statement = -1; SET log_min_duration_sample = -1";
     source.run(quiet).await?;
+    // Row security could otherwise apply to a table's owner, and stop the subscription.
+    let as_owner =
+        if slot::version(source).await? >= 160_000 { ", run_as_owner = true" } else { "" };
     let sql = format!(
         "CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} \
-         WITH (enabled = false, create_slot = false, copy_data = false, synchronous_commit = local)"
+         WITH (enabled = false, create_slot = false, copy_data = false{as_owner})"
     );
     let outcome = source.run(&sql).await;
     // Repeating the cutover would not help, so the error loses its SQLSTATE.

@@ -32,6 +32,7 @@ mod text;
 mod unlogged;
 
 use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -55,6 +56,9 @@ const MAX_DELAY: Duration = Duration::from_secs(6);
 
 /// How long the questions to the source may take when the command ends.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time between two looks for tables that have lost their keys.
+const KEY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How an attempt ended.
 enum Outcome {
@@ -80,6 +84,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options) -> anyhow::Result<ExitCo
         fallback::address(&job.target.config, options.fallback_connection.as_deref())?;
         let outcome = tokio::select! {
             outcome = Box::pin(repeat_attempts(&job)) => outcome,
+            never = Box::pin(protect_writes(&job)) => match never {},
             _ = shutdown_signal() => Err(anyhow!("interrupted")),
         };
         end_pause(&job).await;
@@ -104,6 +109,26 @@ async fn repeat_attempts(job: &Job<'_>) -> anyhow::Result<ExitCode> {
                 tokio::time::sleep(MAX_DELAY.min(FIRST_DELAY * (1 << failures))).await;
             }
             Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Unpublishes a table soon after it loses its key, since the source rejects its updates until then.
+/// This runs beside the attempts, which may spend hours on one copy.
+async fn protect_writes(job: &Job<'_>) -> Infallible {
+    let mut connection = None;
+    loop {
+        tokio::time::sleep(KEY_INTERVAL).await;
+        let Some(name) = job.name.borrow().clone() else { continue };
+        let source = match connection.take() {
+            Some(source) => Ok(source),
+            None => job.source.connect().await,
+        };
+        // The attempts report a source that fails.
+        if let Ok(mut source) = source
+            && slot::unpublish_unidentified(&mut source, &name).await.is_ok()
+        {
+            connection = Some(source);
         }
     }
 }
@@ -232,7 +257,7 @@ async fn end_pause(job: &Job<'_>) {
     let server = if job.options.switch_back { &job.target } else { &job.source };
     let lift = async {
         let mut connection = server.connect().await?;
-        anyhow::Ok(read_only::lift(&mut connection, Some(&owner)).await?.then_some(connection.name))
+        anyhow::Ok(read_only::lift(&mut connection, &owner).await?.then_some(connection.name))
     };
     match lift.await {
         Ok(None) => {}

@@ -3,11 +3,13 @@
 //! New sessions are read-only by default, and existing ones are ended. Since a session can override
 //! that default, each table also gets a trigger that rejects writes. Replicated changes do not fire it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
 
 use super::connection::{APPLICATION, Connection, sqlstate};
 use super::state;
-use super::text::{literal, quote};
+use super::text::{list, literal, quote};
 
 /// Holds the triggers' function. Its comment has the attempt that made it, and the earlier default.
 pub(super) const SCHEMA: &str = "meridian_read_only";
@@ -17,8 +19,12 @@ const LOCK: &str = "SELECT pg_advisory_xact_lock(1835365481, 3)";
 
 const SETTING: &str = "default_transaction_read_only";
 
+/// How long a session may take to end.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(10);
+
 /// Returns once no transaction can commit a write to a table any more.
-pub(super) async fn impose(server: &mut Connection, owner: &str) -> anyhow::Result<()> {
+pub(super) async fn impose(server: &mut Connection, attempt: &str) -> anyhow::Result<()> {
     let sql = format!(
         "SELECT split_part(assignment, '=', 2) \
          FROM (SELECT unnest(setconfig) FROM pg_db_role_setting WHERE setrole = 0 AND setdatabase = \
@@ -31,7 +37,7 @@ pub(super) async fn impose(server: &mut Connection, owner: &str) -> anyhow::Resu
          CREATE FUNCTION {SCHEMA}.reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
          RAISE 'meridian migrate has stopped the writes of this database' USING ERRCODE = '25006'; \
          END $$; ALTER DATABASE {} SET {SETTING} = on",
-        literal(&format!("{owner} {earlier}")),
+        literal(&format!("{attempt} {earlier}")),
         quote(server.database())
     );
     server.run(&sql).await?;
@@ -59,14 +65,13 @@ pub(super) async fn marker(server: &mut Connection) -> anyhow::Result<Option<Str
     Ok(server.column(&sql).await?.into_iter().nth(1))
 }
 
-/// Lets writes resume, and returns whether they were stopped. With an `owner`, leaves alone what
-/// another attempt has imposed.
-pub(super) async fn lift(server: &mut Connection, owner: Option<&str>) -> anyhow::Result<bool> {
-    let Some(marker) = marker(server).await? else { return Ok(false) };
-    let (imposer, earlier) = marker.split_once(' ').unwrap_or_default();
-    if owner.is_some_and(|owner| owner != imposer) {
+/// Lets writes resume if `owner`, a migration or one attempt at it, has stopped them. Returns
+/// whether it had.
+pub(super) async fn lift(server: &mut Connection, owner: &str) -> anyhow::Result<bool> {
+    let marker = marker(server).await?.filter(|marker| marker.starts_with(owner));
+    let Some((_, earlier)) = marker.as_ref().and_then(|marker| marker.split_once(' ')) else {
         return Ok(false);
-    }
+    };
     let earlier = if earlier.is_empty() { "DEFAULT".to_owned() } else { literal(earlier) };
     let database = quote(server.database());
     let sql = format!(
@@ -88,18 +93,27 @@ async fn run_alone(server: &mut Connection, sql: &str) -> anyhow::Result<()> {
             outcome => return outcome,
         }
         tries += 1;
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        tokio::time::sleep(POLL).await;
     }
 }
 
 /// Only a superuser can end a superuser's session. The triggers stop those that remain.
 async fn end_sessions(server: &mut Connection) -> anyhow::Result<()> {
     let sql = format!(
-        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_roles ON rolname = usename \
+        "SELECT pid, pg_terminate_backend(pid) FROM pg_stat_activity \
+         JOIN pg_roles ON rolname = usename \
          WHERE datname = current_database() AND application_name <> '{APPLICATION}' \
          AND coalesce(backend_type, '') IN ('client backend', '') \
          AND (NOT rolsuper OR current_setting('is_superuser') = 'on') \
          AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL)"
     );
-    server.run(&sql).await
+    let ended = list(server.rows(&sql).await?.into_iter().map(|[pid, _]| pid));
+    // A session first finishes a commit that it has begun.
+    let remains = format!("EXISTS (SELECT FROM pg_stat_activity WHERE pid IN ({ended}))");
+    let start = Instant::now();
+    while !ended.is_empty() && server.holds(&remains).await? {
+        ensure!(start.elapsed() < EXIT_TIMEOUT, "a session of the {} does not end", server.name);
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
 }

@@ -121,12 +121,15 @@ impl Work<'_> {
         let problem = match verifier {
             None => "the source does not show it to this user",
             Some(verifier) if verifier.starts_with("md5") => "it is an MD5 hash",
+            // A password that was set on Meridian stays.
+            Some(verifier) if verifier.is_empty() => return Ok(()),
             Some(verifier) => {
-                let value = if verifier.is_empty() { "NULL".to_owned() } else { literal(verifier) };
-                match self.target.attempt(&format!("ALTER ROLE {role} PASSWORD {value}")).await? {
-                    None => return Ok(()),
-                    Some(_) => "Meridian refuses its verifier",
+                let alter = format!("ALTER ROLE {role} PASSWORD");
+                if self.target.attempt(&format!("{alter} {}", literal(verifier))).await?.is_none() {
+                    self.carried.undo.push(format!("{alter} NULL"));
+                    return Ok(());
                 }
+                "Meridian refuses its verifier"
             }
         };
         self.findings.differ(

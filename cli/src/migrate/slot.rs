@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use super::connection::{Connection, Endpoint, Interruption};
 use super::pgoutput::Lsn;
 use super::tables::Table;
-use super::text::{list, literal};
+use super::text::{list, literal, shown};
 
 pub(super) async fn version(server: &mut Connection) -> anyhow::Result<u32> {
     Ok(server.value("SHOW server_version_num").await?.parse()?)
@@ -66,19 +66,27 @@ pub(super) async fn remove(server: &mut Connection, name: &str) -> anyhow::Resul
     server.run(&format!("DROP PUBLICATION IF EXISTS {name}")).await
 }
 
-/// Gives tables, by their OIDs, the identities that they had. They must not be published any more.
+/// Gives tables, by their OIDs, the identities that they had. A table that another publication has
+/// gained meanwhile keeps its identity, because its updates would fail otherwise.
 pub(super) async fn restore_identities(
     source: &mut Connection,
     identities: BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
     for (oid, identity) in identities {
         let oid: u32 = oid.parse()?;
-        let sql =
-            format!("SELECT oid::regclass FROM pg_class WHERE oid = {oid} AND relreplident = 'f'");
-        for table in source.column(&sql).await? {
-            source
-                .run_politely(&format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}"))
-                .await?;
+        let sql = format!(
+            "SELECT c.oid::regclass, EXISTS (SELECT FROM pg_publication JOIN pg_publication_tables \
+             USING (pubname) WHERE (pubupdate OR pubdelete) AND format('%I.%I', schemaname, tablename)::regclass \
+             IN (SELECT c.oid UNION SELECT pg_partition_ancestors(c.oid))) \
+             FROM pg_class c WHERE c.oid = {oid} AND relreplident = 'f'"
+        );
+        for [table, is_published] in source.rows(&sql).await? {
+            if is_published == "t" {
+                eprintln!("{} keeps REPLICA IDENTITY FULL, since it is published.", shown(&table));
+                continue;
+            }
+            let sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
+            source.run_politely(&sql).await?;
         }
     }
     Ok(())

@@ -137,7 +137,7 @@ pub(super) struct State {
     /// The source's system identifier and the OID of its database.
     pub source: String,
     /// The attempt that may write.
-    pub owner: String,
+    owner: String,
     pub phase: Phase,
     /// How many of the phase's statements have run.
     pub step: usize,
@@ -155,6 +155,11 @@ impl State {
     /// Returns the name of the migration's slots, publications, subscription and role.
     pub(super) fn name(&self) -> String {
         format!("meridian_migrate_{}", self.id)
+    }
+
+    /// Returns a name for this attempt, which starts with the migration's.
+    pub(super) fn attempt(&self) -> String {
+        format!("{}/{}", self.name(), self.owner)
     }
 
     async fn exists(target: &mut Connection) -> anyhow::Result<bool> {

@@ -212,6 +212,10 @@ fn refusals_schema_changes_and_differences_stop_a_migration_that_can_then_be_aba
         );
     }
 
+    // The snapshot of the copy cannot show the row that this updates.
+    servers.in_source("INSERT INTO scratch VALUES (1)");
+    let truncate = (servers.source.url.clone(), "UPDATE scratch SET n = 2; TRUNCATE scratch");
+    servers.proxy.plan(&["COPY public.account"], Fault::Interfere(vec![truncate]));
     let mut first = servers.migrate(&[]);
     first.wait_until_ready();
     assert!(servers.migrate(&[]).exits_with(1).contains("another command is working"));
@@ -223,9 +227,15 @@ fn refusals_schema_changes_and_differences_stop_a_migration_that_can_then_be_aba
     let output = servers.migrate(&["--cutover", "--max-pause", "1ms"]).exits_with(1);
     assert!(output.contains("--max-pause has expired"), "{output}");
     servers.in_source("INSERT INTO audit VALUES (10)");
-    psql(&servers.target, "UPDATE account SET balance = 0.0 WHERE rank = 1");
-    assert!(servers.migrate(&["--cutover"]).exits_with(1).contains("public.account differs"));
-    servers.in_source("INSERT INTO audit VALUES (11)");
+    // The damage follows the full comparison, so the pause has to find it.
+    let change = (servers.source.url.clone(), "UPDATE account SET balance = 1 WHERE rank = 1");
+    let damage = (servers.target.clone(), "UPDATE account SET story = '' WHERE rank = 1");
+    servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(vec![change, damage]));
+    for expected in ["public.account differs in recently changed rows", "public.account differs:"] {
+        let output = servers.migrate(&["--cutover"]).exits_with(1);
+        assert!(output.contains(expected), "{output}");
+        servers.in_source("INSERT INTO audit VALUES (11)");
+    }
 }
 
 #[test]

@@ -4,9 +4,9 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use crate::harness::text;
+use super::postgres::psql;
+use crate::harness::{free, text};
 
-#[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
     /// Withholds the query and all that follows.
     HangBefore,
@@ -18,6 +18,8 @@ pub(super) enum Fault {
     Unknown,
     /// Sends the query, and drops the connection.
     Disconnect,
+    /// Runs a statement on each of these URLs before the query.
+    Interfere(Vec<(String, &'static str)>),
 }
 
 /// A fault at the first query that has the last text, after queries with the earlier texts.
@@ -30,9 +32,9 @@ pub(super) struct Proxy {
 
 impl Proxy {
     pub(super) fn start(target: &str) -> Proxy {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let proxy =
-            Proxy { address: listener.local_addr().unwrap().to_string(), plan: Arc::default() };
+        let [address] = free();
+        let listener = TcpListener::bind(&address).unwrap();
+        let proxy = Proxy { address, plan: Arc::default() };
         let (target, plan) = (target.to_owned(), proxy.plan.clone());
         std::thread::spawn(move || {
             for client in listener.incoming().map(Result::unwrap) {
@@ -87,7 +89,11 @@ fn forward(mut client: &TcpStream, server: &TcpStream, plan: &Mutex<Plan>) -> io
         let query = if tag == *b"Q" { text(&body[..body.len() - 1]) } else { String::new() };
         let raise = |code| format!("DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$\0");
         let fault = due(&mut plan.lock().unwrap(), &query);
-        match fault {
+        match &fault {
+            Some(Fault::Interfere(statements)) => {
+                statements.iter().for_each(|(url, sql)| drop(psql(url, sql)));
+                send(server, &tag, &body)?;
+            }
             None | Some(Fault::HangAfter | Fault::Disconnect) => send(server, &tag, &body)?,
             Some(Fault::Conflict) => send(server, &tag, raise(40001).as_bytes())?,
             Some(Fault::Unknown) => {
