@@ -22,6 +22,9 @@ const QUICK_ROUNDS: u32 = 5;
 /// How many rounds may take longer than the one before.
 const MAX_SETBACKS: u32 = 10;
 
+/// How long a script waits for the work that follows the cutover.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// How often one command tries to cut over.
 const MAX_CUTOVERS: u32 = 5;
 
@@ -182,14 +185,29 @@ pub(super) async fn clean_up(
     migration: &mut Migration<'_>,
     paused: Option<Instant>,
 ) -> anyhow::Result<()> {
-    let Migration { source, target, state, .. } = migration;
+    let Migration { job, source, state, .. } = migration;
     if state.has_fallback {
         fallback::enable(source, &state.name()).await?;
     }
     if let Some(paused) = paused {
         print(&format!("Writes were paused for {:.2} s.", paused.elapsed().as_secs_f64()));
     }
-    announce(state.has_fallback);
+    if !(job.options.switch_back || job.options.finish) {
+        announce(state.has_fallback);
+    }
+    if !job.options.cutover {
+        return release_source(migration).await;
+    }
+    // A script waits for the exit status to move its applications, so nothing may delay or spoil it.
+    let outcome = tokio::time::timeout(CLEANUP_TIMEOUT, release_source(migration)).await;
+    if let Err(error) = outcome.context("it takes too long").flatten() {
+        eprintln!("Run the command without --cutover to finish cleaning up the source: {error:#}");
+    }
+    Ok(())
+}
+
+async fn release_source(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
     slot::remove(source, &state.name()).await?;
     slot::restore_identities(source, IDENTITIES.read(target).await?).await?;
     state.enter(target, Phase::Done).await

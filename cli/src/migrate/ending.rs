@@ -39,6 +39,16 @@ pub(super) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()>
     let public = "CREATE SCHEMA public AUTHORIZATION pg_database_owner; \
         GRANT USAGE ON SCHEMA public TO PUBLIC";
     target.run(public).await?;
+    // Default privileges outside a schema would still grant access to later objects.
+    let sql = "SELECT DISTINCT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I REVOKE ALL ON %s FROM %s', \
+        pg_get_userbyid(defaclrole), CASE defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' \
+        WHEN 'f' THEN 'FUNCTIONS' WHEN 'T' THEN 'TYPES' ELSE 'SCHEMAS' END, \
+        CASE grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(grantee)) END) \
+        FROM pg_default_acl, aclexplode(defaclacl) WHERE grantee <> defaclrole \
+        AND NOT (grantee = 0 AND defaclobjtype IN ('f', 'T'))";
+    for statement in target.column(sql).await? {
+        target.run(&statement).await?;
+    }
     let mut carried = Carried { undo: UNDO.read_list(target).await?, ..Carried::default() };
     roles::revert(target, &mut carried).await?;
     for role in ROLES.read_list(target).await?.iter().map(|role| quote(role)) {
@@ -57,6 +67,8 @@ pub(super) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()>
 pub(super) async fn finish(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
     ensure!(state.phase == Phase::Done, "--finish needs a completed cutover. See --status");
+    // A killed --switch-back may have left Meridian read-only.
+    read_only::lift(target, &state.name()).await?;
     if state.has_fallback {
         fallback::remove(source, target, &state.name()).await?;
     }

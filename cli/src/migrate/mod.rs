@@ -32,14 +32,13 @@ mod text;
 mod unlogged;
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use tokio::runtime::Runtime;
 
-use self::connection::{Endpoint, Rejection, is_transient};
+use self::connection::{Endpoint, Interruption, Rejection, is_transient};
 use self::definitions::{Definitions, SchemaChange};
 use self::findings::Findings;
 use self::migration::{Job, Migration};
@@ -57,8 +56,8 @@ const MAX_DELAY: Duration = Duration::from_secs(6);
 /// How long the questions to the source may take when the command ends.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time between two looks for tables that have lost their keys.
-const KEY_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two looks at the source, beside the work.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How an attempt ended.
 enum Outcome {
@@ -84,7 +83,6 @@ pub(crate) fn run(runtime: &Runtime, options: &Options) -> anyhow::Result<ExitCo
         fallback::address(&job.target.config, options.fallback_connection.as_deref())?;
         let outcome = tokio::select! {
             outcome = Box::pin(repeat_attempts(&job)) => outcome,
-            never = Box::pin(protect_writes(&job)) => match never {},
             _ = shutdown_signal() => Err(anyhow!("interrupted")),
         };
         end_pause(&job).await;
@@ -99,7 +97,11 @@ pub(crate) fn run(runtime: &Runtime, options: &Options) -> anyhow::Result<ExitCo
 
 async fn repeat_attempts(job: &Job<'_>) -> anyhow::Result<ExitCode> {
     loop {
-        match Box::pin(attempt(job)).await {
+        let outcome = tokio::select! {
+            outcome = Box::pin(attempt(job)) => outcome,
+            outcome = Box::pin(watch_source(job)) => outcome,
+        };
+        match outcome {
             Ok(Outcome::Exit(code)) => return Ok(code),
             Ok(Outcome::Resume) => {}
             Err(error) if is_transient(&error) && job.failures.get() < MAX_FAILURES => {
@@ -113,22 +115,18 @@ async fn repeat_attempts(job: &Job<'_>) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Unpublishes a table soon after it loses its key, since the source rejects its updates until then.
-/// This runs beside the attempts, which may spend hours on one copy.
-async fn protect_writes(job: &Job<'_>) -> Infallible {
-    let mut connection = None;
+/// Protects the source while an attempt is busy, perhaps for hours. It unpublishes a table that loses
+/// its key, whose updates the source rejects until then. It ends the attempt when the source shuts
+/// down, which would otherwise wait until the stream has been applied.
+async fn watch_source(job: &Job<'_>) -> anyhow::Result<Outcome> {
+    tokio::time::sleep(WATCH_INTERVAL).await;
+    let mut source = job.source.connect().await?;
     loop {
-        tokio::time::sleep(KEY_INTERVAL).await;
-        let Some(name) = job.name.borrow().clone() else { continue };
-        let source = match connection.take() {
-            Some(source) => Ok(source),
-            None => job.source.connect().await,
-        };
-        // The attempts report a source that fails.
-        if let Ok(mut source) = source
-            && slot::unpublish_unidentified(&mut source, &name).await.is_ok()
-        {
-            connection = Some(source);
+        let name = job.name.borrow().clone().unwrap_or_default();
+        match slot::unpublish_unidentified(&mut source, &name).await {
+            Err(error) if error.is::<Interruption>() => return Err(error),
+            // Any other error comes from a concurrent change. The next round sees its result.
+            _ => tokio::time::sleep(WATCH_INTERVAL).await,
         }
     }
 }
@@ -173,6 +171,9 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
     job.name.replace(Some(state.name()));
     let (tables, definitions) = (Vec::new(), Definitions::new());
     let mut migration = Migration { job, source, target, state, tables, definitions };
+    if migration.state.phase == Phase::Cleanup && (options.switch_back || options.finish) {
+        cutover::clean_up(&mut migration, None).await?;
+    }
     if options.abandon {
         ending::abandon(&mut migration).await?;
     } else if options.switch_back {

@@ -256,10 +256,8 @@ fn a_million_rows_under_pgbench_migrate_with_a_kill_in_each_phase() {
     servers.migrate(&["--exit-when-ready"]).exits_with(0);
     let _writer = write();
     servers.proxy.plan(&["phase = 'done'"], Fault::HangBefore);
-    let mut last = servers.migrate(&["--cutover"]);
-    last.wait_for(|_| servers.proxy.has_struck());
-    let output = last.output();
-    drop(last);
+    let output = servers.migrate(&["--cutover"]).exits_with(0);
+    assert!(output.contains("to finish cleaning up"), "{output}");
     servers.migrate(&[]).exits_with(0);
     servers.assert_equal();
     // The pause is reported and not asserted, because it depends on the machine.

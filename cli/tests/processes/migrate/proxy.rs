@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::postgres::psql;
@@ -10,7 +11,7 @@ use crate::harness::{free, text};
 pub(super) enum Fault {
     /// Withholds the query and all that follows.
     HangBefore,
-    /// Lets the query run, and withholds all that follows.
+    /// Lets the query run, and withholds its reply.
     HangAfter,
     /// Replaces the query by 40001.
     Conflict,
@@ -41,10 +42,11 @@ impl Proxy {
                 let (server, plan) = (TcpStream::connect(&target).unwrap(), plan.clone());
                 let ends = Arc::new([client, server]);
                 ends.iter().for_each(|end| end.set_nodelay(true).unwrap());
-                let other = ends.clone();
-                std::thread::spawn(move || io::copy(&mut &other[1], &mut &other[0]));
+                let is_muted = Arc::new(AtomicBool::new(false));
+                let shared = (ends.clone(), is_muted.clone());
+                std::thread::spawn(move || reply(&shared.0[0], &shared.0[1], &shared.1));
                 std::thread::spawn(move || {
-                    let _ = forward(&ends[0], &ends[1], &plan);
+                    let _ = forward(&ends[0], &ends[1], &plan, &is_muted);
                     ends.iter().for_each(|end| drop(end.shutdown(Shutdown::Both)));
                 });
             }
@@ -80,7 +82,23 @@ fn due(plan: &mut Plan, query: &str) -> Option<Fault> {
     plan.take_if(|(texts, _)| texts.is_empty()).map(|(_, fault)| fault)
 }
 
-fn forward(mut client: &TcpStream, server: &TcpStream, plan: &Mutex<Plan>) -> io::Result<()> {
+fn reply(mut client: &TcpStream, mut server: &TcpStream, is_muted: &AtomicBool) -> io::Result<()> {
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        match server.read(&mut buffer)? {
+            0 => return client.shutdown(Shutdown::Both),
+            _ if is_muted.load(Ordering::SeqCst) => {}
+            length => client.write_all(&buffer[..length])?,
+        }
+    }
+}
+
+fn forward(
+    mut client: &TcpStream,
+    server: &TcpStream,
+    plan: &Mutex<Plan>,
+    is_muted: &AtomicBool,
+) -> io::Result<()> {
     send(server, &[], &read_body(client)?)?;
     loop {
         let mut tag = [0];
@@ -89,6 +107,8 @@ fn forward(mut client: &TcpStream, server: &TcpStream, plan: &Mutex<Plan>) -> io
         let query = if tag == *b"Q" { text(&body[..body.len() - 1]) } else { String::new() };
         let raise = |code| format!("DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$\0");
         let fault = due(&mut plan.lock().unwrap(), &query);
+        is_muted
+            .store(matches!(fault, Some(Fault::HangAfter | Fault::Disconnect)), Ordering::SeqCst);
         match &fault {
             Some(Fault::Interfere(statements)) => {
                 statements.iter().for_each(|(url, sql)| drop(psql(url, sql)));
