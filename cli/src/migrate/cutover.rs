@@ -17,10 +17,10 @@ use super::{copy, fallback, large_objects, read_only, rows, unlogged};
 
 /// Writes stop once catching up takes no longer than this.
 const CAUGHT_UP: Duration = Duration::from_millis(500);
-/// After this many rounds of catching up, twice that time has to do for each further one.
-const QUICK_ROUNDS: u32 = 5;
-/// How many rounds may take longer than the one before.
-const MAX_SETBACKS: u32 = 10;
+/// After this many rounds that were no shorter than the one before, catching up gains no more.
+const SETTLED: u32 = 3;
+/// After this many, the target is falling behind.
+const MAX_SETBACKS: u32 = 5;
 
 /// How long a script waits for the work that follows the cutover.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,25 +28,27 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often one command tries to cut over.
 const MAX_CUTOVERS: u32 = 5;
 
-/// Returns a follower that is close to the source's present.
-async fn catch_up(
-    migration: &mut Migration<'_>,
-    touched: Option<Touched>,
-) -> anyhow::Result<Follower> {
-    let mut follower = Follower::start(migration).await?;
-    follower.touched = touched;
-    let (mut rounds, mut setbacks, mut last) = (0, 0, Duration::MAX);
+/// Applies all that the source has committed so far.
+async fn drain(migration: &mut Migration<'_>, follower: &mut Follower) -> anyhow::Result<()> {
+    let end = slot::mark(&mut migration.source).await?;
+    follower.reach(migration, end).await
+}
+
+/// Drains repeatedly, until the pause would have as little to apply as it can.
+async fn catch_up(migration: &mut Migration<'_>, follower: &mut Follower) -> anyhow::Result<()> {
+    let (mut setbacks, mut last) = (0, Duration::MAX);
     loop {
-        let (start, goal) = (Instant::now(), slot::mark(&mut migration.source).await?);
-        follower.reach(migration, goal).await?;
+        let start = Instant::now();
+        drain(migration, follower).await?;
         let time = start.elapsed();
-        if time <= CAUGHT_UP * (1 + rounds / QUICK_ROUNDS).min(4) {
-            return Ok(follower);
+        (setbacks, last) = (setbacks + u32::from(time >= last), time);
+        if time <= CAUGHT_UP || setbacks >= SETTLED && time <= migration.job.options.max_pause / 4 {
+            return Ok(());
         }
-        (rounds, setbacks, last) = (rounds + 1, setbacks + u32::from(time >= last), time);
         ensure!(
             setbacks < MAX_SETBACKS,
-            "the source changes faster than Meridian applies the changes. Resume at a quieter time"
+            "Meridian stays {time:.1?} behind the source. Resume at a quieter time, or raise \
+             --max-pause to more than four times that"
         );
     }
 }
@@ -63,7 +65,8 @@ async fn copy_unlogged(migration: &mut Migration<'_>) -> anyhow::Result<()> {
 /// that were truncated before they could be compared.
 pub(super) async fn verify(migration: &mut Migration<'_>) -> anyhow::Result<Touched> {
     eprintln!("Catching up with the source.");
-    let mut follower = catch_up(migration, None).await?;
+    let mut follower = Follower::start(migration).await?;
+    drain(migration, &mut follower).await?;
     let snapshot = Snapshot::take(&migration.job.source).await?;
     follower.reach(migration, snapshot.position).await?;
     // The target stays at this position. An unread stream would keep the source from shutting down.
@@ -97,7 +100,9 @@ pub(super) async fn run(migration: &mut Migration<'_>) -> anyhow::Result<Instant
     ensure!(job.cutovers.get() <= MAX_CUTOVERS, "the cutover was interrupted {MAX_CUTOVERS} times");
     let touched = verify(migration).await?;
     prepare_target(migration).await?;
-    let mut follower = catch_up(migration, Some(touched)).await?;
+    let mut follower = Follower::start(migration).await?;
+    follower.touched = Some(touched);
+    catch_up(migration, &mut follower).await?;
     migration.state.enter(&mut migration.target, Phase::Pause).await?;
     eprintln!("Stopping the source's writes.");
     let start = Instant::now();
@@ -141,8 +146,7 @@ async fn while_paused(
     follower: &mut Follower,
 ) -> anyhow::Result<()> {
     read_only::impose(&mut migration.source, &migration.state.attempt()).await?;
-    let end = slot::mark(&mut migration.source).await?;
-    follower.reach(migration, end).await?;
+    drain(migration, follower).await?;
     copy_unlogged(migration).await?;
     let Migration { source, target, tables, .. } = migration;
     let touched = follower.touched.replace(Touched::new()).unwrap_or_default();
@@ -151,8 +155,7 @@ async fn while_paused(
     }
     eprintln!("Verified the last changes. Tables that had any: {}.", touched.len());
     migration.ensure_same_schema().await?;
-    let end = slot::mark(&mut migration.source).await?;
-    follower.reach(migration, end).await?;
+    drain(migration, follower).await?;
     ensure!(
         follower.touched.as_ref().is_some_and(Touched::is_empty),
         "a session still writes to the source, as a replica or with disabled triggers"

@@ -18,8 +18,10 @@ use super::state::COPIES;
 use super::tables::{Key, Table};
 use super::text::list;
 
-/// How long changes are collected for one commit.
-const BATCH_TIME: Duration = Duration::from_millis(250);
+/// How long changes are collected for one commit. A slow target gets larger batches, since it would
+/// otherwise spend all its time on the fixed cost of each.
+const MIN_BATCH_TIME: Duration = Duration::from_millis(250);
+const MAX_BATCH_TIME: Duration = Duration::from_secs(5);
 /// How many bytes of changes are held before they are written.
 const BATCH_BYTES: usize = 4 << 20;
 /// What an unchanged value counts, since it has to be fetched.
@@ -56,6 +58,8 @@ pub(super) struct Follower {
     batch_bytes: usize,
     /// Whether the target's transaction is open.
     has_begun: bool,
+    /// How long the last batch took to write and commit.
+    apply_time: Duration,
     next_schema_check: Instant,
     /// The changes that have arrived for each table, by its index.
     pub changes: BTreeMap<usize, u64>,
@@ -91,6 +95,7 @@ impl Follower {
             batches: BTreeMap::new(),
             batch_bytes: 0,
             has_begun: false,
+            apply_time: Duration::ZERO,
             next_schema_check: Instant::now() + SCHEMA_INTERVAL,
             changes: BTreeMap::new(),
             touched: None,
@@ -135,7 +140,8 @@ impl Follower {
         migration: &mut Migration<'_>,
         goal: Option<Lsn>,
     ) -> anyhow::Result<()> {
-        let deadline = Instant::now() + BATCH_TIME;
+        let time = if goal.is_some() { MAX_BATCH_TIME } else { self.apply_time };
+        let deadline = Instant::now() + time.clamp(MIN_BATCH_TIME, MAX_BATCH_TIME);
         loop {
             match (self.transaction, goal) {
                 // Only the transaction's Begin has been read. Its changes wait for the next call.
@@ -145,10 +151,10 @@ impl Follower {
                 }
                 (Some(_), _) => {}
                 (None, Some(goal)) if self.received >= goal => break,
-                (None, _) if Instant::now() >= deadline => break,
+                (None, _) if self.has_begun || Instant::now() >= deadline => break,
                 (None, _) => {}
             }
-            let patience = if goal.is_some() { POLL } else { BATCH_TIME };
+            let patience = if goal.is_some() { POLL } else { MIN_BATCH_TIME };
             match tokio::time::timeout(patience, self.stream.read_stream()).await {
                 Ok(data) => {
                     let ended = || Interruption("the source has ended the stream".to_owned());
@@ -161,10 +167,11 @@ impl Follower {
             }
         }
         if self.received > migration.state.position {
+            let start = Instant::now();
             self.write(migration).await?;
             migration.state.position = self.received;
             migration.state.commit(&mut migration.target).await?;
-            self.has_begun = false;
+            (self.has_begun, self.apply_time) = (false, start.elapsed());
             migration.note_progress();
         }
         self.confirm(migration.state.position, false).await?;

@@ -20,5 +20,7 @@ INSERT INTO scratch DEFAULT VALUES;
     UPDATE legacy SET n = 3 - n WHERE n > 0;
 \elif :action = 7
     INSERT INTO cache DEFAULT VALUES;
+\else
+    DELETE FROM entry WHERE id < (SELECT max(id) - 50 FROM entry);
 \endif
 COMMIT;
