@@ -2,6 +2,7 @@
 
 mod backup;
 pub(crate) mod help;
+mod migrate;
 mod observe;
 mod recover;
 mod security;
@@ -15,6 +16,7 @@ use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
 
 pub(crate) use self::backup::{Backup, Transfer};
+pub(crate) use self::migrate::Migrate;
 pub(crate) use self::observe::{Bundle, LogArgs, LogFormat};
 pub(crate) use self::recover::Recover;
 pub(crate) use self::security::{
@@ -89,7 +91,7 @@ pub(crate) enum Command {
     /// Write a table or a query's result to a CSV or Parquet file.
     Export(crate::transfer::options::Export),
     /// Move a live PostgreSQL database into Meridian.
-    Migrate(crate::migrate::options::Options),
+    Migrate(Migrate),
     /// Create, restore, list, verify and expire backups.
     #[command(subcommand)]
     Backup(Backup),
@@ -587,7 +589,7 @@ fn parse_bytes(text: &str, min: usize) -> Result<usize, String> {
 }
 
 /// A duration of one or more parts: `5m`, `1.5h`, `1h30m`.
-pub(crate) fn parse_duration(mut text: &str) -> Result<Duration, String> {
+fn parse_duration(mut text: &str) -> Result<Duration, String> {
     let mut total = 0_u64;
     loop {
         let (millis, rest) = quantity(text, |unit| match unit {

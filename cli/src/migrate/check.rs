@@ -5,11 +5,11 @@
 
 use super::connection::{Connection, Endpoint};
 use super::findings::Findings;
-use super::options::Options;
 use super::roles::{self, Carried};
 use super::tables::{self, Table};
 use super::text::{list, quote};
 use super::{dump, fallback, slot};
+use crate::args::Migrate;
 
 /// Meridian's limit for a row.
 const MAX_ROW_BYTES: usize = 7 << 20;
@@ -20,7 +20,7 @@ const MIN_VERSION: u32 = 140_003;
 pub(super) async fn run(
     endpoint: &Endpoint,
     target: &mut Connection,
-    options: &Options,
+    options: &Migrate,
 ) -> anyhow::Result<Findings> {
     let (mut findings, source) = (Findings::default(), &mut endpoint.connect().await?);
     source.run("SET default_transaction_read_only = on").await?;

@@ -7,9 +7,9 @@ use anyhow::{bail, ensure};
 
 use super::connection::{Connection, Endpoint, Interruption};
 use super::definitions::{self, Definitions};
-use super::options::Options;
 use super::state::{DEFINITIONS, State};
 use super::tables::{self, Table};
+use crate::args::Migrate;
 
 /// The advisory lock of the command that works on the migration. It gives a second command a clear
 /// error. Correctness rests on [`State::begin`] alone.
@@ -23,7 +23,7 @@ const LOCK_POLL: Duration = Duration::from_millis(100);
 
 /// The command, across its attempts.
 pub(super) struct Job<'a> {
-    pub options: &'a Options,
+    pub options: &'a Migrate,
     pub source: Endpoint,
     pub target: Endpoint,
     /// The migration's name, once an attempt has read it.

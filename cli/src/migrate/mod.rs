@@ -17,7 +17,6 @@ mod findings;
 mod follow;
 mod large_objects;
 mod migration;
-pub(crate) mod options;
 mod pgoutput;
 mod progress;
 mod read_only;
@@ -42,10 +41,10 @@ use self::connection::{Endpoint, Interruption, Rejection, is_transient};
 use self::definitions::{Definitions, SchemaChange};
 use self::findings::Findings;
 use self::migration::{Job, Migration};
-use self::options::Options;
 use self::ready::Request;
 use self::state::{Phase, State};
 use self::text::print;
+use crate::args::Migrate;
 use crate::command::shutdown_signal;
 
 /// How many attempts in a row may fail without progress. Their delays add up to about a minute.
@@ -68,7 +67,7 @@ enum Outcome {
 
 const SUCCESS: Outcome = Outcome::Exit(ExitCode::SUCCESS);
 
-pub(crate) fn run(runtime: &Runtime, options: &Options) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(runtime: &Runtime, options: &Migrate) -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         let job = Job {
             options,

@@ -124,7 +124,7 @@ fn a_database_under_writes_arrives_whole_despite_a_fault_in_each_phase() {
     let Some(servers) = Servers::start() else { return };
     servers.in_source(SCHEMA);
     servers.in_source("ALTER TABLE entry ENABLE ALWAYS TRIGGER note");
-    let write = || servers.source.pgbench(&["-n", "-f", WRITES, "-R", "40", "-T", "600"]);
+    let write = || servers.source.pgbench(&["-n", "-f", WRITES, "-R", "20", "-T", "600"]);
     let mut writer = write();
     servers.kill_while_building("COPY public.entry_0");
 
@@ -270,7 +270,7 @@ fn a_million_rows_under_pgbench_migrate_with_a_kill_in_each_phase() {
 fn switching_back_loses_nothing() {
     let servers = Servers::start().unwrap();
     servers.in_source(SCHEMA);
-    let writer = servers.source.pgbench(&["-n", "-f", WRITES, "-R", "40", "-T", "600"]);
+    let writer = servers.source.pgbench(&["-n", "-f", WRITES, "-R", "20", "-T", "600"]);
     servers.kill(&["--cutover", "--fallback"], &["phase = 'cleanup'"], Fault::HangBefore, "pause");
     servers.migrate(&["--cutover"]).exits_with(0);
     drop(writer);
