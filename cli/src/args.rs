@@ -2,6 +2,7 @@
 
 mod backup;
 pub(crate) mod help;
+mod migrate;
 mod observe;
 mod recover;
 mod security;
@@ -15,6 +16,7 @@ use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
 
 pub(crate) use self::backup::{Backup, Transfer};
+pub(crate) use self::migrate::Migrate;
 pub(crate) use self::observe::{Bundle, LogArgs, LogFormat};
 pub(crate) use self::recover::Recover;
 pub(crate) use self::security::{
@@ -57,6 +59,7 @@ impl Args {
             | Command::Import(_)
             | Command::Init(_)
             | Command::Generate(_)
+            | Command::Migrate(_)
             | Command::MigrateStore(_)
             | Command::Node(_)
             | Command::Recover(_)
@@ -87,6 +90,8 @@ pub(crate) enum Command {
     Import(crate::transfer::options::Import),
     /// Write a table or a query's result to a CSV or Parquet file.
     Export(crate::transfer::options::Export),
+    /// Move a live PostgreSQL database into Meridian.
+    Migrate(Migrate),
     /// Create, restore, list, verify and expire backups.
     #[command(subcommand)]
     Backup(Backup),
