@@ -64,6 +64,8 @@ pub enum DetectedBy {
     SingleNode,
     /// The drill of hot rows whose commits are lost.
     HotRows,
+    /// The scenario of logical replication.
+    Replication,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -643,4 +645,10 @@ mutants! {
     RowCallPassesLock "row-call-passes-lock" Nowhere 0;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
+    /// A transaction's updates are sent in key order (breaks O1 of `sql_replication::order`).
+    UpdatesInKeyOrder "updates-in-key-order" Replication 5;
+    /// The decoder omits the rows of a new primary index (breaks R1 of `sql_replication::reader`).
+    LoadNotDecoded "load-not-decoded" Replication 5;
+    /// The decoder keeps following replaced indexes (breaks R2 of `sql_replication::reader`).
+    FeedNotRestarted "feed-not-restarted" Replication 5;
 }

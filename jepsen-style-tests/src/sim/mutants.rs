@@ -67,6 +67,7 @@ impl SearchQueue {
             DetectedBy::Schedules => Parts::Schedules,
             DetectedBy::HotRows => Parts::HotRows,
             DetectedBy::SingleNode => Parts::SingleNode,
+            DetectedBy::Replication => Parts::Replication,
             _ => Parts::All,
         };
         let (mutant, through) = (Some(mutant), Some(through));

@@ -95,8 +95,7 @@ pub(super) fn put_progress(
         return garbage::release(txn, &owner);
     }
     let [ts, until] = [progress.oldest_read, progress.retained_until].map(Timestamp::from_raw);
-    let _spans = needed_spans(database);
-    garbage::protect(txn, &owner, ts, until)
+    garbage::protect_spans(txn, &owner, &needed_spans(database), ts, until)
 }
 
 pub(super) fn delete(txn: &mut Txn, name: &str) -> Result<(), TxnError> {
