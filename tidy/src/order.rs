@@ -9,7 +9,7 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 21] = [
+const CRATES: [&str; 22] = [
     "kv",
     "txn",
     "node",
