@@ -74,8 +74,8 @@ async fn write_runs_and_range_tombstones_are_single_rows() {
     let mut world = World::new(&format!("{TABLE}\ninsert into t values (0, 0)")).await;
     let text = "insert into t select g, g from generate_series(1, 2500) g";
     assert_eq!(world.changes_of(text).await, inserts(1..=2_500));
-    let deletes: Vec<_> = (1..=2_500).map(|id| format!("D t K({id}|<null>)")).collect();
-    assert_eq!(world.changes_of("delete from t where id > 0").await, deletes);
+    let deletes: Vec<_> = (0..=2_500).map(|id| format!("D t K({id}|<null>)")).collect();
+    assert_eq!(world.changes_of("delete from t").await, deletes);
     assert!(world.cluster.count(kv::keys::Space::Erased) > 0);
     assert_eq!(world.changes_of("insert into t values (7, 7)").await, inserts(7..=7));
 }
