@@ -38,6 +38,8 @@ pub(crate) struct Earlier {
 pub(crate) struct Catalog {
     format: Format,
     span: Range<Bytes>,
+    /// The span of the database's commit marks.
+    marks: Range<Bytes>,
     descriptors: BTreeMap<TableId, Descriptor>,
     /// The descriptor of all publications.
     publications: Option<Descriptor>,
@@ -55,8 +57,14 @@ impl Catalog {
         let span = image::descriptor_span(engine.database);
         let (mut txn, mut pages) = (snapshot(&engine.db, ts), Pages::new(span.clone()));
         let (descriptors, followed) = (BTreeMap::new(), BTreeMap::new());
-        let mut catalog =
-            Catalog { format: format.clone(), span, descriptors, publications: None, followed };
+        let mut catalog = Catalog {
+            format: format.clone(),
+            span,
+            marks: commit_mark::span(engine.database),
+            descriptors,
+            publications: None,
+            followed,
+        };
         while let Some(page) = pages.next(&mut txn).await? {
             for (_, stored) in page.iter() {
                 let descriptor = codec::read_table(stored, engine.db.version())?;
@@ -109,18 +117,16 @@ impl Catalog {
         options.publications.iter().filter(is_missing).cloned().collect()
     }
 
-    /// Returns the spans of the descriptors, and of the followed tables' marks and rows, in order.
+    /// Returns the table whose commit mark has this key, if any.
+    pub(crate) fn marked_by(&self, key: &Bytes) -> Option<TableId> {
+        self.marks.contains(key).then(|| commit_mark::table_of(key)).flatten()
+    }
+
+    /// Returns the spans of the descriptors, the marks and the followed tables' rows, in order.
     pub(crate) fn spans(&self) -> Vec<Range<Bytes>> {
-        let mut spans = vec![self.span.clone()];
-        for table in self.followed.keys().filter_map(|id| self.stored_table(*id)) {
-            let mark = row::prefix_span(&commit_mark::key(table.place()));
-            let rows = row::index_span(table.place(), table.primary_id());
-            match mark.end == rows.start {
-                true => spans.push(mark.start..rows.end),
-                false => spans.extend([mark, rows]),
-            }
-        }
-        spans
+        let tables = self.followed.keys().filter_map(|id| self.stored_table(*id));
+        let rows = tables.map(|table| row::index_span(table.place(), table.primary_id()));
+        [self.span.clone(), self.marks.clone()].into_iter().chain(rows).collect()
     }
 
     /// Applies one commit's changes of descriptors, and returns the tables that they may affect.

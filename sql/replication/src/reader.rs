@@ -1,7 +1,7 @@
 //! Follows the catalog and the published tables in one feed, and assembles its transactions.
 //!
-//! A feed returns a commit's changes in key order: descriptors first, then each table's mark
-//! (`sql_schema::store::commit_mark`) and rows. The reader therefore knows how to treat a row when it
+//! A feed returns a commit's changes in key order: descriptors first, then the tables' marks
+//! (`sql_schema::store::commit_mark`), then rows. The reader therefore knows how to treat a row when it
 //! arrives, even if the commit comes in many batches.
 //!
 //! - R1. The feed covers the tables that were followed just before a commit. If the commit makes a
@@ -188,6 +188,11 @@ impl Reader {
                 commit.descriptors.push(change.clone());
                 continue;
             }
+            if let Some(id) = self.catalog.marked_by(&change.key) {
+                // Only dropping the table deletes its mark.
+                commit.marks.extend(change.value.clone().map(|mark| (id, mark)));
+                continue;
+            }
             let is_first = commit.table.is_none();
             if let Some(part) = self.part_of(commit, change)? {
                 if old_values.get(at).is_none() {
@@ -220,12 +225,8 @@ impl Reader {
             return Ok(part);
         }
         self.apply_descriptors(commit)?;
-        // A table's mark precedes its rows. Only dropping the table deletes it.
-        let is_mark = change.key == commit_mark::key(place);
-        if is_mark {
-            commit.marks.extend(change.value.clone().map(|mark| (place.id, mark)));
-        }
-        let is_ignored = is_mark || self.catalog.has_new_rows(&commit.earlier, place.id);
+        let is_ignored = commit.marks.contains_key(&place.id)
+            || self.catalog.has_new_rows(&commit.earlier, place.id);
         let source = if is_ignored { None } else { self.source(commit, place.id)? };
         let part = source.map(|source| commit.transaction.begin_part(source, 0));
         commit.table = Some((place.id, part));
@@ -271,15 +272,7 @@ impl Reader {
         let (ts, after) = (commit.ts, self.catalog.stored_table(id).cloned());
         let earlier = commit.earlier.get(&id);
         let before = earlier.map_or_else(|| after.clone(), |earlier| earlier.table.clone());
-        let mut mark = commit.marks.remove(&id);
-        if let Some(table) = &before
-            && earlier.is_some_and(|earlier| !earlier.was_followed)
-        {
-            let mut marks = self.history(row::prefix_span(&commit_mark::key(table.place())), ts);
-            while let Some(page) = marks.next_page().await.or_sql()? {
-                mark = page.into_iter().find_map(|change| change.value).or(mark);
-            }
-        }
+        let mark = commit.marks.remove(&id);
         let done = commit_mark::interpret(before.as_ref(), after.as_ref(), mark.as_deref())?;
         if !done.truncations.is_empty()
             && let Some(source) = self.source(commit, id)?
