@@ -87,7 +87,9 @@ fn state_of(error: &anyhow::Error) -> Option<&str> {
 /// Returns whether a fault or a concurrent client can explain an error (R5).
 fn is_transient(error: &anyhow::Error) -> bool {
     state_of(error).is_none_or(|state| {
-        matches!(&state[..2], "08" | "40" | "53" | "57" | "58") || state == "55006"
+        // 55006 is a slot or a table in use, and XX001 a node that a damaged disk has stopped.
+        matches!(&state[..2], "08" | "40" | "53" | "57" | "58")
+            || ["55006", "XX001"].contains(&state)
     })
 }
 
@@ -314,7 +316,8 @@ impl Scenario {
     async fn attempt(&self, text: &str) -> Result<()> {
         match self.query(text).await {
             Err(error)
-                if state_of(&error).is_some_and(|it| matches!(&it[..2], "XX" | "42" | "0A")) =>
+                if state_of(&error)
+                    .is_some_and(|it| it == "XX000" || matches!(&it[..2], "42" | "0A")) =>
             {
                 Err(error.context(text.to_owned()))
             }
