@@ -26,7 +26,9 @@ async function stream(text) {
   const lsn = await committed;
   const confirmed =
     "SELECT FROM pg_replication_slots WHERE slot_name = 'node' AND confirmed_flush_lsn >= $1";
-  while (!(await client.query(confirmed, [lsn])).rowCount) await client.query('SELECT pg_sleep(0.2)');
+  while (!(await client.query(confirmed, [lsn])).rowCount) {
+    await client.query('SELECT pg_sleep(0.2)');
+  }
   await service.stop();
   return messages;
 }
