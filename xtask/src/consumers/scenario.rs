@@ -110,7 +110,8 @@ impl Scenario {
                 && Instant::now() >= fault_at
                 && let Ok(node) = serving_node(source, &slots[kills % slots.len()])
             {
-                self.split(source, kills)?;
+                let database = source.logins[0].database.clone();
+                self.split(&Login { database, ..cluster.root.clone() }, kills)?;
                 cluster.kill_for(node, DOWNTIME)?;
                 (kills, fault_at) = (kills + 1, Instant::now() + FAULT_INTERVAL);
             }
@@ -131,7 +132,7 @@ impl Scenario {
         tables.map(|table| eventually(|| count(table))).collect()
     }
 
-    fn split(&self, source: &Source, round: usize) -> Result<()> {
+    fn split(&self, superuser: &Login, round: usize) -> Result<()> {
         let at = 10 + round * 37 % 90;
         let mut splits = vec![format!("accounts SPLIT AT VALUES ({at})")];
         splits.push(format!("transfers SPLIT AT VALUES ({})", 500 * (round + 1)));
@@ -139,7 +140,7 @@ impl Scenario {
             self.tpcc_scale.map(|_| format!("workload_tpcc.stock SPLIT AT VALUES (1, {at})")),
         );
         splits.iter().try_for_each(|split| {
-            eventually(|| source.sql(&format!("ALTER TABLE {split}"))).map(drop)
+            eventually(|| superuser.sql(&format!("ALTER TABLE {split}"))).map(drop)
         })
     }
 }

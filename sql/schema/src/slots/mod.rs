@@ -49,18 +49,6 @@ pub async fn drop_all_in(txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
     own.try_for_each(|(name, _)| rows::delete(txn, name)).or_sql()
 }
 
-/// Makes the slots of a database lost, because rows appear in it that no slot would deliver.
-#[txn::boxed]
-pub async fn invalidate_all_in(txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
-    let names = rows::names(txn).await.or_sql()?;
-    for (name, _) in names.iter().filter(|(_, of)| *of == database) {
-        let Some(progress) = rows::progress(txn, name).await.or_sql()? else { continue };
-        let lost = Progress { is_invalidated: true, retained_until: 0, ..progress };
-        rows::put_progress(txn, name, database, &lost).or_sql()?;
-    }
-    Ok(())
-}
-
 /// Returns the expiry that a slot's protection should have. `None` leaves the retention alone.
 fn due_expiry(slot: &Slot, retention: Option<Duration>) -> Timestamp {
     match (slot.loss, retention) {

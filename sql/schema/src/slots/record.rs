@@ -33,7 +33,7 @@ pub(super) struct Progress {
     /// The expiry of the slot's protection. Zero once that has been released.
     #[prost(fixed64, tag = "4")]
     pub(super) retained_until: u64,
-    /// A recovery or a restore has replaced the history that the position refers to.
+    /// A recovery has replaced the history that the position refers to.
     #[prost(bool, tag = "5")]
     pub(super) is_invalidated: bool,
     /// The process ID of the latest owner.
@@ -81,7 +81,7 @@ pub struct Position {
 pub enum Loss {
     /// Its position is older than the retention.
     Retention,
-    /// The cluster was recovered, or its database was restored.
+    /// The cluster was recovered from a lost majority.
     Invalidated,
 }
 
@@ -91,7 +91,7 @@ impl Loss {
         let text = format!("can no longer get changes from replication slot \"{name}\"");
         let detail = match self {
             Loss::Retention => "The slot fell further behind than replication.slot_retention.",
-            Loss::Invalidated => "The slot was invalidated by a recovery or a restore.",
+            Loss::Invalidated => "The slot was invalidated by a recovery of the cluster.",
         };
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
             .detail(detail)
