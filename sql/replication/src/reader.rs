@@ -23,8 +23,8 @@ use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sql_values::types::TextFormat;
-use txn::Timestamp;
 use txn::feed::{Change, Feed, FeedBatch, FeedOptions, History};
+use txn::{Mutant, Timestamp};
 
 use crate::catalog::{Catalog, Earlier};
 use crate::old_values::OldValues;
@@ -264,7 +264,9 @@ impl Reader {
         if earlier.keys().any(|id| self.catalog.has_publications_in(*id)) {
             self.check_publications().await?;
         }
-        Ok(if self.catalog.has_new_spans(&earlier) { Next::Restart } else { Next::Continue })
+        let restarts = self.catalog.has_new_spans(&earlier)
+            && !self.engine.env.mutation(Mutant::FeedNotRestarted);
+        Ok(if restarts { Next::Restart } else { Next::Continue })
     }
 
     /// Reads a table's part of a commit without the feed (R1).
@@ -294,6 +296,7 @@ impl Reader {
             };
             match part.reading {
                 Reading::Nothing => {}
+                Reading::AllRows if self.engine.env.mutation(Mutant::LoadNotDecoded) => {}
                 Reading::AllRows => {
                     let (mut txn, mut pages) = (snapshot(&self.engine.db, ts), Pages::new(span));
                     while let Some(page) = pages.next(&mut txn).await? {

@@ -13,7 +13,7 @@ use sql_rows::Row;
 use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
-use txn::Env;
+use txn::{Env, Mutant};
 
 use crate::options::Format;
 use crate::order::Order;
@@ -159,7 +159,8 @@ impl Transaction {
             part.1.source.decode_new(&both[length..], &mut self.new)?;
             let mut push =
                 |change, depth| self.messages.push(part, change, (depth, row), format, cx);
-            match self.order.depth(row) {
+            let is_unordered = env.mutation(Mutant::UpdatesInKeyOrder);
+            match if is_unordered { Some(0) } else { self.order.depth(row) } {
                 Some(depth) => push(RowChange::Update(&self.old, &self.new), depth)?,
                 None => {
                     push(RowChange::Delete(&self.old), 0)?;
