@@ -260,8 +260,11 @@ impl Scenario {
     /// Applies the stream up to the present, and compares the tables (R1).
     async fn catch_up(&self, subscriber: &mut Subscriber) -> Result<()> {
         let lsn = self.number("SELECT pg_current_wal_lsn() - '0/0'").await?;
+        // A stream ends at its node's present, and a node with a slower clock can still commit below
+        // the LSN. Reading the tables first prevents that.
+        let expected = self.tables_at(lsn).await?;
         subscriber.receive(&self.peek(&lsn_text(lsn), "NULL").await?)?;
-        let compared = subscriber.compare(&self.tables_at(lsn).await?);
+        let compared = subscriber.compare(&expected);
         compared.with_context(|| {
             format!("the snapshot and the stream up to {lsn:x} differ from the tables")
         })
