@@ -274,6 +274,7 @@ impl Reader {
         let (ts, after) = (commit.ts, self.catalog.stored_table(id).cloned());
         let earlier = commit.earlier.get(&id);
         let before = earlier.map_or_else(|| after.clone(), |earlier| earlier.table.clone());
+        let is_sent = self.catalog.follows(id) || earlier.is_some_and(|it| it.dropped.is_some());
         let mark = commit.marks.remove(&id);
         let done = commit_mark::interpret(before.as_ref(), after.as_ref(), mark.as_deref())?;
         if !done.truncations.is_empty()
@@ -281,7 +282,6 @@ impl Reader {
         {
             done.truncations.into_iter().for_each(|it| commit.transaction.truncate(it, &source));
         }
-        let is_sent = self.catalog.follows(id) || after.is_none();
         for (stage, part) in (0..).zip(done.parts).filter(|_| is_sent) {
             let span = row::index_span(part.table.place(), part.table.primary_id());
             // The source is built only for a row, because building it may fail.

@@ -408,7 +408,11 @@ fn types(
             ("typbasetype", Datum::Oid(domain.map_or(0, |domain| domain.over.oid()))),
             ("typdefaultbin", default.map_or(Datum::Null, text)),
             ("typdefault", shown.map_or(Datum::Null, text)),
-            ("typcategory", letter(ty.category())),
+            // A pseudo-type such as `anyenum` has the category of its values only in the planner.
+            (
+                "typcategory",
+                letter(if kind == 'p' && ty != SqlType::Unknown { 'P' } else { ty.category() }),
+            ),
             ("typispreferred", Datum::Bool(ty.preferred())),
             ("typisdefined", Datum::Bool(true)),
             ("typdelim", letter(ty.element().unwrap_or(ty).delimiter())),
