@@ -245,6 +245,16 @@ fn restores_equal_historical_reads_unless_a_mutant_drops_an_index() {
     assert!(violations(Some(Mutant::RestoreCutsSequences)).contains("the sequences stand at"));
 }
 
+#[test]
+fn a_snapshot_and_its_stream_equal_the_tables_unless_a_mutant_omits_a_load() {
+    let violations = |mutant| {
+        let parts = Parts::Replication;
+        run_seed(&SeedOptions { seed: 1, mutant, parts, ..Default::default() }).violations.concat()
+    };
+    assert_eq!(violations(None), "");
+    assert!(violations(Some(Mutant::LoadNotDecoded)).contains("differ from the tables"));
+}
+
 /// The history checkers find mutants of different kinds without the observer. `sim --mutants` tests
 /// all mutants.
 #[test]
