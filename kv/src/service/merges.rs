@@ -9,6 +9,7 @@
 //! - G2. A node merges one pair at a time, unfinished merges first.
 //! - G3. No merge crosses a zone configuration boundary.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -77,7 +78,22 @@ impl MergeCandidate {
                 ripe.push(pair);
             }
         }
+        self.longest_waiting(ripe)
+    }
+
+    /// Returns the pairs to try in this check. One that keeps failing, for example beside a
+    /// protection from garbage collection, must not take the others' turns.
+    fn longest_waiting(&self, mut ripe: Vec<Pair>) -> Vec<Pair> {
+        if ripe.len() > MERGES_MAX {
+            ripe.sort_by_key(|pair| Reverse(self.idle.get(&pair.left)));
+            ripe.truncate(MERGES_MAX);
+        }
         ripe
+    }
+
+    /// Keeps a pair due for the next check, behind all that have waited.
+    fn note_failure(&mut self, left: RangeId) {
+        self.idle.insert(left, LOOKS - 1);
     }
 }
 
@@ -104,7 +120,7 @@ impl<P: Protocol> Service<P> {
             }
             let ripe = looks.take(&self.store, &env, waited, config.merge_requests_max);
             waited = Duration::ZERO;
-            for pair in ripe.into_iter().take(MERGES_MAX) {
+            for pair in ripe {
                 self.merge_small(&env, pair, &mut looks).await;
             }
         }
@@ -131,7 +147,10 @@ impl<P: Protocol> Service<P> {
                 let end = now.end.escape_ascii().to_string();
                 tracing::info!(range = %left, end, "merged small range with its neighbour");
             }
-            Err(why) => tracing::debug!(range = %left, why = why.message, "not merged"),
+            Err(why) => {
+                looks.note_failure(left);
+                tracing::debug!(range = %left, why = why.message, "not merged");
+            }
         }
     }
 
@@ -168,5 +187,29 @@ impl<P: Protocol> Service<P> {
             Ok(now) => self.router.report(now).await.is_ok(),
             Err(_) => false,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn pairs_that_keep_failing_leave_turns_for_the_others() {
+        let all = || (1..=3 * MERGES_MAX as u64).map(RangeId);
+        let idle = all().map(|left| (left, LOOKS - 1)).collect();
+        let (mut looks, mut tried) =
+            (MergeCandidate { idle, ..Default::default() }, BTreeSet::new());
+        for _ in 0..3 {
+            looks.idle.values_mut().for_each(|count| *count += 1);
+            let ripe = all().map(|left| Pair { left, asked: [(left, 0); 2], elsewhere: None });
+            for pair in looks.longest_waiting(ripe.collect()) {
+                looks.note_failure(pair.left);
+                tried.insert(pair.left);
+            }
+        }
+        assert_eq!(tried, all().collect());
     }
 }
