@@ -7,16 +7,19 @@
 //! same timestamp. It then repeats its steps for the full backup.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::{OrSql, row};
-use sql_schema::codec;
 use sql_schema::division::{self, Cut, Helper, Part, Team, Work, Worker};
+use sql_schema::{codec, databases};
+use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::{Txn, TxnOptions};
 use txn::feed::{FeedOptions, History};
 use txn::version::Gate;
 use txn::{Mutant, Timestamp, garbage};
@@ -274,6 +277,20 @@ pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut Txn) -> SqlRe
     Ok(())
 }
 
+/// Returns the spans that the next backup may read from the end of this one. A new partition, or a
+/// recreated table or database, has a new ID and so lies outside of this backup's spans.
+async fn spans_of_next(engine: &SqlEngine, header: &Header) -> SqlResult<Vec<Range<Bytes>>> {
+    let mut txn = engine.db.begin(TxnOptions::default());
+    txn.look_back(header.end()).or_sql()?;
+    let newest = databases::all(&mut txn).await?.last().map_or(DatabaseId::FIRST, |it| it.id);
+    let later = row::database_prefix(DatabaseId(newest.0 + 1)).into();
+    let later = later..row::prefix_span(&[row::DATABASES_PREFIX]).end;
+    let own = header.spans.iter().map(spans::Span::range);
+    let tables = header.spans.iter().filter_map(|span| row::table_of_key(&span.start));
+    let around = tables.map(|table| row::prefix_span(&row::database_prefix(table.database)));
+    Ok(own.chain(around).chain([later]).collect())
+}
+
 /// Expires old backups, and makes the finished one the base of the next incremental one.
 pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
     let (header, repository) = (state.header()?, state.repository(JOB_RETRIES)?);
@@ -289,14 +306,8 @@ pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<(
     let key = chain_key(&repository, &header.scope);
     match state.plan.protect_ms.map(Duration::from_millis) {
         Some(time) => {
-            let spans: Vec<_> = header.spans.iter().map(spans::Span::range).collect();
-            garbage::protect_spans(
-                txn,
-                &key,
-                &spans,
-                header.end(),
-                header.end().saturating_add(time),
-            )
+            let (spans, end) = (spans_of_next(state.engine, header).await?, header.end());
+            garbage::protect_spans(txn, &key, &spans, end, end.saturating_add(time))
         }
         None => garbage::release(txn, &key),
     }

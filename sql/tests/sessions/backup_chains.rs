@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::Buf;
+use sql::catalog::descriptor::TableId;
 use sql::object_store::MemoryStore;
+use sql::row::{SYSTEM_PREFIX, table_prefix};
 use sql::session::{SqlEngine, resume_jobs};
 use txn::Env;
+use txn::db::TxnOptions;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::{CrashableScope, LocalCluster};
 
@@ -178,4 +182,34 @@ async fn a_time_whose_rows_no_backup_holds_is_refused() {
         let restore = format!("restore from '/{table}' {as_of} with into_db = other");
         assert_eq!(state(&mut root, &restore).await, "55000", "{change}");
     }
+}
+
+/// The increment that closes a chain reads the spans of recreated targets from the chain's end.
+#[tokio::test(start_paused = true)]
+async fn protect_for_covers_later_tables_and_databases_but_no_other_database() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let engine = node(&cluster, cluster.env.clone(), &store);
+    let mut root = session(&engine);
+    ok(&mut root, "create table t (a int)").await;
+    ok(&mut root, "create database other").await;
+    ok(&mut root, "backup table t into '/b' with protect_for = '25 hours'").await;
+    ok(&mut root, "create database later").await;
+
+    let (start, end) = (vec![SYSTEM_PREFIX, 1, 0xff].into(), vec![SYSTEM_PREFIX, 2].into());
+    let stored = engine.db.begin(TxnOptions::default()).scan(start, end, 9).await.unwrap();
+    assert_eq!(stored.len(), 1);
+    // A version, two timestamps and a count precede the bounds.
+    let (mut rest, mut bounds) = (stored[0].value.slice(19..), Vec::new());
+    while let Ok(len) = rest.try_get_u8() {
+        bounds.push(rest.split_to(len.into()));
+    }
+    let mut covered = Vec::new();
+    for name in ["defaultdb", "other", "later"] {
+        let all =
+            sql_schema::databases::all(&mut engine.db.begin(TxnOptions::default())).await.unwrap();
+        let database = all.iter().find(|it| it.name == name).unwrap().id;
+        let key = table_prefix(database.place(TableId(1 << 20)));
+        covered.push(bounds.chunks(2).any(|span| span[0] <= key && key < span[1]));
+    }
+    assert_eq!(covered, [true, false, true]);
 }
