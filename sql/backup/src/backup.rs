@@ -218,7 +218,7 @@ fn new_output(state: &JobState<'_>, retry_for: Duration) -> SqlResult<Output> {
 
 /// Writes the versions in `spans`. Saves checkpoints only if it is given the job's state.
 async fn copy(
-    engine: &sql_statement::engine::SqlEngine,
+    engine: &SqlEngine,
     output: &mut Output,
     spans: Vec<spans::Span>,
     mut state: Option<&mut JobState<'_>>,
