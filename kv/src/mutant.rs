@@ -64,6 +64,8 @@ pub enum DetectedBy {
     SingleNode,
     /// The drill of hot rows whose commits are lost.
     HotRows,
+    /// The scenario of logical replication.
+    Replication,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -402,6 +404,14 @@ mutants! {
     /// A change feed allows writes below timestamps that it has reported (breaks
     /// F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;
+    /// The list of recent writes omits intents (breaks R2 of `server::recent_writes`). This and the
+    /// next two have no seed budget: see the test `the_comparison_detects_an_incomplete_list`.
+    ListOmitsIntents "list-omits-intents" Nowhere 0;
+    /// The list of recent writes is used under a later lease (breaks R3 of `server::recent_writes`).
+    ListSurvivesLease "list-survives-lease" Nowhere 0;
+    /// A span still counts as complete after a write was evicted from the list (breaks
+    /// R1 of `server::recent_writes`).
+    ListEvictsSilently "list-evicts-silently" Nowhere 0;
     /// A lease transfer does not wait for in-flight requests (breaks I3 of `range::tracker`).
     HandOverWithoutWaiting "hand-over-without-waiting" Keys 10;
     /// A batch evaluated under one lease is proposed under the next (breaks
@@ -635,4 +645,10 @@ mutants! {
     RowCallPassesLock "row-call-passes-lock" Nowhere 0;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
+    /// A transaction's updates are sent in key order (breaks O1 of `sql_replication::order`).
+    UpdatesInKeyOrder "updates-in-key-order" Replication 5;
+    /// The decoder omits the rows of a new primary index (breaks R1 of `sql_replication::reader`).
+    LoadNotDecoded "load-not-decoded" Replication 5;
+    /// The decoder keeps following replaced indexes (breaks R2 of `sql_replication::reader`).
+    FeedNotRestarted "feed-not-restarted" Replication 5;
 }

@@ -72,6 +72,7 @@ const LONG_TESTS: &[Task] = &[
     task("sim-ingestion", "50 seeds of ingestion and span removal", &[harness!("sim --ingestion --seeds 50")]),
     task("sim-recovery", "50 seeds of recovery from a lost majority", &[harness!("sim --recovery --seeds 50")]),
     task("sim-backup", "50 seeds of backups, restores and database copies", &[harness!("sim --backup --seeds 50")]),
+    task("sim-replication", "50 seeds of a replication slot's stream", &[harness!("sim --replication --seeds 50")]),
     task("backup-s3", "Back up a bank to a local S3 server, kill a node and restore (needs rclone)", &[
         "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
     ]),
@@ -97,6 +98,7 @@ const LONG_TESTS: &[Task] = &[
         "cli/clients/migrations.sh",
     ]),
     task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
+    task("consumers", "Consumers of logical replication (needs Java 17 and pgbench): [NAME...] [--seconds N] [--scale F]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
     task("parallel-reads", "The manual's recipes for Spark, DuckDB and ConnectorX (needs Java 17 and pgjdbc)", &[BUILD]),

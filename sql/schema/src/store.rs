@@ -13,6 +13,7 @@ mod acquire;
 mod browse;
 mod by_key;
 mod children;
+pub mod commit_mark;
 mod dependents;
 mod epoch;
 mod fork;
@@ -703,6 +704,7 @@ impl TxnCatalog {
         self.statistics.drop_table(txn, table)?;
         if let Some(table) = table.relation() {
             crate::schedules::delete_ttl(txn, table)?;
+            self.drop_commit_mark(txn, table.id)?;
         }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
@@ -819,6 +821,7 @@ impl TxnCatalog {
             }
         }
         if self.is_changing() || !self.role_changes.named.is_empty() {
+            Box::pin(self.finish_commit_marks(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }

@@ -1,5 +1,7 @@
 //! System tables for types, functions, operators, casts, roles, databases and settings.
 
+mod publications;
+
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
@@ -93,6 +95,7 @@ impl SystemTables<'_> {
                 extensions(rows, ctx)?
             }
             name if name.starts_with("pg_ts_") => super::text_search::rows(rows, ctx)?,
+            name if name.starts_with("pg_publication") => publications::rows(rows, ctx)?,
             "pg_prepared_statements" => {
                 self.session.iter().for_each(|session| session_objects::statements(session, rows));
             }
@@ -405,7 +408,11 @@ fn types(
             ("typbasetype", Datum::Oid(domain.map_or(0, |domain| domain.over.oid()))),
             ("typdefaultbin", default.map_or(Datum::Null, text)),
             ("typdefault", shown.map_or(Datum::Null, text)),
-            ("typcategory", letter(ty.category())),
+            // A pseudo-type such as `anyenum` has the category of its values only in the planner.
+            (
+                "typcategory",
+                letter(if kind == 'p' && ty != SqlType::Unknown { 'P' } else { ty.category() }),
+            ),
             ("typispreferred", Datum::Bool(ty.preferred())),
             ("typisdefined", Datum::Bool(true)),
             ("typdelim", letter(ty.element().unwrap_or(ty).delimiter())),

@@ -1,5 +1,7 @@
-//! Publishes staged indexes (`staging`) in a transaction.
+//! Publishes staged indexes (`staging`) in a transaction, and records such steps for logical
+//! decoding (`commit_mark`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
@@ -7,7 +9,9 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::Txn;
+use txn::version::Gate;
 
+use super::commit_mark::{self, Step};
 use super::{SchemaLocks, TxnCatalog};
 use crate::level::Level;
 use crate::schema_lock::SchemaLockGuard;
@@ -19,6 +23,8 @@ pub struct Staged {
     /// Finished loads, each with the timestamp at which all its rows are visible.
     pub loads: Vec<(Arc<Staging>, Timestamp)>,
     published: Vec<Arc<Staging>>,
+    /// The tables whose commit marks the transaction may have written.
+    marked: BTreeSet<TableId>,
 }
 
 impl TxnCatalog {
@@ -77,5 +83,50 @@ impl TxnCatalog {
             self.drop_index(txn, table, *old)?;
         }
         staging.hand_over(txn, table).await
+    }
+
+    /// Records a step in the table's commit mark. `table` is the descriptor before the step.
+    #[txn::boxed]
+    pub async fn mark_commit(
+        &mut self,
+        txn: &mut Txn,
+        table: &TableDescriptor,
+        step: Step,
+    ) -> SqlResult<()> {
+        if !self.needs_commit_mark(txn, table) {
+            return Ok(());
+        }
+        self.staged.marked.insert(table.id);
+        commit_mark::record(txn, table, step).await
+    }
+
+    /// Returns whether logical decoding must be told of a step. It sends all rows of a new table.
+    pub fn needs_commit_mark(&self, txn: &Txn, table: &TableDescriptor) -> bool {
+        table.is_publishable()
+            && !self.created.contains(&table.id)
+            && txn.version().is_active(Gate::LogicalReplication)
+    }
+
+    /// Corrects the marks of tables that were rewritten in place and also written (M3 of
+    /// `commit_mark`).
+    pub(super) async fn finish_commit_marks(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        for &id in self.staged.marked.iter().filter(|id| self.statistics.is_written(**id)) {
+            commit_mark::send_again(txn, self.place(id)).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the mark of a table that the transaction drops.
+    pub(super) fn drop_commit_mark(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+        let key = commit_mark::key(self.place(id));
+        if self.staged.marked.contains(&id) {
+            // The transaction's own mark must be a part of its commit.
+            return self.schedule_deletion(txn, key.to_vec());
+        }
+        // Another node may learn of the new cluster version first, so ask what may be read.
+        match txn.version().check_readable(Gate::LogicalReplication) {
+            Ok(()) => txn.delete(key).or_sql(),
+            Err(_) => Ok(()),
+        }
     }
 }
