@@ -180,15 +180,21 @@ impl Feed {
             return self.read_to(to).await;
         }
         let calls = self.reader.by_range(&self.spans).await?;
+        // A node that has no room to list a span's writes reports possible changes every time.
+        let backoff = Duration::from_millis((1 << misses.min(10)) / 4).min(LOOK);
         if let [call] = &calls[..] {
             // With one range, the response's read timestamp can serve as the resolved timestamp.
             return match self.poll_range(call).await? {
                 Some((changes, to)) => Ok(self.give(changes, to)),
-                None => self.read_to(clock.now()).await,
+                None => {
+                    // Such a poll may not have waited, so repeating it at once would spin.
+                    if !backoff.is_zero() {
+                        clock.sleep(backoff).await;
+                    }
+                    self.read_to(clock.now()).await
+                }
             };
         }
-        // A node that has no room to list a span's writes reports possible changes every time.
-        let backoff = Duration::from_millis((1 << misses.min(10)) / 4).min(LOOK);
         let pause = self.paused_until.saturating_sub(clock.monotonic()).max(backoff);
         if !pause.is_zero() {
             clock.sleep(pause).await;
