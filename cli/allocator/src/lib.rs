@@ -7,6 +7,8 @@
 //! This is a separate crate because all others forbid unsafe code.
 
 pub mod counting;
+#[cfg(target_os = "linux")]
+pub mod huge_pages;
 mod recent;
 
 use std::alloc::{GlobalAlloc, Layout, System};

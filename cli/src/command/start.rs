@@ -104,6 +104,13 @@ async fn serve(
     http: Option<&str>,
     limits: SqlLimits,
 ) -> anyhow::Result<ExitCode> {
+    #[cfg(target_os = "linux")]
+    if !cfg!(debug_assertions) {
+        tokio::task::spawn_blocking(|| {
+            let bytes = allocator::huge_pages::map_program();
+            tracing::debug!(bytes, "mapped the program with huge pages");
+        });
+    }
     options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
     let store = options.store.clone();
     let security = options.security.clone();
