@@ -1,9 +1,11 @@
 //! A SQL client's socket. It limits the input before login, and applies TCP keepalive afterwards.
 //! Without keepalive, a client whose machine dies keeps its locks for ever.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,6 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
+use super::busy_poll;
+
 /// The largest values that Linux accepts.
 const MAX_TIME: Duration = Duration::from_secs(32_767);
 const MAX_PROBES: u32 = 127;
@@ -21,7 +25,8 @@ const LOGIN_BYTES: usize = 64 << 10;
 
 /// A client's socket, whose options follow the session's settings.
 pub(super) struct ClientSocket {
-    io: TcpStream,
+    /// Shared with the worker that has sent the latest answer ([`busy_poll`]).
+    io: Arc<Mutex<TcpStream>>,
     /// The rest of `LOGIN_BYTES`, or `None` after login.
     allowance: Option<usize>,
     settings: Option<watch::Receiver<Keepalive>>,
@@ -29,13 +34,15 @@ pub(super) struct ClientSocket {
 
 impl ClientSocket {
     pub(super) fn new(io: TcpStream) -> Self {
-        ClientSocket { io, allowance: Some(LOGIN_BYTES), settings: None }
+        ClientSocket { io: Arc::new(Mutex::new(io)), allowance: Some(LOGIN_BYTES), settings: None }
     }
 
     /// Waits for the next byte without consuming it. Returns `None` at the end of the stream.
     pub(super) async fn peek_byte(&self) -> io::Result<Option<u8>> {
         let mut byte = [0];
-        Ok((self.io.peek(&mut byte).await? > 0).then_some(byte[0]))
+        let count =
+            poll_fn(|cx| lock(&self.io).poll_peek(cx, &mut ReadBuf::new(&mut byte))).await?;
+        Ok((count > 0).then_some(byte[0]))
     }
 
     /// Lifts the input limit and moves the socket to the current runtime.
@@ -44,7 +51,8 @@ impl ClientSocket {
         mut settings: Option<watch::Receiver<Keepalive>>,
     ) -> io::Result<()> {
         // A TLS stream only lends its socket, so register a duplicate and drop the original.
-        self.io = TcpStream::from_std(self.io.as_fd().try_clone_to_owned()?.into())?;
+        let duplicate = lock(&self.io).as_fd().try_clone_to_owned()?;
+        *lock(&self.io) = TcpStream::from_std(duplicate.into())?;
         settings.iter_mut().for_each(watch::Receiver::mark_changed);
         (self.allowance, self.settings) = (None, settings);
         self.follow_settings();
@@ -54,11 +62,15 @@ impl ClientSocket {
     fn follow_settings(&mut self) {
         if let Some(settings) = &mut self.settings
             && settings.has_changed().unwrap_or(false)
-            && let Err(error) = configure(&self.io, *settings.borrow_and_update())
+            && let Err(error) = configure(&lock(&self.io), *settings.borrow_and_update())
         {
             tracing::warn!(%error, "cannot configure TCP keepalive for a client");
         }
     }
+}
+
+fn lock(io: &Mutex<TcpStream>) -> MutexGuard<'_, TcpStream> {
+    io.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn configure(io: &TcpStream, settings: Keepalive) -> io::Result<()> {
@@ -82,7 +94,7 @@ impl AsyncRead for ClientSocket {
             return Poll::Ready(Err(io::Error::other("too much input before login")));
         }
         let before = buf.filled().len();
-        let polled = Pin::new(&mut self.io).poll_read(cx, buf);
+        let polled = Pin::new(&mut *lock(&self.io)).poll_read(cx, buf);
         if let Some(allowance) = &mut self.allowance {
             *allowance = allowance.saturating_sub(buf.filled().len() - before);
         }
@@ -98,7 +110,7 @@ impl AsyncWrite for ClientSocket {
     ) -> Poll<io::Result<usize>> {
         // The session publishes changes just before ReadyForQuery is written.
         self.follow_settings();
-        Pin::new(&mut self.io).poll_write(cx, buf)
+        Pin::new(&mut *lock(&self.io)).poll_write(cx, buf)
     }
 
     /// Lets rustls send several records with one system call.
@@ -108,14 +120,15 @@ impl AsyncWrite for ClientSocket {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.follow_settings();
-        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
+        Pin::new(&mut *lock(&self.io)).poll_write_vectored(cx, bufs)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        busy_poll::note_answer(&self.io);
+        Pin::new(&mut *lock(&self.io)).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *lock(&self.io)).poll_shutdown(cx)
     }
 }

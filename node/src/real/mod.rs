@@ -9,6 +9,7 @@
 mod audit_file;
 mod audit_retention;
 pub mod binary;
+mod busy_poll;
 mod client_socket;
 mod console;
 mod diagnostics;

@@ -16,6 +16,7 @@ use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use super::busy_poll;
 use crate::scope::ScopeHandle;
 
 /// Owner of a node's tasks: dropping it stops them, without waiting.
@@ -54,7 +55,12 @@ pub(super) struct WorkRuntime(Option<Runtime>);
 impl WorkRuntime {
     /// Starts one thread per CPU, with stacks sized for statement recursion.
     pub(super) fn start() -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread()
+        let mut builder = Builder::new_multi_thread();
+        // With one core, the client could not run meanwhile.
+        if thread::available_parallelism().is_ok_and(|cores| cores.get() > 1) {
+            builder.on_thread_park(busy_poll::before_sleep);
+        }
+        let runtime = builder
             .thread_name("work")
             .thread_stack_size(sql::stack::THREAD)
             .enable_all()
