@@ -263,6 +263,9 @@ mutants! {
     HandoffDropsWrite "handoff-drops-write" Keys 10;
     /// A locking read takes a committed intent for aborted (breaks H2 of `server::handoff`).
     HandoffReadsStale "handoff-reads-stale" Keys 10;
+    /// A write resolves a handed-off intent before its record is committed (breaks
+    /// H4 of `server::handoff`).
+    HandoffResolvesStaged "handoff-resolves-staged" Keys 10;
     /// A commit is released although an earlier entry may make it fail (breaks
     /// C1 of `core::certain`).
     ReleasedWhenUncertain "released-when-uncertain" HotRows 4;

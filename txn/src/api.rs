@@ -5,6 +5,7 @@
 //! in one replicated command, or none does and the response carries an error.
 
 mod amend;
+mod hand_off;
 mod provisional;
 mod put_run;
 mod response;
@@ -17,6 +18,7 @@ use kv::clock::Timestamp;
 use kv::engine::Run;
 
 pub use self::amend::Amend;
+pub use self::hand_off::HandOff;
 pub use self::provisional::{CheckVersion, Provisional};
 pub use self::put_run::{PutRun, RunWrite};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
@@ -327,7 +329,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820, 890, 900";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 422, 500, 820, 890, 900";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -372,6 +374,8 @@ requests! {
     ("20") ShowLocks(ShowLocks): ShowLocks;
     /// Runs a program over the rows of a span. Must be alone in its batch.
     ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
+    /// Passes the keys of a parallel commit to their waiters. In-memory only.
+    ("422") HandOff(HandOff): HandOff;
     /// Changes a key by a program and commits. Must be alone in its batch.
     ("500", boxed) ModifyRow(Box<ModifyRow>): ModifyRow;
     /// Checks that a provisional version was not lost.

@@ -268,6 +268,12 @@ fn answered(
         }
         RequestKind::Recover(it) => releases(model, txn_id(&it.txn_id), &it.resolve, it.committed),
         RequestKind::Resolve(it) => releases(model, txn_id(&it.txn_id), &it.keys, false),
+        RequestKind::HandOff(it) => {
+            releases(model, txn_id(&it.txn_id), &[], false);
+            let fate = Fate::Committed(it.commit_ts);
+            decide(model, txn_id(&it.txn_id), fate, "H1 of server::handoff")?;
+            model.reach(batch.node, Path::StagedHandedOff);
+        }
         RequestKind::PushTxn(push) => pushed(model, batch, push, response)?,
         RequestKind::QueryTxn(_) => model.reach(batch.node, Path::CommitQueried),
         _ => {}

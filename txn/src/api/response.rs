@@ -31,6 +31,10 @@ pub struct BatchResponse {
     /// writes.
     #[prost(bool, tag = "421")]
     pub may_defer: bool,
+    /// The range is busy, and a request waits for these writes, so the gateway should send a
+    /// [`HandOff`](super::HandOff).
+    #[prost(bool, tag = "422")]
+    pub has_waiters: bool,
 }
 
 /// The answer to one request.

@@ -72,7 +72,7 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
-use super::cleanup::{Outcome, Unresolved, commit_resolving};
+use super::cleanup::{Outcome, Unresolved, commit_resolving, hand_off};
 use super::deadline::CommitDeadline;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
@@ -112,6 +112,8 @@ pub(super) struct CommitState {
     pub(super) asks_to_defer: bool,
     /// Every leaseholder has agreed so far (`server::deferred`).
     pub(super) may_defer: bool,
+    /// The written keys of the batches whose leaseholders have asked for a handoff.
+    pub(super) awaited: Vec<Bytes>,
 }
 
 impl CommitState {
@@ -390,6 +392,9 @@ impl Txn {
             None if self.commit.staged.is_some() => Outcome::Pushed(ts),
             None => Outcome::Committed(ts),
         };
+        if staged.is_some() && meta.ignored.is_empty() {
+            hand_off(&self.sender, (&meta.id, ts), std::mem::take(&mut self.commit.awaited));
+        }
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
         drop(unresolved.spawn(&self.sender));
@@ -481,6 +486,9 @@ impl Txn {
                     continue;
                 }
                 self.commit.may_defer &= answer.response.may_defer;
+                if answer.response.has_waiters {
+                    self.commit.awaited.extend(puts.iter().map(|put| put.key.clone()));
+                }
                 let Some(error) = &answer.response.error else { continue };
                 match ErrorKind::try_from(error.kind) {
                     Ok(ErrorKind::RetryAt) => {

@@ -20,19 +20,27 @@ pub struct Owners {
 }
 
 impl Owners {
+    /// Returns a transaction's outcome, if its intents may be resolved by it.
+    pub fn recorded(&self, id: &[u8]) -> Option<&Finished> {
+        self.finished.get(id).filter(|finished| !finished.is_staged)
+    }
+
     /// Returns whether the intent's owner was pushed to commit above `ts`.
     pub fn is_pushed_above(&self, intent: &Intent, ts: Timestamp) -> bool {
         self.pushed.get(&intent.txn.id).is_some_and(|above| ts <= *above)
     }
 }
 
-/// How a transaction ended. Never changes.
+/// How a transaction ended. The outcome never changes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Finished {
     /// When it committed, if it did.
     pub commit_ts: Option<Timestamp>,
     /// Rolled-back writes.
     pub ignored: Vec<SequenceRange>,
+    /// The record may still be staged. Readers may use the outcome, but no request may resolve an
+    /// intent by it (G3 of `coordinator::parallel_commit`).
+    pub is_staged: bool,
 }
 
 impl Finished {
@@ -42,6 +50,7 @@ impl Finished {
             TxnStatus::Committed => Some(Finished {
                 commit_ts: Some(Timestamp::from_raw(record.commit_ts)),
                 ignored: record.ignored.clone(),
+                is_staged: false,
             }),
             TxnStatus::Aborted => Some(Finished::default()),
             TxnStatus::Pending | TxnStatus::Unrecorded | TxnStatus::Staging => None,
@@ -51,7 +60,7 @@ impl Finished {
     /// Returns the outcome in a `Resolve` request.
     pub fn of_resolution(resolve: &Resolve) -> Finished {
         let commit_ts = (resolve.commit_ts != 0).then_some(Timestamp::from_raw(resolve.commit_ts));
-        Finished { commit_ts, ignored: resolve.ignored.clone() }
+        Finished { commit_ts, ignored: resolve.ignored.clone(), is_staged: false }
     }
 
     /// Returns the version that an intent resolves to, if any.

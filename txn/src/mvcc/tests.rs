@@ -318,7 +318,7 @@ impl World {
                 let Some((key, intent)) = self.model.intents.pop_first() else { return };
                 let commit_ts = (self.rng.below(3) > 0)
                     .then(|| Timestamp::from_raw(intent.ts().raw() + self.rng.below(4)));
-                let finished = Finished { commit_ts, ignored: Vec::new() };
+                let finished = Finished { commit_ts, ..Finished::default() };
                 assert!(
                     resolve(&snapshot, &mut batch, &key, None, &intent.txn.id, &finished).unwrap()
                 );

@@ -165,7 +165,7 @@ mod tests {
             }
             engine.apply(stored).unwrap();
             let snapshot = RangeSnapshot::new(engine.snapshot(), "a".into(), "z".into());
-            let finished = Finished { commit_ts: Some(ts(7)), ignored: Vec::new() };
+            let finished = Finished { commit_ts: Some(ts(7)), ..Finished::default() };
             assert!(resolve(&snapshot, &mut batch, &key, None, &txn.id, &finished).unwrap());
             let mut seen = 0;
             for (op, whole) in batch.clone().into_copying_ops(true).into_iter().zip(batch.ops) {

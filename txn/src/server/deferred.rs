@@ -290,7 +290,8 @@ impl ServerState {
         }
         let response = self.run_boxed(range, request).await?;
         let may_defer = response.error.is_none() && self.agree(range, request);
-        Ok(BatchResponse { may_defer, ..response })
+        let has_waiters = !may_defer && self.awaits_handoff(range, request);
+        Ok(BatchResponse { may_defer, has_waiters, ..response })
     }
 
     /// Runs a request that has left the queue. After a failure its caller repeats it.

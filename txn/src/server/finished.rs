@@ -35,7 +35,8 @@ impl FinishedTxns {
             return;
         }
         let mut state = self.0.lock().expect("lock poisoned");
-        if state.by_id.contains_key(id) {
+        if let Some(known) = state.by_id.get_mut(id) {
+            known.is_staged &= finished.is_staged;
             return;
         }
         // Copy the ID so that it does not keep the request's buffer alive.

@@ -526,6 +526,7 @@ impl ServerState {
             error,
             locked,
             may_defer: false,
+            has_waiters: false,
         })
     }
 

@@ -11,6 +11,7 @@ mod collect_txn;
 mod delete_span;
 mod end_txn;
 mod get;
+mod hand_off;
 mod heartbeat;
 mod ingest;
 mod modify_row;

@@ -10,11 +10,11 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use txn::api::{LockStrength, WaitPolicy};
 use txn::db::{Db, RowLock, Txn, TxnOptions};
 use txn::feed::FeedOptions;
-use txn_testing::LocalCluster;
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::deferred::{MOMENT, leftovers, warm_up};
 use super::end_to_end::{bytes, db, get, number};
@@ -126,5 +126,34 @@ async fn a_feed_reports_both_versions_of_one_entry() {
         }
         values.sort_unstable();
         assert_eq!(values, [1, last]);
+    }
+}
+
+/// The gateway of the first transaction never commits its record, so a recovery must.
+#[tokio::test(start_paused = true)]
+async fn a_successor_reads_a_staged_commit_at_once_but_writes_only_after_its_record() {
+    for mutant in [None, Some(Mutant::HandoffResolvesStaged)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        cluster.meet(FaultTrigger { request: "recover".into(), fate: SendFault::Silent, times: 1 });
+        cluster.split("m");
+        let db = db(&cluster);
+        for _ in 0..2 {
+            warm_up(&db).await;
+        }
+        let (mut first, mut next) =
+            (db.begin(TxnOptions::default()), db.begin(TxnOptions::default()));
+        for key in ["a", "z"] {
+            increment(&mut first, key).await;
+        }
+        let began = Instant::now();
+        let commit = async {
+            sleep(MOMENT).await;
+            first.commit().await.expect("committed");
+        };
+        tokio::join!(increment(&mut next, "z"), commit);
+        assert!(began.elapsed() < 10 * MOMENT, "{:?}", began.elapsed());
+        next.commit().await.expect("committed");
+        let first_survives = i64::from(mutant.is_none());
+        assert_eq!((get(&db, "a").await, get(&db, "z").await), (first_survives, 2));
     }
 }

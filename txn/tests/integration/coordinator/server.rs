@@ -168,6 +168,7 @@ impl State {
             | RequestKind::ProcessScan(_)
             | RequestKind::ModifyRow(_)
             | RequestKind::CheckVersion(_)
+            | RequestKind::HandOff(_)
             | RequestKind::Ingest(_)
             | RequestKind::Amend(_)
             | RequestKind::PutRun(_)
