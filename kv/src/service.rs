@@ -33,8 +33,8 @@ use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
 use crate::router::Router;
 use crate::rpc::{
-    Descriptors, HorizonReport, RangeError, RangeErrorReason, RequestBody, ResponseBody,
-    RpcRequest, RpcResponse, TransferLease,
+    Descriptors, HorizonReport, RangeError, RangeErrorReason, RangeRequest, RequestBody,
+    ResponseBody, RpcRequest, RpcResponse, TransferLease,
 };
 use crate::store::StoreHandle;
 use crate::version::Gate;
@@ -113,24 +113,34 @@ impl<P: Protocol> Service<P> {
     pub fn serve(&self, from: NodeId, request: RpcRequest) -> BoxFuture<'static, RpcResponse> {
         let service = self.clone();
         Box::pin(async move {
-            let answer =
-                unless_stalled(&service.store, Box::pin(service.answer(from, request))).await;
+            let answer: BoxFuture<'_, _> = match request.body {
+                // Most requests are batches, which need not pay for the largest future of all kinds.
+                Some(RequestBody::Range(request)) => Box::pin(service.answer_batch(from, request)),
+                body => Box::pin(service.answer(from, RpcRequest { body })),
+            };
+            let answer = unless_stalled(&service.store, answer).await;
             RpcResponse { body: Some(answer.unwrap_or_else(ResponseBody::Refused)) }
         })
     }
 
+    async fn answer_batch(
+        &self,
+        from: NodeId,
+        request: RangeRequest,
+    ) -> Result<ResponseBody, RangeError> {
+        let range = RangeId(request.range_id);
+        let batch = P::Request::decode(request.payload);
+        let batch = batch.map_err(|_| invalid("an undecodable batch"))?;
+        if !P::is_for_any(&batch) {
+            self.store.asked(range, from);
+        }
+        let response = self.batches.execute(range, Arc::new(batch)).await?;
+        Ok(ResponseBody::Payload(Bytes::from(response.encode_to_vec())))
+    }
+
     async fn answer(&self, from: NodeId, request: RpcRequest) -> Result<ResponseBody, RangeError> {
         match request.body {
-            Some(RequestBody::Range(request)) => {
-                let range = RangeId(request.range_id);
-                let batch = P::Request::decode(request.payload);
-                let batch = batch.map_err(|_| invalid("an undecodable batch"))?;
-                if !P::is_for_any(&batch) {
-                    self.store.asked(range, from);
-                }
-                let response = self.batches.execute(range, Arc::new(batch)).await?;
-                Ok(ResponseBody::Payload(Bytes::from(response.encode_to_vec())))
-            }
+            Some(RequestBody::Range(request)) => self.answer_batch(from, request).await,
             Some(RequestBody::DirectoryLookup(lookup)) => {
                 let mut items = self.store.directory_from(&lookup.key, LOOKUP_ENTRIES_MAX);
                 if items.is_empty() {

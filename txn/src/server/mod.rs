@@ -28,8 +28,8 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most local point reads bypass these steps ([`fast_read`], [`fast_lock`]). Follower reads skip
-//! most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
+//! Most point reads bypass these steps ([`fast_read`], [`fast_lock`], [`sole_get`]). Follower reads
+//! skip most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
 //! [`handoff`]), and a commit on a single node may cover several ranges ([`joint`]). The next
@@ -72,6 +72,7 @@ mod recovery;
 mod replicated;
 mod resolve;
 mod scan_load;
+mod sole_get;
 mod summary;
 mod wait;
 mod watch;
@@ -301,6 +302,10 @@ impl RangeService<BatchProtocol> for Server {
     ) -> BoxFuture<'static, Result<BatchResponse, RangeError>> {
         let inner = self.0.clone();
         async move {
+            if let Some(response) = sole_get::try_serve(&inner, range, &request) {
+                scan_load::note(&*inner.ranges, range, &response);
+                return Ok(response);
+            }
             if request.encoded_len() > MAX_REQUEST_BYTES {
                 return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
             }
