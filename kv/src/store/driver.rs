@@ -23,6 +23,8 @@
 //! - D7. A commit on several ranges makes its proposals from one task, where inline turns would
 //!   sync them one after another. They yield as in D6, and the first to resume runs one turn for
 //!   all. A background proposal waits up to [`BACKGROUND_DELAY`] for another proposal's turn.
+//! - D8. A message or a completed write gets an inline turn in a crowd too, because its commits
+//!   gain nothing by waiting. That turn leaves its write to the log writer, which shares the fsyncs.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -76,6 +78,8 @@ pub(crate) struct Driver {
     calm: u32,
     /// The last fsync here was a brief one.
     is_brief: bool,
+    /// The current turns run inline in a crowd (D8).
+    is_relaying: bool,
 }
 
 /// The remainder of a turn after its messages and entries are dispatched.
@@ -119,6 +123,7 @@ impl DriverLock {
             due: None,
             calm: 0,
             is_brief: true,
+            is_relaying: false,
         }))
     }
 
@@ -162,15 +167,30 @@ impl DriverLock {
         }
     }
 
+    /// Like [`Self::offer_turn`], after a message or a completed write (D8).
+    pub(crate) fn offer_relay(driver_lock: Option<&Weak<DriverLock>>, shared: &Shared) {
+        if !driver_lock.and_then(Weak::upgrade).is_some_and(|lock| lock.run_inline(true)) {
+            shared.wake.notify_one();
+        }
+    }
+
     /// Tries to run a turn inline (D2 to D4). Returns false if the loop must be woken.
     pub fn take_turn(&self) -> bool {
+        self.run_inline(false)
+    }
+
+    fn run_inline(&self, may_relay: bool) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
-        if !driver.is_calm() {
+        let is_crowded = driver.calm < CALM_TURNS || driver.inputs.len() > CROWD;
+        if !driver.is_ready() || is_crowded && !may_relay {
             return false;
         }
+        driver.is_relaying = is_crowded;
         let shared = driver.shared.clone();
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
-        match driver.run_turns(false).now_or_never() {
+        let outcome = driver.run_turns(false).now_or_never();
+        driver.is_relaying = false;
+        match outcome {
             Some(Ok(goes_on)) => goes_on && !driver.needs_alarm(),
             Some(Err(error)) => {
                 shared.fail((&error).into());
@@ -182,12 +202,9 @@ impl DriverLock {
 }
 
 impl Driver {
-    fn is_calm(&self) -> bool {
-        self.calm >= CALM_TURNS
-            && self.is_brief
-            && self.due.is_none()
-            && self.inputs.len() <= CROWD
-            && !self.shared.disk.is_suspected()
+    /// Returns whether an inline turn is unlikely to wait for the disk.
+    fn is_ready(&self) -> bool {
+        self.is_brief && self.due.is_none() && !self.shared.disk.is_suspected()
     }
 
     /// Returns true if buffered appends are due before the loop's alarm.
@@ -306,7 +323,7 @@ impl Driver {
                 return self.written();
             }
             self.log.append(log)?;
-            if !due.is_alone && (due.needs_writer || self.writes.is_busy()) {
+            if !due.is_alone && (due.needs_writer || self.is_relaying || self.writes.is_busy()) {
                 let due = self.due.take().expect("it was just there");
                 return self.writes.begin(due.write);
             }

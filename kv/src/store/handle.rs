@@ -151,7 +151,7 @@ impl StoreHandle {
         }
         // Raft retransmits as needed.
         let _ = self.inputs.try_send(Input::Raft(messages, taken));
-        self.take_turn();
+        DriverLock::offer_relay(self.driver_lock.get(), &self.shared);
     }
 
     /// Runs a turn inline after queuing an input, or else wakes the consensus loop.

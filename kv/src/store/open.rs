@@ -270,7 +270,7 @@ impl Store {
         let driver_lock = Arc::new(driver_lock);
         let _ = self.handle.driver_lock.set(Arc::downgrade(&driver_lock));
         let (beside, shared_ref) = (Arc::downgrade(&driver_lock), shared.clone());
-        let writer = writer.run(move || DriverLock::offer_turn(Some(&beside), &shared_ref));
+        let writer = writer.run(move || DriverLock::offer_relay(Some(&beside), &shared_ref));
         let consensus = driver_lock.run(self.env.clone(), shared.clone(), self.config.tick);
         let applier = Applier {
             env: self.env.clone(),

@@ -155,14 +155,18 @@ impl Writer {
             }
             let sync = started.map(|started| self.env.clock.monotonic().saturating_sub(started));
             self.shared.log_counters.note(writes.iter().map(|write| write.bytes).sum(), sync);
+            let mut by_node = BTreeMap::<NodeId, Vec<RaftMessage>>::new();
             for Write { persisting, after_sync, bytes, .. } in writes.drain(..) {
                 // Notify the core before sending (W2). The channel has room for all pending writes.
                 if self.ended.try_send(Written { persisting, bytes }).is_err() {
                     return;
                 }
                 for (node, messages) in after_sync {
-                    self.env.transport.send_raft(node, messages);
+                    by_node.entry(node).or_default().extend(messages);
                 }
+            }
+            for (node, messages) in by_node {
+                self.env.transport.send_raft(node, messages);
             }
             wake_core();
         }
