@@ -11,7 +11,7 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::range::size::SizeScan;
 use tokio::time::{Instant, sleep};
-use txn::api::{LockStrength, WaitPolicy};
+use txn::api::{LockStrength, TXN_EXPIRY, WaitPolicy};
 use txn::db::{Db, RowLock, Txn, TxnOptions};
 use txn::feed::FeedOptions;
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
@@ -153,7 +153,7 @@ async fn a_successor_reads_a_staged_commit_at_once_but_writes_only_after_its_rec
         tokio::join!(increment(&mut next, "z"), commit);
         assert!(began.elapsed() < 10 * MOMENT, "{:?}", began.elapsed());
         next.commit().await.expect("committed");
-        let first_survives = i64::from(mutant.is_none());
-        assert_eq!((get(&db, "a").await, get(&db, "z").await), (first_survives, 2));
+        assert_eq!(began.elapsed() >= TXN_EXPIRY, mutant.is_none(), "it awaits the recovery");
+        assert_eq!((get(&db, "a").await, get(&db, "z").await), (1, 2));
     }
 }
