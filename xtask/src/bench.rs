@@ -2,6 +2,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark uses real files and time")]
 
+mod replication;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -51,15 +53,27 @@ const CASES: &[Case] = &[
     ("catalog", "catalog", 1.0, &[1], ""),
 ];
 
-/// A case that compares two layouts of the target, and has no peer.
-type Layouts = (&'static str, fn(&Options, &Path) -> Result<()>);
+/// A case that starts its own servers.
+type Procedure = (&'static str, fn(&Options, &Path) -> Result<()>);
 
-const LAYOUTS: &[Layouts] = &[("split-tpcb", split_tpcb), ("divided-jobs", divided_jobs)];
+const PROCEDURES: &[Procedure] = &[
+    ("split-tpcb", split_tpcb),
+    ("divided-jobs", divided_jobs),
+    ("replication-lag", replication::lag),
+    ("replication-writers", replication::writers),
+    ("replication-idle", replication::idle),
+    ("replication-small", replication::small),
+    ("replication-large", replication::large),
+    ("replication-memory", replication::memory),
+];
+
+/// The name that selects all cases that begin with it.
+const GROUP: &str = "replication";
 
 /// The command line.
 pub(crate) struct Options {
     cases: Vec<&'static Case>,
-    layouts: Vec<&'static Layouts>,
+    procedures: Vec<&'static Procedure>,
     /// The target, unless it is the default binary.
     pub(crate) binary: Option<PathBuf>,
     /// Another Meridian binary, in place of PostgreSQL.
@@ -78,7 +92,7 @@ impl Options {
     pub(crate) fn parse(args: &[String]) -> Result<Options> {
         let mut options = Options {
             cases: Vec::new(),
-            layouts: Vec::new(),
+            procedures: Vec::new(),
             binary: None,
             peer: None,
             client: None,
@@ -107,12 +121,14 @@ impl Options {
                 "--seconds" => options.seconds = value()?.parse()?,
                 "--scale" => options.scale = value()?.parse()?,
                 name => {
-                    let before = options.cases.len() + options.layouts.len();
+                    let before = options.cases.len() + options.procedures.len();
                     options.cases.extend(CASES.iter().find(|case| case.0 == name));
-                    options.layouts.extend(LAYOUTS.iter().find(|case| case.0 == name));
-                    if options.cases.len() + options.layouts.len() == before {
+                    let is_named =
+                        |own: &str| own == name || name == GROUP && own.starts_with(GROUP);
+                    options.procedures.extend(PROCEDURES.iter().filter(|case| is_named(case.0)));
+                    if options.cases.len() + options.procedures.len() == before {
                         let mut names: Vec<_> = CASES.iter().map(|case| case.0).collect();
-                        names.extend(LAYOUTS.iter().map(|case| case.0));
+                        names.extend(PROCEDURES.iter().map(|case| case.0).chain([GROUP]));
                         return Err(format!("{USAGE}\ncases: {}", names.join(" ")).into());
                     }
                 }
@@ -121,11 +137,36 @@ impl Options {
         if options.has_tls && !options.is_cluster {
             return Err("--tls needs --nodes 3".into());
         }
-        if options.cases.is_empty() && options.layouts.is_empty() {
+        if options.cases.is_empty() && options.procedures.is_empty() {
             options.cases = CASES.iter().collect();
-            options.layouts = LAYOUTS.iter().collect();
+            options.procedures = PROCEDURES.iter().collect();
         }
         Ok(options)
+    }
+
+    fn start(&self, binary: &Path, directory: &Path, has_tls: bool) -> Result<Server> {
+        match self.is_cluster {
+            true => Server::cluster_of(binary, directory, has_tls),
+            false => Server::single_of(binary, directory),
+        }
+    }
+
+    fn start_target(&self, directory: &Path) -> Result<Server> {
+        self.start(&self.binary.clone().unwrap_or_else(default_binary), directory, self.has_tls)
+    }
+
+    /// Starts the peer. Only PostgreSQL takes the settings.
+    fn start_peer(&self, directory: &Path, settings: &[&str]) -> Result<Server> {
+        match &self.peer {
+            Some(peer) => self.start(peer, directory, false),
+            None => Server::postgres(directory, settings),
+        }
+    }
+
+    /// Returns the command that runs `meridian workload`, with a server's login.
+    fn client_of(&self, server: &Server) -> Command {
+        let chosen = self.client.as_ref().or(self.binary.as_ref());
+        server.root.command(chosen.cloned().unwrap_or_else(default_binary))
     }
 }
 
@@ -140,7 +181,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
     }
     fs::create_dir_all(&directory)?;
-    for (index, (name, compare)) in options.layouts.iter().enumerate() {
+    for (index, (name, compare)) in options.procedures.iter().enumerate() {
         if let Err(error) = compare(options, &directory.join(format!("{name}-{index}"))) {
             failed += 1;
             println!("FAILED: {error}");
@@ -153,22 +194,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 fn run_group(options: &Options, cases: &[&Case], directory: &Path) -> Result<()> {
-    let start = |binary: &Path, name: &str, has_tls| match options.is_cluster {
-        true => Server::cluster_of(binary, &directory.join(name), has_tls),
-        false => Server::single_of(binary, &directory.join(name)),
-    };
-    let binary = options.binary.clone().unwrap_or_else(default_binary);
-    let target = start(&binary, "target", options.has_tls)?;
-    let peer = match &options.peer {
-        Some(peer) => start(peer, "peer", false)?,
-        None => Server::postgres(&directory.join("peer"))?,
-    };
+    let target = options.start_target(&directory.join("target"))?;
+    let peer = options.start_peer(&directory.join("peer"), &[])?;
     for (label, server) in [("target", &target), ("peer", &peer)] {
         println!("{label}: {}", server.root.sql("SELECT version()")?);
     }
     let (name, scale) = (cases[0].1, (cases[0].2 * options.scale).max(0.01));
     let workload = |action: &str, peer: &Server, flags: &[String]| -> Result<String> {
-        let mut command = target.root.command(options.client.as_ref().unwrap_or(&binary));
+        let mut command = options.client_of(&target);
         command.args(["workload", action, name]).args(flags).stderr(Stdio::inherit());
         for (server, first, other) in
             [(&target, "--url", "--gateway"), (peer, "--compare", "--compare-gateway")]
@@ -226,7 +259,7 @@ fn split_tpcb(options: &Options, directory: &Path) -> Result<()> {
     let binary = options.binary.clone().unwrap_or_else(default_binary);
     let split = Server::single_of(&binary, &directory.join("split"))?;
     let whole = Server::single_of(&binary, &directory.join("whole"))?;
-    let client = || split.root.command(options.client.as_ref().unwrap_or(&binary));
+    let client = || options.client_of(&split);
     let (split_url, whole_url) = (split.root.url(), whole.root.url());
     // The unsplit accounts must stay below the size at which a range splits.
     let scale = format!("--scale={}", (4.0 * options.scale).max(0.01));
@@ -273,12 +306,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_named_layout_runs_alone_and_no_name_runs_all() {
+    fn a_named_procedure_runs_alone_and_no_name_runs_all() {
         let counts = |args: &[String]| {
-            Options::parse(args).ok().map(|options| (options.cases.len(), options.layouts.len()))
+            Options::parse(args).ok().map(|options| (options.cases.len(), options.procedures.len()))
         };
         assert_eq!(counts(&["split-tpcb".into()]), Some((0, 1)));
-        assert_eq!(counts(&[]), Some((CASES.len(), LAYOUTS.len())));
+        assert_eq!(counts(&["replication".into()]), Some((0, 6)));
+        assert_eq!(counts(&[]), Some((CASES.len(), PROCEDURES.len())));
         assert_eq!(counts(&["split".into()]), None);
     }
 }

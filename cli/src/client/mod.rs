@@ -5,6 +5,7 @@ mod config;
 mod connect;
 mod connection_string;
 mod password;
+pub(crate) mod pgoutput;
 mod prepared;
 mod streaming;
 mod tls;

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 
 use super::connection::Connection;
-use super::pgoutput::{Cell, Change, Tuple};
 use super::tables::{Key, Table, names};
 use super::text::{list, write_field};
+use crate::client::pgoutput::{Cell, Change, Tuple};
 
 /// Keys in one statement.
 pub(super) const KEYS_AT_ONCE: usize = 500;

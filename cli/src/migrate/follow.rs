@@ -12,11 +12,11 @@ use super::batch::Batch;
 use super::connection::{Connection, Interruption};
 use super::definitions::SchemaChange;
 use super::migration::Migration;
-use super::pgoutput::{self, Cell, Change, Lsn, Message, Relation, Tuple};
 use super::slot;
 use super::state::COPIES;
 use super::tables::{Key, Table};
 use super::text::list;
+use crate::client::pgoutput::{self, Cell, Change, Lsn, Message, Relation, Tuple};
 
 /// How long changes are collected for one commit. A slow target gets larger batches, since it would
 /// otherwise spend all its time on the fixed cost of each.

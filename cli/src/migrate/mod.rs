@@ -17,7 +17,6 @@ mod findings;
 mod follow;
 mod large_objects;
 mod migration;
-mod pgoutput;
 mod progress;
 mod read_only;
 mod ready;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 
 use super::connection::{Connection, Endpoint, Interruption};
-use super::pgoutput::Lsn;
 use super::tables::Table;
 use super::text::{list, literal, shown};
+use crate::client::pgoutput::Lsn;
 
 pub(super) async fn version(server: &mut Connection) -> anyhow::Result<u32> {
     Ok(server.value("SHOW server_version_num").await?.parse()?)

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 
 use super::connection::Connection;
-use super::pgoutput::Lsn;
 use super::text::{list, literal};
+use crate::client::pgoutput::Lsn;
 
 pub(super) const SCHEMA: &str = "meridian_migrate";
 

@@ -32,7 +32,7 @@ impl fmt::Display for ServerError {
 
 impl std::error::Error for ServerError {}
 
-fn error(failure: Failure) -> anyhow::Error {
+pub(super) fn error(failure: Failure) -> anyhow::Error {
     match failure {
         Failure::Sql(report) => ServerError { code: report.code, message: report.message }.into(),
         Failure::Connection(error) => error,

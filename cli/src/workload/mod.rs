@@ -14,6 +14,7 @@ mod random;
 mod scale;
 mod search;
 mod split;
+mod stream;
 mod suite;
 mod throughput;
 mod tpcc;
@@ -41,6 +42,7 @@ pub(crate) fn run(runtime: &Runtime, workload: Workload) -> anyhow::Result<ExitC
             }
         }
         Action::Run(run) => runtime.block_on(measure(&run))?,
+        Action::Stream(options) => runtime.block_on(Box::pin(stream::run(&options)))?,
         Action::Scale(options) => runtime.block_on(Box::pin(scale::run(&options)))?,
     }
     Ok(ExitCode::SUCCESS)
@@ -117,6 +119,7 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
         "--churn needs the workload oltp"
     );
     ensure!(run.beside.is_none() || queries.is_none(), "--beside does not apply to a query suite");
+    ensure!(run.rate.is_none() || queries.is_none(), "--rate does not apply to a query suite");
     let (text, mut json, failures) = match queries {
         Some(queries) => {
             let report = suite::run(&servers, queries, run).await?;

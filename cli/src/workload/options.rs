@@ -16,6 +16,27 @@ pub(super) enum Action {
     Run(Run),
     /// Start clusters of several sizes on this machine, and report how their capacity grows.
     Scale(Scale),
+    /// Consume and discard a replication slot's changes, and report their rate and lag.
+    Stream(Stream),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Stream {
+    /// The server's connection URL. Defaults as for `meridian sql`.
+    #[arg(long, value_name = "URL")]
+    pub url: Option<String>,
+    /// A slot of the plugin pgoutput. The command advances it.
+    #[arg(long, value_name = "NAME")]
+    pub slot: String,
+    /// The publication.
+    #[arg(long, value_name = "NAME")]
+    pub publication: String,
+    /// Follow for this many seconds, and then until all commits up to that moment have arrived.
+    #[arg(long, default_value_t = 0)]
+    pub seconds: u32,
+    /// Print the report as JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -141,6 +162,10 @@ pub(super) struct Run {
     /// Seconds of load on each server (kv, ycsb, tpcc, oltp, vector).
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
+    /// Start this many operations a second over all clients (kv, ycsb, tpcc, oltp, vector).
+    /// [default: no pauses]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub rate: Option<u32>,
     /// Percentage of operations that read (kv).
     #[arg(long, default_value_t = 95, value_parser = value_parser!(u32).range(..=100))]
     pub read_percent: u32,

@@ -1,5 +1,5 @@
 //! Runs a transaction mix on concurrent connections. Each client starts its next operation when
-//! the previous one ends. An operation's latency includes its retries.
+//! the previous one ends, or when `--rate` allows. An operation's latency includes its retries.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -89,6 +89,8 @@ struct Worker {
     driver: Arc<Driver>,
     db: Connection,
     rng: Rng,
+    /// The delay of its first operation in a round, and the interval between the starts of two.
+    pace: Option<(Duration, Duration)>,
 }
 
 impl Worker {
@@ -123,7 +125,15 @@ impl Worker {
     async fn run_until(mut self, end: Instant) -> anyhow::Result<(Worker, Tally)> {
         const MAX_RETRIES: u64 = 10_000;
         let mut tally = Tally::default();
+        let mut due = self.pace.map(|(delay, period)| (Instant::now() + delay, period));
         while Instant::now() < end {
+            if let Some((at, period)) = &mut due {
+                tokio::time::sleep_until(end.min(*at).into()).await;
+                if *at >= end {
+                    break;
+                }
+                *at += *period;
+            }
             let (start, rng, earlier) = (Instant::now(), self.rng.fork(), tally.retries);
             let operation = loop {
                 match self.attempt(rng.clone()).await {
@@ -151,7 +161,9 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
     let (mut workers, mut rng) = (Vec::new(), Rng::with_seed(run.seed));
     for number in 0..run.clients {
         let db = server.connect_client(number).await?;
-        workers.push(Worker { driver: driver.clone(), db, rng: rng.fork() });
+        let step = run.rate.map(|rate| Duration::from_secs(1) / rate);
+        let pace = step.map(|step| (step * number, step * run.clients));
+        workers.push(Worker { driver: driver.clone(), db, rng: rng.fork(), pace });
     }
     let mut background = Vec::from_iter(run.churn.map(|percent| Driver::Churn { scale, percent }));
     if let Some(script) = run.beside.as_ref().filter(|_| server.label == "target") {
@@ -159,7 +171,7 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
     }
     for driver in background {
         let db = server.connect().await?;
-        workers.push(Worker { driver: Arc::new(driver), db, rng: rng.fork() });
+        workers.push(Worker { driver: Arc::new(driver), db, rng: rng.fork(), pace: None });
     }
     Ok(workers)
 }

@@ -33,6 +33,21 @@ fn mixes_report_the_operations_that_they_ran() {
 }
 
 #[test]
+fn a_stream_counts_and_consumes_the_writes_of_a_paced_run() {
+    let node = Node::temporary();
+    workload(&node, "init kv --scale 0.01").unwrap();
+    node.sql("CREATE PUBLICATION p FOR ALL TABLES");
+    node.sql("SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
+    let run = report(&node, "kv --seconds 1 --clients 1 --read-percent 0 --rate 5");
+    let writes = run["target"]["operations"]["write"]["count"].as_u64().unwrap();
+    assert!((1..=5).contains(&writes), "{writes}");
+    for expected in [writes, 0] {
+        let stream = workload(&node, "stream --slot s --publication p").unwrap();
+        assert!(stream.contains(&format!("changes: {expected}\n")), "{stream}");
+    }
+}
+
+#[test]
 fn tpcc_stays_consistent_and_its_checks_find_damage() {
     let node = Node::temporary();
     workload(&node, "init tpcc --scale 0.01").unwrap();

@@ -43,7 +43,7 @@ impl Subscriber {
     /// Starts PostgreSQL 15 or 18, copies the schema with `pg_dump`, and subscribes.
     pub(super) fn start(source: &Source, version: u32) -> Result<Subscriber> {
         let (first, name) = (&source.logins[0], format!("postgres{version}"));
-        let server = Server::postgres_of(&binaries(version)?, &source.directory.join(&name))?;
+        let server = Server::postgres_of(&binaries(version)?, &source.directory.join(&name), &[])?;
         let (schema, log) = (source.directory.join("schema.sql"), source.log(&name));
         let dump = ["--schema-only", "--no-owner", "--no-privileges", "--no-publications", "-f"];
         run(first.command("pg_dump").args(dump).arg(&schema), &log)?;

@@ -42,9 +42,14 @@ impl Service {
         Ok(Service { child, name, log: log.to_owned(), stop_signal: "KILL", deadline: DEADLINE })
     }
 
-    /// Reads one of the program's files under `/proc`.
+    /// Returns the path of one of the program's files under `/proc`.
+    pub(crate) fn proc_path(&self, name: &str) -> String {
+        format!("/proc/{}/{name}", self.child.id())
+    }
+
+    /// Reads such a file.
     pub(crate) fn proc_file(&self, name: &str) -> Result<String> {
-        Ok(fs::read_to_string(format!("/proc/{}/{name}", self.child.id()))?)
+        Ok(fs::read_to_string(self.proc_path(name))?)
     }
 
     /// Returns false once the program has exited.

@@ -88,7 +88,7 @@ pub(crate) struct Server {
     /// The SQL ports of the nodes after the first.
     other_ports: Vec<u16>,
     processes: Vec<Service>,
-    /// The command and the log of each node of a cluster.
+    /// The command and the log of each Meridian node.
     nodes: Vec<(Command, PathBuf)>,
     data: PathBuf,
 }
@@ -118,7 +118,9 @@ impl Server {
         let mut node = server.meridian(binary);
         node.args(["start-single-node", "--insecure", "--store", "store"]);
         node.args(["--sql-addr", &address(server.root.port), "--rpc-addr", &address(free_port()?)]);
-        server.processes.push(Service::start(&mut node, &directory.join("server.log"))?);
+        let log = directory.join("server.log");
+        server.processes.push(Service::start(&mut node, &log)?);
+        server.nodes.push((node, log));
         server.ready()
     }
 
@@ -169,29 +171,32 @@ impl Server {
     }
 
     /// Starts PostgreSQL without TLS or authentication, from `PG_BINDIR` or else from conda-forge.
-    pub(crate) fn postgres(directory: &Path) -> Result<Server> {
+    /// `settings` have the form `NAME=VALUE`.
+    pub(crate) fn postgres(directory: &Path, settings: &[&str]) -> Result<Server> {
         let bin = match std::env::var_os("PG_BINDIR") {
             Some(bin) => PathBuf::from(bin),
             None => conda_postgres()?,
         };
-        Server::postgres_of(&bin, directory)
+        Server::postgres_of(&bin, directory, settings)
     }
 
     /// As [`Server::postgres`], with the programs in `bin`.
-    pub(crate) fn postgres_of(bin: &Path, directory: &Path) -> Result<Server> {
+    pub(crate) fn postgres_of(bin: &Path, directory: &Path, settings: &[&str]) -> Result<Server> {
         let (mut server, log) = (Server::new(directory, "postgres")?, directory.join("server.log"));
         create_unprivileged_dir(&server.data)?;
         let program = |name| unprivileged(isolated(bin.join(name)), &server.data);
         run(program("initdb").args(["-D", ".", "-U", "root", "--auth=trust"]), &log)?;
         let arguments =
             ["-D", ".", "-h", "127.0.0.1", "-k", "", "-p", &server.root.port.to_string()];
-        let mut postgres = Service::start(program("postgres").args(arguments), &log)?;
+        let mut command = program("postgres");
+        command.args(arguments).args(settings.iter().flat_map(|setting| ["-c", setting]));
+        let mut postgres = Service::start(&mut command, &log)?;
         postgres.stop_signal = "QUIT";
         server.processes.push(postgres);
         server.ready()
     }
 
-    /// Kills a node of a cluster, starts it again after `downtime`, and waits until it serves.
+    /// Kills a Meridian node, starts it again after `downtime`, and waits until it serves.
     pub(crate) fn kill_for(&mut self, index: usize, downtime: Duration) -> Result<()> {
         let login = self.logins().swap_remove(index);
         drop(self.processes.remove(index));
@@ -230,6 +235,11 @@ impl Server {
         let status = self.processes[0].proc_file("status")?;
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
         Ok(peak.ok_or("no VmHWM in the process's status")?.trim().parse()?)
+    }
+
+    /// Lowers [`Server::peak_kib`] to the present resident memory.
+    pub(crate) fn reset_peak(&self) -> Result<()> {
+        Ok(fs::write(self.processes[0].proc_path("clear_refs"), "5")?)
     }
 
     fn meridian(&self, binary: &Path) -> Command {

@@ -8,7 +8,7 @@ use bytes::Buf;
 
 /// A position in the write-ahead log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Lsn(pub u64);
+pub(crate) struct Lsn(pub u64);
 
 impl fmt::Display for Lsn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,18 +28,18 @@ impl FromStr for Lsn {
 
 /// A value in a change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Cell {
+pub(crate) enum Cell {
     Null,
     /// A TOAST value that the update did not change, and that the log therefore lacks.
     Unchanged,
     Text(String),
 }
 
-pub(super) type Tuple = Vec<Cell>;
+pub(crate) type Tuple = Vec<Cell>;
 
 /// A table as it was when the following changes were made.
 #[derive(Debug, PartialEq)]
-pub(super) struct Relation {
+pub(crate) struct Relation {
     pub oid: u32,
     pub schema: String,
     pub name: String,
@@ -47,7 +47,7 @@ pub(super) struct Relation {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) struct RelationColumn {
+pub(crate) struct RelationColumn {
     pub is_identity: bool,
     pub name: String,
     pub type_oid: u32,
@@ -55,7 +55,7 @@ pub(super) struct RelationColumn {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Change {
+pub(crate) enum Change {
     Insert(Tuple),
     /// The old row is present if its identity changed, or if that is the whole row.
     Update(Option<Tuple>, Tuple),
@@ -63,7 +63,7 @@ pub(super) enum Change {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Message {
+pub(crate) enum Message {
     /// All transactions that committed before this position have been sent.
     Keepalive(Lsn),
     /// A transaction whose commit record starts at this position.
@@ -77,7 +77,36 @@ pub(super) enum Message {
     Other,
 }
 
-pub(super) fn parse(mut data: &[u8]) -> anyhow::Result<Message> {
+/// What a consumer that only counts needs of a message.
+pub(crate) enum Outline {
+    /// A position, and whether the server asks for a status.
+    Keepalive(Lsn, bool),
+    /// The end of the commit record, and its time in microseconds since 2000.
+    Commit(Lsn, i64),
+    /// An insert, update or delete.
+    Change,
+    Other,
+}
+
+/// Like [`parse`], without reading any values.
+pub(crate) fn outline(mut data: &[u8]) -> anyhow::Result<Outline> {
+    let data = &mut data;
+    if data.try_get_u8()? == b'k' {
+        let (lsn, _) = (Lsn(data.try_get_u64()?), data.try_get_i64()?);
+        return Ok(Outline::Keepalive(lsn, data.try_get_u8()? == 1));
+    }
+    take(data, 24)?;
+    Ok(match data.try_get_u8()? {
+        b'C' => {
+            take(data, 9)?;
+            Outline::Commit(Lsn(data.try_get_u64()?), data.try_get_i64()?)
+        }
+        b'I' | b'U' | b'D' => Outline::Change,
+        _ => Outline::Other,
+    })
+}
+
+pub(crate) fn parse(mut data: &[u8]) -> anyhow::Result<Message> {
     let data = &mut data;
     match data.try_get_u8()? {
         b'k' => return Ok(Message::Keepalive(Lsn(data.try_get_u64()?))),
@@ -109,7 +138,7 @@ pub(super) fn parse(mut data: &[u8]) -> anyhow::Result<Message> {
 }
 
 /// Returns a message that lets the source release its log before `stored`.
-pub(super) fn status(received: Lsn, stored: Lsn, wants_keepalive: bool) -> Vec<u8> {
+pub(crate) fn status(received: Lsn, stored: Lsn, wants_keepalive: bool) -> Vec<u8> {
     let fields = [received.0, stored.0, stored.0, 0].into_iter().flat_map(u64::to_be_bytes);
     [b'r'].into_iter().chain(fields).chain([wants_keepalive.into()]).collect()
 }
