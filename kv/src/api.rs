@@ -222,6 +222,28 @@ impl RangeSnapshot {
         })
     }
 
+    /// Like [`RangeSnapshot::scan_from`], but lends each user key and value to `visit`.
+    ///
+    /// # Panics
+    /// When the span is not within the snapshot's.
+    pub fn visit_from(
+        &self,
+        space: Space,
+        (start, suffix): (&[u8], &[u8]),
+        end: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        let mut key = Vec::new();
+        let span = keys::engine_key(space, start, suffix)..keys::engine_key(space, end, &[]);
+        self.engine.visit(span, false, &mut |engine_key, value| match keys::decode_engine_key_into(
+            engine_key, &mut key,
+        ) {
+            Some(_) => visit(&key, value),
+            None => Err(EngineError::Corrupt(format!("undecodable key {engine_key:?}"))),
+        })
+    }
+
     fn entries(
         &self,
         span: Range<Bytes>,

@@ -692,6 +692,9 @@ pub struct Changes {
     /// timestamp. A batch waits only if all of its requests do.
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
+    /// Fill in [`Change::old`]. Requires `Gate::LogicalReplication`.
+    #[prost(bool, tag = "4")]
+    pub with_old_values: bool,
 }
 
 /// A committed change.
@@ -706,6 +709,9 @@ pub struct Change {
     /// The new value; none if the key was deleted.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub value: Option<Bytes>,
+    /// The value just before the commit, if there was one and the request asked for it.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub old: Option<Bytes>,
 }
 
 /// Finishes a transaction.

@@ -118,6 +118,12 @@ impl Feed {
         feed
     }
 
+    /// Makes a new feed fill in [`Change::old`]. Requires `Gate::LogicalReplication`.
+    pub fn with_old_values(mut self) -> Self {
+        self.reader.with_old_values = true;
+        self
+    }
+
     /// Continues with the commits after `from` in other spans, which must be ascending and
     /// disjoint. Sends nothing.
     pub fn restart(&mut self, spans: Vec<Range<Bytes>>, from: Timestamp) {

@@ -25,7 +25,8 @@ const MAX_RUNS: usize = 256;
 const BLOCK_BYTES: usize = 32 << 10;
 
 fn size(change: &Change) -> usize {
-    size_of::<Change>() + change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
+    let [value, old] = [&change.value, &change.old].map(|it| it.as_ref().map_or(0, Bytes::len));
+    size_of::<Change>() + change.key.len() + value + old
 }
 
 /// A part of the file.
@@ -44,6 +45,15 @@ struct Entry {
     /// The place of a value that is larger than a block (B2).
     #[prost(message, optional, tag = "2")]
     value: Option<Extent>,
+    /// The same for the old value.
+    #[prost(message, optional, tag = "3")]
+    old: Option<Extent>,
+}
+
+impl Entry {
+    fn whole(change: Change) -> Self {
+        Entry { change, value: None, old: None }
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -122,9 +132,14 @@ impl Sorter {
             |bytes: &[u8]| Some(Extent { offset: file.append(bytes)?, len: bytes.len() as u64 });
         let (mut run, mut block, mut bytes) = (Run::default(), Block::default(), 0);
         for (number, change) in (1..).zip(&self.changes) {
-            let mut entry = Entry { change: change.clone(), value: None };
-            if let Some(large) = entry.change.value.take_if(|value| value.len() > BLOCK_BYTES) {
-                entry.value = Some(append(&large)?);
+            let mut entry = Entry::whole(change.clone());
+            for (value, place) in [
+                (&mut entry.change.value, &mut entry.value),
+                (&mut entry.change.old, &mut entry.old),
+            ] {
+                if let Some(large) = value.take_if(|value| value.len() > BLOCK_BYTES) {
+                    *place = Some(append(&large)?);
+                }
             }
             bytes += size(&entry.change);
             block.entries.push(entry);
@@ -168,7 +183,7 @@ impl Sorter {
             backlog.ready = self.changes;
             return Ok(backlog);
         }
-        let loaded = self.changes.into_iter().map(|change| Entry { change, value: None });
+        let loaded = self.changes.into_iter().map(Entry::whole);
         backlog.runs.push(Run { loaded: loaded.collect(), blocks: VecDeque::new() });
         (0..backlog.runs.len()).try_for_each(|run| backlog.enter(run))?;
         Ok(backlog)
@@ -224,6 +239,9 @@ impl Backlog {
             let mut entry = self.runs[run].loaded.pop_front().expect("a head is loaded");
             if let Some(extent) = entry.value {
                 entry.change.value = Some(self.read(extent)?);
+            }
+            if let Some(extent) = entry.old {
+                entry.change.old = Some(self.read(extent)?);
             }
             bytes += size(&entry.change);
             self.ready.push(entry.change);

@@ -45,11 +45,13 @@ pub(super) struct Reader {
     id: Bytes,
     /// See [`BatchRequest::of_past`].
     of_past: bool,
+    /// See [`Changes::with_old_values`].
+    pub(super) with_old_values: bool,
 }
 
 impl Reader {
     pub(super) fn new(sender: Sender, of_past: bool) -> Self {
-        Reader { id: new_id(&sender.env), sender, of_past }
+        Reader { id: new_id(&sender.env), sender, of_past, with_old_values: false }
     }
 
     /// Returns whether one request may cover a node's ranges. Any replica serves a lagging feed.
@@ -144,8 +146,10 @@ impl Reader {
             ..TxnMeta::default()
         };
         let (from_ts, wait_ms) = (from.raw(), u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
-        let ask =
-            |span: &Span| RequestKind::Changes(Changes { span: span.clone(), from_ts, wait_ms });
+        let with_old_values = self.with_old_values;
+        let ask = |span: &Span| {
+            RequestKind::Changes(Changes { span: span.clone(), from_ts, wait_ms, with_old_values })
+        };
         BatchRequest {
             txn: Some(txn),
             requests: spans.iter().map(ask).map(request).collect(),

@@ -5,10 +5,10 @@
 //! - C2. The result is complete for the part of the span that it covers. An intent there that may
 //!   commit at or below `to` is a conflict, and any conflict invalidates the rest of the result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use kv::api::RangeSnapshot;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
@@ -31,6 +31,19 @@ pub(crate) const MAX_CHANGED_KEYS: usize = 4_096;
 const BYTES: usize = 4 << 20;
 /// Overhead per change, excluding key and value.
 const OVERHEAD: usize = 32;
+/// Passing this many old versions costs about as much as a seek.
+const MAX_SKIPPED: usize = 48;
+/// Small keys and values share buffers of this size.
+const BUFFER_BYTES: usize = 8 << 10;
+
+/// Copies bytes into the free part of a buffer, which saves an allocation for each copy.
+fn copy(buffer: &mut BytesMut, bytes: &[u8]) -> Bytes {
+    if buffer.capacity() < bytes.len() {
+        *buffer = BytesMut::with_capacity(bytes.len().max(BUFFER_BYTES));
+    }
+    buffer.extend_from_slice(bytes);
+    buffer.split().freeze()
+}
 
 /// One batch of changes.
 #[derive(Debug, Default)]
@@ -97,6 +110,18 @@ pub(crate) struct ChangeQuery<'a> {
     pub(crate) owners: &'a Owners,
     /// `from` and `to`.
     pub(crate) times: (Timestamp, Timestamp),
+    /// Fill in [`Change::old`].
+    pub(crate) with_old_values: bool,
+}
+
+/// The older versions that the changes of some ascending keys depend on.
+#[derive(Default)]
+struct OlderVersions {
+    /// The position of the first key that has not been read.
+    unread: usize,
+    /// With the positions of their keys, newest first for each.
+    versions: VecDeque<(usize, Version)>,
+    buffer: BytesMut,
 }
 
 impl ChangeQuery<'_> {
@@ -123,7 +148,8 @@ impl ChangeQuery<'_> {
         if !found.conflicts.is_empty() {
             return Ok(found);
         }
-        self.collect(&touched, &tombstones, &mut reach, &mut found)?;
+        let is_scanned = !candidates.spans.is_empty();
+        self.collect((&touched, is_scanned), &tombstones, &mut reach, &mut found)?;
         let after = self.times.0.max(self.times.1);
         let newest = touched.range::<Bytes, _>(..&reach).filter_map(|(key, (newest, _))| {
             newest.as_ref().filter(|it| it.ts > after).map(|it| (key.clone(), it.ts))
@@ -160,12 +186,12 @@ impl ChangeQuery<'_> {
         touched: &mut Touched,
     ) -> Result<Bytes, EngineError> {
         let (end, mut reach) = (&candidates.end, None);
-        let (mut visits, mut bytes) = (0, 0);
+        let (mut visits, mut bytes, mut buffer) = (0, 0, BytesMut::new());
         let mut visit = |key: &[u8], stored: &[u8]| {
             let is_erased = || tombstones.of(key).iter().any(|at| self.is_within(at.ts));
             if VersionRef::of(stored)?.ts > self.times.0 || is_erased() {
-                let newest = Version::decode(Bytes::copy_from_slice(stored))?;
-                touched.insert(Bytes::copy_from_slice(key), (Some(newest), None));
+                let newest = Version::decode(copy(&mut buffer, stored))?;
+                touched.insert(copy(&mut buffer, key), (Some(newest), None));
                 bytes += key.len() + stored.len();
             }
             visits += 1;
@@ -253,56 +279,105 @@ impl ChangeQuery<'_> {
         Ok(())
     }
 
+    /// Reads the older versions of the key at `first`, and of as many later ones as one pass over the
+    /// history finds cheaply. For each, these are the ones within the interval and the one below it.
+    fn read_older(
+        &self,
+        keys: &[&Bytes],
+        first: usize,
+        older: &mut OlderVersions,
+    ) -> Result<(), EngineError> {
+        let ((from, to), OlderVersions { unread, versions, buffer }) = (self.times, older);
+        let (mut bytes, mut skipped, mut is_stopped) = (0, 0, false);
+        // The number and size of the versions of the key at `unread`.
+        let (mut count, mut size) = (0, 0);
+        *unread = first;
+        let end = keys::successor(keys[keys.len() - 1]);
+        layout::visit_older(self.snapshot, (keys[first], &end), to, &mut |key, stored| {
+            while keys[*unread] < key {
+                (*unread, count, size) = (*unread + 1, 0, 0);
+            }
+            if keys[*unread] != key || VersionRef::of(stored)?.ts > to {
+                skipped += 1;
+            } else if count > 0 || bytes <= BYTES {
+                let version = Version::decode(copy(buffer, stored))?;
+                let length = version.value.as_ref().map_or(0, Bytes::len) + OVERHEAD;
+                (count, size, bytes, skipped) = (count + 1, size + length, bytes + length, 0);
+                // The caller gives up on a key with more than that.
+                let is_last = version.ts <= from || size > BYTES && count > 1;
+                versions.push_back((*unread, version));
+                if is_last {
+                    (*unread, count, size) = (*unread + 1, 0, 0);
+                }
+            }
+            is_stopped =
+                *unread == keys.len() || count == 0 && (skipped > MAX_SKIPPED || bytes > BYTES);
+            Ok(if is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if !is_stopped {
+            *unread = keys.len();
+        }
+        Ok(())
+    }
+
     /// Reads the changes of the touched keys before `reach`. Lowers it if they are large.
     fn collect(
         &self,
-        touched: &Touched,
+        (touched, is_scanned): (&Touched, bool),
         tombstones: &RangeTombstones,
         reach: &mut Bytes,
         found: &mut Changed,
     ) -> Result<(), EngineError> {
         let ((from, to), mut bytes) = (self.times, 0);
-        for (key, (newest, latest)) in touched.range(..reach.clone()) {
-            let mut versions: Vec<&Version> = latest.iter().collect();
-            let mut older = Vec::new();
-            let (mut size, mut had_value) = (0, false);
+        let touched = touched.range(..reach.clone());
+        let keys = Vec::from_iter(touched.clone().map(|(key, _)| key));
+        let (mut older, mut versions) = (OlderVersions::default(), Vec::new());
+        for (at, (key, (newest, latest))) in touched.enumerate() {
+            versions.extend(latest.clone());
+            let (mut size, mut count, mut old) = (0, 0, None);
             if let Some(newest) = newest {
-                layout::find(
-                    self.snapshot,
-                    key,
-                    newest.clone(),
-                    tombstones.of(key),
-                    to,
-                    |version| {
-                        if version.ts <= from {
-                            had_value = version.value.is_some();
-                            return true;
-                        }
-                        size += key.len() + version.value.as_ref().map_or(0, Bytes::len) + OVERHEAD;
-                        older.push(version.clone());
-                        // Always accept a single version, however large.
-                        size > BYTES && older.len() > 1
-                    },
-                )?;
+                if at >= older.unread && newest.ts > from {
+                    // Listed keys lie far apart, so each gets a seek of its own.
+                    let ahead = if is_scanned { &keys[..] } else { &keys[..=at] };
+                    older.versions.clear();
+                    self.read_older(ahead, at, &mut older)?;
+                }
+                while older.versions.pop_front_if(|(of, _)| *of < at).is_some() {}
+                let history = std::iter::from_fn(|| older.versions.pop_front_if(|it| it.0 == at));
+                let history = history.map(|(_, version)| Ok(version));
+                layout::find_among(newest.clone(), history, tombstones.of(key), to, |version| {
+                    if version.ts <= from {
+                        old.clone_from(&version.value);
+                        return true;
+                    }
+                    size += key.len() + version.value.as_ref().map_or(0, Bytes::len) + OVERHEAD;
+                    count += 1;
+                    versions.push(version.clone());
+                    // Always accept a single version, however large.
+                    size > BYTES && count > 1
+                })?;
             }
-            let is_too_much = size > BYTES && older.len() > 1;
-            let unresolved = latest.as_ref().and_then(|version| version.value.as_ref());
-            bytes += size + unresolved.map_or(0, Bytes::len);
+            let length = |value: Option<&Bytes>| value.map_or(0, Bytes::len);
+            bytes += size + length(latest.as_ref().and_then(|version| version.value.as_ref()));
+            if self.with_old_values {
+                let replaced = versions.iter().skip(1).map(|it| it.value.as_ref());
+                bytes += replaced.chain([old.as_ref()]).map(length).sum::<usize>();
+            }
             if bytes > BYTES && !found.changes.is_empty() {
                 *reach = key.clone();
                 break;
             }
-            if is_too_much {
+            if size > BYTES && count > 1 {
                 found.is_too_much = true;
                 break;
             }
-            versions.extend(&older);
-            for Version { ts, value, .. } in versions.into_iter().rev() {
-                if value.is_some() || had_value {
-                    let (key, value) = (key.clone(), value.clone());
-                    found.changes.push(Change { key, ts: ts.raw(), value });
+            while let Some(Version { ts, value, .. }) = versions.pop() {
+                let next = if versions.is_empty() { None } else { value.clone() };
+                let old = std::mem::replace(&mut old, next);
+                if value.is_some() || old.is_some() {
+                    let old = old.filter(|_| self.with_old_values);
+                    found.changes.push(Change { key: key.clone(), ts: ts.raw(), value, old });
                 }
-                had_value = value.is_some();
             }
         }
         Ok(())

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::api::{RangeEntry, RangeSnapshot, Repeated, WriteBatch};
 use kv::clock::Timestamp;
-use kv::engine::EngineError;
+use kv::engine::{EngineError, Visit};
 use kv::keys::{self, Space};
 
 use super::range_tombstone::RangeTombstones;
@@ -47,6 +47,17 @@ fn older(
 ) -> impl Iterator<Item = Result<Version, EngineError>> {
     let stored = snapshot.suffixes(Space::History, key, &suffix(at_most));
     stored.map(|entry| Version::decode(entry?.1))
+}
+
+/// Lends the older versions of a half-open span to `visit`, by key and then newest first. Leaves out
+/// those of its first key above `at_most`.
+pub(super) fn visit_older(
+    snapshot: &RangeSnapshot,
+    (start, end): (&[u8], &[u8]),
+    at_most: Timestamp,
+    visit: &mut Visit<'_>,
+) -> Result<(), EngineError> {
+    snapshot.visit_from(Space::History, (start, &suffix(at_most)), end, visit)
 }
 
 /// Returns whether the key's history has a version in `(after, at_most]`.
@@ -98,11 +109,22 @@ pub(crate) fn find(
     newest: Version,
     tombstones: &[Times],
     at_most: Timestamp,
+    wanted: impl FnMut(&Version) -> bool,
+) -> Result<Option<Version>, EngineError> {
+    // Open the history lazily.
+    let history = std::iter::once_with(|| older(snapshot, key, at_most)).flatten();
+    find_among(newest, history, tombstones, at_most, wanted)
+}
+
+/// Like [`find`], given the key's older versions at or below `at_most`, newest first.
+pub(super) fn find_among(
+    newest: Version,
+    history: impl Iterator<Item = Result<Version, EngineError>>,
+    tombstones: &[Times],
+    at_most: Timestamp,
     mut wanted: impl FnMut(&Version) -> bool,
 ) -> Result<Option<Version>, EngineError> {
     let newest = Some(newest).filter(|newest| newest.ts <= at_most);
-    // Open the history lazily.
-    let history = std::iter::once_with(|| older(snapshot, key, at_most)).flatten();
     let mut stored = newest.into_iter().map(Ok).chain(history).peekable();
     let mut tombstones = tombstones.iter().filter(|at| at.ts <= at_most).peekable();
     loop {

@@ -87,7 +87,8 @@ impl ServerState {
     ) -> Result<Option<Response>, RangeError> {
         let (start, end) = (&changes.span.start, &changes.span.end);
         let from = Timestamp::from_raw(changes.from_ts);
-        let query = ChangeQuery { snapshot: view, owners: &Owners::default(), times: (from, ts) };
+        let (owners, with_old_values) = (&Owners::default(), changes.with_old_values);
+        let query = ChangeQuery { snapshot: view, owners, times: (from, ts), with_old_values };
         let unwritten = view.write_bound().filter(|bound| *bound <= from);
         let candidates = unwritten.map(|_| Candidates::nothing(end));
         let found = self.report_damage(find_changes(&self.env, query, (start, end), candidates))?;

@@ -71,15 +71,18 @@ pub(crate) async fn follow(
     let (db, options) = (db(cluster), FeedOptions { behind });
     let span = key(0)..key(20);
     let mut state = State::new();
-    let mut feed = db.subscribe_spans(spans.clone(), Timestamp::ZERO, options);
+    let mut feed = db.subscribe_spans(spans.clone(), Timestamp::ZERO, options).with_old_values();
     let mut last = (0, Bytes::new());
     for _ in 0..40 {
         if rng.below(4) == 0 {
-            feed = db.subscribe_spans(spans.clone(), feed.resolved(), options);
+            feed = db.subscribe_spans(spans.clone(), feed.resolved(), options).with_old_values();
         }
         let before = feed.resolved();
         let batch = feed.next().await.expect("nothing is collected");
-        for Change { key, ts, value } in batch.changes {
+        for Change { key, ts, value, old } in batch.changes {
+            if old.as_ref() != state.get(&key) {
+                return false;
+            }
             let here = (ts, key.clone());
             if here <= last || ts <= before.raw() || batch.resolved.raw() < ts {
                 return false;

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::version::{ClusterVersion, NodeVersion, VersionRange};
-use txn::api::RequestKind;
+use txn::api::{ErrorKind, RequestKind};
 use txn::db::{Config, Db, SpillFile, SpillStorage, TxnOptions};
 use txn::feed::{Change, Feed, FeedOptions, History};
 use txn::ingest::{Existing, IngestOptions};
-use txn_testing::LocalCluster;
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use crate::feed::{db, sleep};
 
@@ -162,6 +162,47 @@ async fn a_feed_asks_a_node_once_for_all_its_ranges_and_is_woken_by_a_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_feed_pauses_if_its_polls_keep_returning_at_once() {
+    let (cluster, db) = loaded(1).await;
+    let mut feed = subscribe(&cluster, &db);
+    // Each poll is incomplete, and the read that follows it finds nothing.
+    for fate in
+        [SendFault::Refused(ErrorKind::Waiting), SendFault::Late(0)].iter().cycle().take(400)
+    {
+        cluster.meet(FaultTrigger { request: "changes".into(), fate: fate.clone(), times: 1 });
+    }
+    assert_eq!(feed.next().await.unwrap().changes, []);
+    // The pause doubles up to 100 ms, so an idle second has 18 rounds.
+    assert_eq!(feed_requests(&cluster), 2 * 18);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_finds_old_values_among_long_histories_and_large_values() {
+    let (cluster, db) = loaded(1).await;
+    // The feed must pass these versions below its interval, and the later ones above it.
+    for _ in 0..60 {
+        write(&db, [1, 2, 4], "before").await;
+    }
+    let large = "x".repeat(1 << 20);
+    write(&db, 10..20, &large).await;
+    let mut feed = subscribe(&cluster, &db).with_old_values();
+    write(&db, [0, 1, 3, 4, 5].into_iter().chain(10..21), "new").await;
+    let to = write(&db, [4], "newer").await;
+    for _ in 0..60 {
+        write(&db, [3, 4], "after").await;
+    }
+    let mut found = Vec::new();
+    while feed.resolved() < to {
+        let changes = feed.catch_up(to).await.unwrap().changes;
+        found.extend(changes.into_iter().map(|change| (change.key, change.old.unwrap())));
+    }
+    let small = [(0, "loaded"), (1, "before"), (3, "loaded"), (4, "before"), (5, "loaded")];
+    let olds = small.into_iter().chain((10..20).map(|n| (n, &*large)));
+    let olds = olds.chain([(20, "loaded"), (4, "new")]);
+    assert!(found.into_iter().eq(olds.map(|(n, old)| (row(n), Bytes::from(old.to_owned())))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn before_the_gate_a_feed_asks_each_range() {
     let (cluster, writer) = loaded(3).await;
     let version = NodeVersion::new(VersionRange::BUILD);
@@ -226,7 +267,12 @@ async fn catch_up(room: usize, reads: usize) -> (usize, usize) {
         };
         let ts = write(&db, rows.clone(), &value).await.raw();
         let value = Some(Bytes::from(value));
-        written.extend(rows.into_iter().map(|n| Change { key: row(n), ts, value: value.clone() }));
+        written.extend(rows.into_iter().map(|n| Change {
+            key: row(n),
+            ts,
+            value: value.clone(),
+            old: None,
+        }));
     }
     sleep(500).await;
     cluster.take_work();

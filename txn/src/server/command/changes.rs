@@ -42,7 +42,8 @@ impl Command for Changes {
         let candidates = server.recent.candidates(eval, (start, end), times.0);
         let candidates =
             candidates.or_else(|| (bound <= times.0).then(|| Candidates::nothing(end)));
-        let query = ChangeQuery { snapshot: &eval.snapshot, owners: evaluation.owners, times };
+        let (owners, with_old_values) = (evaluation.owners, self.with_old_values);
+        let query = ChangeQuery { snapshot: &eval.snapshot, owners, times, with_old_values };
         let found = find(&server.env, query, (start, end), candidates)?;
         if !found.conflicts.is_empty() {
             evaluation.discovered(&found.conflicts);

@@ -118,7 +118,7 @@ fn lock(line: &Line) -> Answer<RowLock> {
 /// Formats a batch of feed changes.
 fn given(begin: Timestamp, chunk: &FeedBatch) -> String {
     let mut shown = String::new();
-    for Change { key, ts, value } in &chunk.changes {
+    for Change { key, ts, value, .. } in &chunk.changes {
         let value = value.as_ref().map_or("deleted".into(), |value| text(value));
         let at = since(begin, Timestamp::from_raw(*ts));
         shown += &format!("{}={value} at {at}, ", key.escape_ascii());
