@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
-use crate::{level, type_users};
+use crate::{level, type_users, unpublishing};
 
 macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
@@ -16,9 +16,11 @@ macro_rules! dispatch {
             // The change neither sees a function's variables nor alters its caller's role.
             let cx = &mut cx.as_role(None);
             // The statements of a DO block are checked one by one.
+            let mut written = Vec::new();
             if !matches!(change, Ddl::DoBlock(_)) {
                 let name = match change { $(Ddl::$statement(statement) => name_of(statement),)* };
                 Box::pin(begin(cx, change, name)).await?;
+                written = Box::pin(unpublishing::written_tables(cx)).await?;
             }
             let done = match change {
                 $(Ddl::$statement(statement) => {
@@ -34,6 +36,7 @@ macro_rules! dispatch {
                     done.map_err(|error| without_position(statement, error))
                 })*
             }?;
+            Box::pin(unpublishing::record(cx, written)).await?;
             Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await?;
             change::keep_named_roles(cx.open).await.map(|()| done)
         }

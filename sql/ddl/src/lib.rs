@@ -26,6 +26,7 @@ mod catalog;
 mod level;
 mod object_locks;
 mod type_users;
+mod unpublishing;
 
 mod columns;
 mod computed;

@@ -1,4 +1,4 @@
-//! A database's descriptors at the decoder's timestamp, and the tables that it follows.
+//! A database's descriptors and schemas at the decoder's timestamp, and the tables that it follows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -38,9 +38,15 @@ pub(crate) struct Earlier {
 pub(crate) struct Catalog {
     format: Format,
     span: Range<Bytes>,
+    /// The span of the names of the database's schemas.
+    schema_span: Range<Bytes>,
+    /// The span of the roles, unless it lies among the descriptors.
+    role_span: Option<Range<Bytes>>,
     /// The span of the database's commit marks.
     marks: Range<Bytes>,
     descriptors: BTreeMap<TableId, Descriptor>,
+    /// The stored schemas, each with its OID unless it is a dropped `public`.
+    schemas: BTreeMap<String, Option<u32>>,
     /// The descriptor of all publications.
     publications: Option<Descriptor>,
     /// The tables whose changes are sent. A source is built at the table's first change.
@@ -55,25 +61,57 @@ impl Catalog {
         ts: Timestamp,
     ) -> SqlResult<Self> {
         let span = image::descriptor_span(engine.database);
-        let (mut txn, mut pages) = (snapshot(&engine.db, ts), Pages::new(span.clone()));
-        let (descriptors, followed) = (BTreeMap::new(), BTreeMap::new());
         let mut catalog = Catalog {
             format: format.clone(),
+            schema_span: image::schema_span(engine.database),
+            role_span: Some(image::role_span()).filter(|roles| !span.contains(&roles.start)),
             span,
             marks: commit_mark::span(engine.database),
-            descriptors,
+            descriptors: BTreeMap::new(),
+            schemas: BTreeMap::new(),
             publications: None,
-            followed,
+            followed: BTreeMap::new(),
         };
-        while let Some(page) = pages.next(&mut txn).await? {
-            for (_, stored) in page.iter() {
-                let descriptor = codec::read_table(stored, engine.db.version())?;
-                catalog.put(descriptor.id, Some(descriptor));
+        let mut txn = snapshot(&engine.db, ts);
+        for span in Vec::from_iter(catalog.own_spans().cloned()) {
+            let mut pages = Pages::new(span);
+            while let Some(page) = pages.next(&mut txn).await? {
+                for (key, stored) in page.iter() {
+                    catalog.store(engine, key, Some(stored))?;
+                }
             }
         }
         let ids: Vec<_> = catalog.descriptors.keys().copied().collect();
         ids.into_iter().for_each(|id| catalog.reconsider(id));
         Ok(catalog)
+    }
+
+    /// Returns the spans of everything that the catalog holds, in order.
+    fn own_spans(&self) -> impl Iterator<Item = &Range<Bytes>> {
+        self.role_span.iter().chain([&self.span, &self.schema_span])
+    }
+
+    /// Takes the value of a key in [`Catalog::own_spans`]. The followed tables stay as they are.
+    fn store(&mut self, engine: &SqlEngine, key: &[u8], stored: Option<&[u8]>) -> SqlResult<()> {
+        if self.schema_span.start <= key && self.schema_span.end > key {
+            let name = image::schema_name(key)?;
+            match stored {
+                Some(stored) => self.schemas.insert(name, image::schema_oid(stored)?),
+                None => self.schemas.remove(&name),
+            };
+        } else {
+            let (id, descriptor) = decode(engine, key, stored)?;
+            self.put(id, descriptor);
+        }
+        Ok(())
+    }
+
+    /// Returns the catalog with earlier versions of some descriptors, if it then follows the table.
+    pub(crate) fn with_earlier(&self, id: TableId, earlier: Vec<Descriptor>) -> Option<Catalog> {
+        let mut catalog = (!earlier.is_empty()).then(|| self.clone())?;
+        earlier.into_iter().for_each(|descriptor| catalog.put(descriptor.id, Some(descriptor)));
+        catalog.reconsider(id);
+        catalog.follows(id).then_some(catalog)
     }
 
     fn put(&mut self, id: TableId, descriptor: Option<Descriptor>) {
@@ -88,9 +126,9 @@ impl Catalog {
         self.descriptors.insert(id, descriptor);
     }
 
-    /// Returns whether a key is that of a descriptor.
+    /// Returns whether a key of [`Catalog::spans`] is that of a descriptor, a schema or the roles.
     pub(crate) fn has_key(&self, key: &Bytes) -> bool {
-        self.span.contains(key)
+        *key < self.schema_span.end
     }
 
     pub(crate) fn stored_table(&self, id: TableId) -> Option<&Arc<TableDescriptor>> {
@@ -122,14 +160,27 @@ impl Catalog {
         self.marks.contains(key).then(|| commit_mark::table_of(key)).flatten()
     }
 
-    /// Returns the spans of the descriptors, the marks and the followed tables' rows, in order.
-    pub(crate) fn spans(&self) -> Vec<Range<Bytes>> {
-        let tables = self.followed.keys().filter_map(|id| self.stored_table(*id));
-        let rows = tables.map(|table| row::index_span(table.place(), table.primary_id()));
-        [self.span.clone(), self.marks.clone()].into_iter().chain(rows).collect()
+    /// Returns the span of a table's rows.
+    pub(crate) fn span_of(&self, id: TableId) -> Option<Range<Bytes>> {
+        self.stored_table(id).map(|table| row::index_span(table.place(), table.primary_id()))
     }
 
-    /// Applies one commit's changes of descriptors, and returns the tables that they may affect.
+    /// Returns the spans of the catalog, the marks and the followed tables' rows, in order.
+    pub(crate) fn spans(&self) -> Vec<Range<Bytes>> {
+        let rows = self.followed.keys().filter_map(|id| self.span_of(*id));
+        self.own_spans().chain([&self.marks]).cloned().chain(rows).collect()
+    }
+
+    /// Returns a table as it was before the last commit.
+    pub(crate) fn table_before<'c>(
+        &'c self,
+        earlier: &'c BTreeMap<TableId, Earlier>,
+        id: TableId,
+    ) -> Option<&'c Arc<TableDescriptor>> {
+        earlier.get(&id).map_or_else(|| self.stored_table(id), |earlier| earlier.table.as_ref())
+    }
+
+    /// Applies one commit's changes of the catalog, and returns the tables that they may affect.
     pub(crate) fn apply(
         &mut self,
         engine: &SqlEngine,
@@ -137,10 +188,10 @@ impl Catalog {
     ) -> SqlResult<BTreeMap<TableId, Earlier>> {
         let mut decoded = Vec::new();
         for Change { key, value, .. } in changes {
-            let id = key.last_chunk().map(|id| TableId(u32::from_be_bytes(*id)));
-            let id = id.ok_or_else(|| SqlError::internal("a descriptor's key has no ID"))?;
-            let read = |stored: &Bytes| codec::read_table(stored, engine.db.version());
-            decoded.push((id, value.as_ref().map(read).transpose()?));
+            match self.span.contains(key) {
+                true => decoded.push(decode(engine, key, value.as_deref())?),
+                false => self.store(engine, key, value.as_deref())?,
+            }
         }
         let mut earlier = BTreeMap::new();
         for id in self.affected(&decoded) {
@@ -255,6 +306,16 @@ impl Catalog {
     }
 }
 
+fn decode(
+    engine: &SqlEngine,
+    key: &[u8],
+    stored: Option<&[u8]>,
+) -> SqlResult<(TableId, Option<Descriptor>)> {
+    let id = key.last_chunk().map(|id| TableId(u32::from_be_bytes(*id)));
+    let id = id.ok_or_else(|| SqlError::internal("a descriptor's key has no ID"))?;
+    Ok((id, stored.map(|stored| codec::read_table(stored, engine.db.version())).transpose()?))
+}
+
 /// Names the objects in `reg` values as of the commit, under the default search path.
 impl CatalogView for Catalog {
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
@@ -277,6 +338,12 @@ impl CatalogView for Catalog {
 
     fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>> {
         Ok(self.descriptors.values().filter(|it| it.schema == schema).cloned().collect())
+    }
+
+    fn schemas(&self) -> Vec<(String, u32)> {
+        let built_in = system::SCHEMAS.iter().filter(|(name, _)| !self.schemas.contains_key(*name));
+        let stored = self.schemas.iter().filter_map(|(name, oid)| Some((name.clone(), (*oid)?)));
+        built_in.map(|(name, oid)| ((*name).to_owned(), *oid)).chain(stored).collect()
     }
 
     fn roles(&self) -> Option<&Roles> {

@@ -15,7 +15,7 @@ use txn::Timestamp;
 
 use crate::catalog::Catalog;
 use crate::message::Event;
-use crate::options::Options;
+use crate::options::{Format, Options, PgOutput};
 use crate::output::Output;
 use crate::position::{Lsn, Position};
 use crate::reader::Reader;
@@ -63,7 +63,7 @@ impl Decoder {
         let task = async move {
             let work = async {
                 if let Err(error) = Box::pin(decode(own, request, sender.clone())).await {
-                    let _ = sender.send(Err(explained(error))).await;
+                    let _ = sender.send(Err(error)).await;
                 }
             };
             select(pin!(sender.closed()), pin!(work)).await;
@@ -72,7 +72,8 @@ impl Decoder {
         Decoder { events, last: None }
     }
 
-    /// Waits for the next event. Cancel-safe. After an error, every call returns that error.
+    /// Waits for the next event. Cancel-safe. After an error, every call returns that error. Only
+    /// collected history fails with 72000.
     pub async fn next(&mut self) -> SqlResult<Event> {
         if let Some(last) = &self.last {
             return last.clone();
@@ -84,6 +85,38 @@ impl Decoder {
         }
         event
     }
+
+    /// Returns a position from which a stream of any publications has exactly the transactions that
+    /// `publications` have not reached at the request's position (P5 of `position`).
+    #[txn::boxed]
+    pub async fn new_start(
+        engine: &Arc<SqlEngine>,
+        publications: &[String],
+        request: &Request,
+    ) -> SqlResult<Position> {
+        let (position, start) = (request.position, request.position.confirmed);
+        if start <= position.start {
+            return Ok(Position { confirmed: position.start, ..position });
+        }
+        let (from, to) = (position.oldest_read(), start.last_anchored());
+        engine.env.clock.reach(to.max(from)).await;
+        // A stream that ends where it begins only counts, and its one event is the end.
+        let (events, _end) = mpsc::channel(QUEUED_EVENTS);
+        let format =
+            Format::PgOutput(PgOutput { publications: publications.to_vec(), binary: true });
+        let mut reader = Reader {
+            catalog: Catalog::load(engine, &format, from).await?,
+            engine: engine.clone(),
+            format,
+            text: request.format.clone(),
+            pool: engine.memory.statement(request.work_mem),
+            output: Output::new(events, position, start),
+            // The consumer may be leaving a publication that has been dropped.
+            needs_publications: false,
+        };
+        let after = Box::pin(reader.run(from, Some(to))).await?.max(from);
+        Ok(Position { start, after, confirmed: start })
+    }
 }
 
 async fn decode(
@@ -92,7 +125,7 @@ async fn decode(
     events: mpsc::Sender<SqlResult<Event>>,
 ) -> SqlResult<()> {
     // The slot may have been created on a node whose clock is ahead.
-    let now = Lsn::boundary_of(engine.env.clock.reach(position.start.snapshot()).await);
+    let now = Lsn::boundary_of(engine.env.clock.reach(position.after).await);
     // A client may name a position that the cluster has not reached.
     let from = Position { confirmed: position.confirmed.min(now), ..position }.oldest_read();
     let (limit, to) = match until {
@@ -106,20 +139,12 @@ async fn decode(
         }
     };
     let catalog = Catalog::load(&engine, &format, from).await?;
-    let output = Output::new(events, position.confirmed.max(position.start), limit);
+    let output = Output::new(events, position, limit);
     let pool = engine.memory.statement(work_mem);
-    let mut reader = Reader { engine, format, text, pool, catalog, output };
+    let mut reader =
+        Reader { engine, format, text, pool, catalog, output, needs_publications: true };
     let result = reader.run(from, to).await;
     // The transactions before an error are complete.
     reader.output.flush().await?;
-    result
-}
-
-fn explained(error: SqlError) -> SqlError {
-    if error.state != SqlState::SNAPSHOT_TOO_OLD {
-        return error;
-    }
-    let text = "cannot read changes from this position, because they are no longer retained";
-    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
-        .hint("Create a new slot, and copy the tables from its snapshot.")
+    result.map(drop)
 }

@@ -3,9 +3,8 @@
 //!
 //! ```text
 //!  txn::feed ─▶ reader ─▶ transaction ─▶ output ─▶ decoder
-//!                 │  │        │  │
-//!           catalog  │   source  order
-//!              old_values
+//!                 │           │  │
+//!           catalog      source  order
 //! ```
 //!
 //! - L1. A snapshot at a slot's start, followed by the slot's stream, equals the tables.
@@ -14,7 +13,7 @@
 //! - L3. A transaction's messages depend only on the stored history and the [`Request`]'s options
 //!   and format: not on the node, the position, the batches of the feed or the available memory.
 //!   Only the omission of schema messages depends on what a stream has sent.
-//! - L4. History that has been collected is an error, never a gap.
+//! - L4. History that has been collected is an error (72000), never a gap.
 //!
 //! The modules are listed in reading order.
 
@@ -29,7 +28,6 @@ mod pgoutput;
 mod test_decoding;
 
 mod catalog;
-mod old_values;
 mod spill;
 
 mod order;

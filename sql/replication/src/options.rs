@@ -69,6 +69,14 @@ impl Options {
         }))
     }
 
+    /// Returns the names of the publications, in order and each once.
+    pub fn publications(&self) -> &[String] {
+        match &self.0 {
+            Format::PgOutput(options) => &options.publications,
+            Format::TestDecoding(_) => &[],
+        }
+    }
+
     /// Returns whether the messages are not text.
     pub fn is_binary(&self) -> bool {
         match &self.0 {
@@ -127,6 +135,8 @@ impl PgOutput {
         if parsed.publications.is_empty() {
             return Err(invalid("publication_names parameter missing"));
         }
+        parsed.publications.sort_unstable();
+        parsed.publications.dedup();
         for (is_on, feature, least) in
             [(streaming, "streaming", 2), (two_phase, "two-phase commit", 3)]
         {

@@ -12,7 +12,7 @@ use txn::Timestamp;
 
 use crate::message::{Event, Message, MessageKind};
 use crate::options::Format;
-use crate::position::{Lsn, Numbering};
+use crate::position::{Lsn, Numbering, Position};
 use crate::source::Source;
 use crate::transaction::Transaction;
 use crate::{pgoutput, test_decoding};
@@ -45,11 +45,15 @@ fn xid_of(ts: Timestamp) -> u32 {
 }
 
 impl Output {
-    pub(crate) fn new(events: mpsc::Sender<SqlResult<Event>>, position: Lsn, limit: Lsn) -> Self {
+    pub(crate) fn new(
+        events: mpsc::Sender<SqlResult<Event>>,
+        position: Position,
+        limit: Lsn,
+    ) -> Self {
         Output {
             events,
-            numbering: Numbering::default(),
-            position,
+            numbering: Numbering::new(position.start),
+            position: position.confirmed.max(position.start),
             limit,
             described: BTreeMap::new(),
             batch: Vec::new(),

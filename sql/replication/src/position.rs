@@ -12,11 +12,14 @@
 //!   above the end of the previous transaction and above the boundary of its millisecond.
 //! - P2. A transaction ends at the *anchor* of its timestamp if it fits below, and otherwise as
 //!   early as P1 allows. Streams of different publications or plugins therefore agree on the end of
-//!   every transaction that fits, so a subscriber may change its publications and resume.
+//!   every transaction that fits.
 //! - P3. A transaction that does not fit in its millisecond *carries* into the next ones, by less
 //!   than [`LOOK_BACK`]. A decoder starts to count that much earlier, so a slot stores no carry.
 //! - P4. A stream from position `p` has exactly the transactions whose commit LSN is at least `p`,
 //!   each from its Begin. This is PostgreSQL's rule.
+//! - P5. The end of a transaction that does not fit depends on the publications. A slot that is read
+//!   with other ones therefore gets a new start ([`crate::Decoder::new_start`]). It has the
+//!   transactions after a timestamp, and no commit LSN lies below it.
 
 use std::fmt;
 use std::time::Duration;
@@ -52,6 +55,17 @@ impl Lsn {
         Timestamp::from_raw((self.0 - self.0 % PER_MILLISECOND).saturating_sub(1))
     }
 
+    /// Returns the last timestamp whose anchor is at most this LSN. Whatever the publications, no
+    /// later commit lies below it.
+    pub(crate) fn last_anchored(self) -> Timestamp {
+        let boundary = self.0 - self.0 % PER_MILLISECOND;
+        match (self.0 - boundary).checked_sub(PER_MILLISECOND / 2).map(|it| it / ANCHOR_SPACING) {
+            None => self.snapshot(),
+            Some(counter) if counter < LAST_ANCHOR => Timestamp::from_raw(boundary + counter),
+            Some(_) => Timestamp::from_raw(boundary + (PER_MILLISECOND - 1)),
+        }
+    }
+
     /// Returns the time of this position in Unix milliseconds, for reporting lag as time.
     pub fn unix_millis(self) -> u64 {
         Timestamp::from_raw(self.0).wall_ms()
@@ -77,8 +91,11 @@ impl fmt::Display for Lsn {
 /// Where a stream begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The boundary at which the slot was created, from [`Lsn::current`]. It never changes.
+    /// The boundary at which the slot was created, from [`Lsn::current`], or the position at which
+    /// its publications last changed (P5).
     pub start: Lsn,
+    /// The slot has the transactions after this timestamp.
+    pub after: Timestamp,
     /// The client has every transaction whose commit LSN is lower (P4). Any value is valid.
     pub confirmed: Lsn,
 }
@@ -86,13 +103,13 @@ pub struct Position {
 impl Position {
     /// Returns the position of a new slot.
     pub fn new(start: Lsn) -> Position {
-        Position { start, confirmed: start }
+        Position { start, after: start.snapshot(), confirmed: start }
     }
 
     /// Returns the oldest timestamp that a decoder from here reads. A slot must protect its
     /// database's descriptors and all its tables there, since any of them may be published later.
     pub fn oldest_read(&self) -> Timestamp {
-        self.confirmed.snapshot().saturating_sub(LOOK_BACK).max(self.start.snapshot())
+        self.confirmed.snapshot().saturating_sub(LOOK_BACK).max(self.after)
     }
 }
 
@@ -105,19 +122,24 @@ pub(crate) struct Numbers {
 }
 
 /// Numbers transactions in commit order.
-#[derive(Default)]
 pub(crate) struct Numbering {
+    /// See [`Position::start`].
+    start: Lsn,
     last_end: Lsn,
 }
 
 impl Numbering {
+    pub(crate) fn new(start: Lsn) -> Self {
+        Numbering { start, last_end: Lsn(0) }
+    }
+
     /// Returns the LSNs of the next transaction, which has `changes` messages between its Begin and
     /// its Commit.
     pub(crate) fn assign(&mut self, ts: Timestamp, changes: u64) -> SqlResult<Numbers> {
         let boundary = Lsn::boundary_of(ts).0;
         let anchor =
             boundary + PER_MILLISECOND / 2 + ts.counter().min(LAST_ANCHOR) * ANCHOR_SPACING;
-        let end = anchor.max(self.last_end.0.max(boundary) + changes + 3);
+        let end = anchor.max(self.last_end.0.max(boundary) + changes + 3).max(self.start.0 + 1);
         if end >= Lsn::boundary_of(ts.saturating_add(LOOK_BACK)).0 {
             let text = format!("a transaction of {changes} changes is too large to be decoded");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));

@@ -7,9 +7,11 @@
 //! - R1. The feed covers the tables that were followed just before a commit. If the commit makes a
 //!   table followed, marks it or replaces its primary index, the reader ignores the feed's rows of
 //!   that table and reads the table's part of the commit separately.
-//! - R2. After a commit that changes the followed spans, the feed restarts at its timestamp.
+//! - R2. A feed is planned up to the present, with every span that is followed at some time until
+//!   then. The reader ignores a span's rows at other times. After a later commit that changes the
+//!   followed spans, it plans again from that commit's timestamp.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -27,7 +29,6 @@ use txn::feed::{Change, Feed, FeedBatch, FeedOptions, History};
 use txn::{Mutant, Timestamp};
 
 use crate::catalog::{Catalog, Earlier};
-use crate::old_values::OldValues;
 use crate::options::Format;
 use crate::output::Output;
 use crate::position::Lsn;
@@ -36,19 +37,19 @@ use crate::transaction::Transaction;
 
 /// The changes that are decoded without yielding.
 const SLICE: usize = 512;
-/// The search for restarts ends after about this many.
-const MAX_RESTARTS: usize = 4_096;
+/// A plan ends before the present once it has about this many spans that are followed only later.
+const MAX_LATER_SPANS: usize = 4_096;
 
 /// A commit whose changes are arriving.
 struct Commit {
     ts: Timestamp,
-    /// The changes of descriptors that have not been applied.
+    /// The changes of the catalog that have not been applied.
     descriptors: Vec<Change>,
     /// The tables that the applied ones may affect.
     earlier: BTreeMap<TableId, Earlier>,
     marks: BTreeMap<TableId, Bytes>,
-    /// The table of the last change, and its part unless its rows are ignored.
-    table: Option<(TableId, Option<u32>)>,
+    /// The key prefix of the last table, and its part unless its rows are ignored.
+    table: Option<(Vec<u8>, Option<u32>)>,
     transaction: Transaction,
 }
 
@@ -70,65 +71,81 @@ pub(crate) struct Reader {
     pub(crate) pool: Pool,
     pub(crate) catalog: Catalog,
     pub(crate) output: Output,
+    /// A missing publication is an error.
+    pub(crate) needs_publications: bool,
 }
 
 impl Reader {
-    /// Sends the commits after `from`, at which the catalog was read, up to `to`.
-    pub(crate) async fn run(&mut self, from: Timestamp, to: Option<Timestamp>) -> SqlResult<()> {
+    /// Sends the commits after `from`, at which the catalog was read, up to `to` or the output's
+    /// limit. Returns the timestamp that it has reached.
+    pub(crate) async fn run(
+        &mut self,
+        from: Timestamp,
+        to: Option<Timestamp>,
+    ) -> SqlResult<Timestamp> {
         self.check_publications().await?;
-        let mut feed = self.feed(self.catalog.spans(), from);
-        let (mut open, mut old_values) = (None, OldValues::new());
-        // Known restarts (R2). What the feed has read beyond one would be read again.
-        let mut stops = VecDeque::new();
-        loop {
-            let resolved = feed.resolved();
-            while stops.pop_front_if(|stop| *stop <= resolved).is_some() {}
-            let batch = match stops.front().copied().or(to) {
-                Some(stop) if stop <= resolved => return self.output.end(stop).await,
+        let (spans, mut planned) = self.plan(from, to).await?;
+        let (mut feed, mut open) = (self.feed(spans, from).with_old_values(), None);
+        let end = loop {
+            if let Some(to) = to.filter(|to| *to <= feed.resolved()) {
+                break to;
+            }
+            let batch = match planned.or(to) {
                 Some(stop) => feed.catch_up(stop).await.or_sql()?,
                 None => feed.next().await.or_sql()?,
             };
-            // Old values are read at timestamps of the batch, which another node may have chosen.
+            // Tables are scanned at timestamps of the batch, which another node may have chosen.
             let last = batch.changes.last().map(|change| Timestamp::from_raw(change.ts));
             self.engine.env.clock.reach(last.unwrap_or_default()).await;
-            match self.consume(&batch, &mut open, &mut old_values).await? {
-                (Next::Continue, _) => {}
-                (Next::Stop, ts) => return self.output.end(ts).await,
-                (Next::Restart, ts) => {
-                    feed.restart(self.catalog.spans(), ts);
-                    if stops.back().is_none_or(|last| *last <= ts) {
-                        self.output.flush().await?;
-                        stops = self.restarts_after(ts, to).await?;
-                    }
-                }
+            let (next, ts) = self.consume(&batch, &mut open, planned.is_some()).await?;
+            if next == Next::Stop {
+                break ts.prev().unwrap_or_default();
+            }
+            if next == Next::Restart || planned.is_some_and(|until| until <= ts) {
+                self.output.flush().await?;
+                let (spans, until) = self.plan(ts, to).await?;
+                feed.restart(spans, ts);
+                planned = until;
             }
             self.output.report(feed.resolved()).await?;
-        }
+        };
+        self.output.end(end).await.map(|()| end)
     }
 
-    /// Returns the next timestamps at which the followed spans change, up to `to` or the present.
-    async fn restarts_after(
+    /// Returns the spans of a feed from `from` on (R2). If the followed spans change before `to` or
+    /// the present, also returns the timestamp up to which the result suffices.
+    async fn plan(
         &self,
         from: Timestamp,
         to: Option<Timestamp>,
-    ) -> SqlResult<VecDeque<Timestamp>> {
+    ) -> SqlResult<(Vec<Range<Bytes>>, Option<Timestamp>)> {
         let to = to.unwrap_or_else(|| self.engine.env.clock.now());
         let mut feed = self.feed(vec![image::descriptor_span(self.engine.database)], from);
-        let (mut catalog, mut changes, mut restarts) = (None, Vec::new(), VecDeque::new());
-        while feed.resolved() < to && restarts.len() < MAX_RESTARTS {
+        let (mut catalog, mut changes, mut have_changed) = (None, Vec::new(), false);
+        let mut spans = self.catalog.spans();
+        let most = spans.len() + MAX_LATER_SPANS;
+        while feed.resolved() < to && spans.len() < most {
             let batch = feed.catch_up(to).await.or_sql()?;
             changes.extend(batch.changes);
             let whole = changes.partition_point(|change| change.ts <= batch.resolved.raw());
             for commit in changes[..whole].chunk_by(|a, b| a.ts == b.ts) {
                 let catalog = catalog.get_or_insert_with(|| self.catalog.clone());
                 let earlier = catalog.apply(&self.engine, commit)?;
-                if catalog.has_new_spans(&earlier) {
-                    restarts.push_back(Timestamp::from_raw(commit[0].ts));
+                if self.changes_spans(catalog, &earlier) {
+                    have_changed = true;
+                    let new = earlier.keys().filter(|id| catalog.has_new_rows(&earlier, **id));
+                    spans.extend(new.filter_map(|id| catalog.span_of(*id)));
                 }
             }
             changes.drain(..whole);
         }
-        Ok(restarts)
+        spans.sort_by(|a, b| a.start.cmp(&b.start));
+        spans.dedup();
+        Ok((spans, have_changed.then(|| feed.resolved())))
+    }
+
+    fn changes_spans(&self, catalog: &Catalog, earlier: &BTreeMap<TableId, Earlier>) -> bool {
+        catalog.has_new_spans(earlier) && !self.engine.env.mutation(Mutant::FeedNotRestarted)
     }
 
     fn feed(&self, spans: Vec<Range<Bytes>>, from: Timestamp) -> Feed {
@@ -143,7 +160,7 @@ impl Reader {
     /// nothing instead would let a client confirm the changes that it wanted.
     async fn check_publications(&self) -> SqlResult<()> {
         let missing = self.catalog.missing_publications();
-        if missing.is_empty() {
+        if missing.is_empty() || !self.needs_publications {
             return Ok(());
         }
         let now = Lsn::current(&self.engine).await?.snapshot();
@@ -154,14 +171,13 @@ impl Reader {
     }
 
     /// Sends the commits that a batch completes. Unless the result is [`Next::Continue`], ignores the
-    /// batch's changes after the returned timestamp.
+    /// batch's changes after the returned timestamp. A batch that `is_planned` needs no restart.
     async fn consume(
         &mut self,
         batch: &FeedBatch,
         open: &mut Option<Commit>,
-        old_values: &mut OldValues,
+        is_planned: bool,
     ) -> SqlResult<(Next, Timestamp)> {
-        old_values.clear();
         for at in 0..=batch.changes.len() {
             let change = batch.changes.get(at);
             let is_complete = |commit: &mut Commit| match change {
@@ -172,6 +188,7 @@ impl Reader {
                 let ts = commit.ts;
                 match self.finish(commit).await? {
                     Next::Continue => {}
+                    Next::Restart if is_planned => {}
                     next => return Ok((next, ts)),
                 }
             }
@@ -193,13 +210,8 @@ impl Reader {
                 commit.marks.extend(change.value.clone().map(|mark| (id, mark)));
                 continue;
             }
-            let is_first = commit.table.is_none();
             if let Some(part) = self.part_of(commit, change)? {
-                if old_values.get(at).is_none() {
-                    old_values.read(&self.engine.db, &batch.changes, at, is_first).await?;
-                }
-                let old = old_values.get(at).flatten().map(Bytes::as_ref);
-                let stored = (old, change.value.as_deref());
+                let stored = (change.old.as_deref(), change.value.as_deref());
                 commit.transaction.add(part, stored, &self.format, &self.context())?;
             }
             if at % SLICE == SLICE - 1 {
@@ -219,17 +231,23 @@ impl Reader {
 
     /// Returns the part that a change of a table belongs to, or `None` to ignore it.
     fn part_of(&mut self, commit: &mut Commit, change: &Change) -> SqlResult<Option<u32>> {
+        if let Some((prefix, part)) = &commit.table
+            && change.key.starts_with(prefix)
+        {
+            return Ok(*part);
+        }
         let place = row::table_of_key(&change.key);
         let place = place.ok_or_else(|| SqlError::internal("a feed returned a key of no table"))?;
-        if let Some((_, part)) = commit.table.filter(|(table, _)| *table == place.id) {
-            return Ok(part);
-        }
         self.apply_descriptors(commit)?;
+        // The feed may also cover the table's earlier and later primary indexes (R2).
+        let table = self.catalog.table_before(&commit.earlier, place.id);
+        let prefix = table.map(|table| row::index_prefix(place, table.primary_id()));
+        let Some(prefix) = prefix.filter(|it| change.key.starts_with(it)) else { return Ok(None) };
         let is_ignored = commit.marks.contains_key(&place.id)
             || self.catalog.has_new_rows(&commit.earlier, place.id);
         let source = if is_ignored { None } else { self.source(commit, place.id)? };
         let part = source.map(|source| commit.transaction.begin_part(source, 0));
-        commit.table = Some((place.id, part));
+        commit.table = Some((prefix, part));
         Ok(part)
     }
 
@@ -264,31 +282,37 @@ impl Reader {
         if earlier.keys().any(|id| self.catalog.has_publications_in(*id)) {
             self.check_publications().await?;
         }
-        let restarts = self.catalog.has_new_spans(&earlier)
-            && !self.engine.env.mutation(Mutant::FeedNotRestarted);
+        let restarts = self.changes_spans(&self.catalog, &earlier);
         Ok(if restarts { Next::Restart } else { Next::Continue })
     }
 
     /// Reads a table's part of a commit without the feed (R1).
     async fn read_table(&mut self, commit: &mut Commit, id: TableId) -> SqlResult<()> {
-        let (ts, after) = (commit.ts, self.catalog.stored_table(id).cloned());
-        let earlier = commit.earlier.get(&id);
-        let before = earlier.map_or_else(|| after.clone(), |earlier| earlier.table.clone());
-        let is_sent = self.catalog.follows(id) || earlier.is_some_and(|it| it.dropped.is_some());
-        let mark = commit.marks.remove(&id);
-        let done = commit_mark::interpret(before.as_ref(), after.as_ref(), mark.as_deref())?;
+        let (ts, mark) = (commit.ts, commit.marks.remove(&id));
+        // Writes from before the table left a publication are sent by the catalog of their time.
+        let unpublished = mark.as_deref().map(commit_mark::before_unpublishing).transpose()?;
+        let mut then = unpublished.and_then(|earlier| self.catalog.with_earlier(id, earlier));
+        let catalog = then.as_ref().unwrap_or(&self.catalog);
+        let before = self.catalog.table_before(&commit.earlier, id);
+        let done = commit_mark::interpret(before, catalog.stored_table(id), mark.as_deref())?;
+        let is_dropped = commit.earlier.get(&id).is_some_and(|it| it.dropped.is_some());
+        let is_sent = catalog.follows(id) || is_dropped;
         if !done.truncations.is_empty()
-            && let Some(source) = self.source(commit, id)?
+            && let Some(source) = match &mut then {
+                Some(then) => then.source(id)?,
+                None => self.source(commit, id)?,
+            }
         {
             done.truncations.into_iter().for_each(|it| commit.transaction.truncate(it, &source));
         }
+        let catalog = then.as_ref().unwrap_or(&self.catalog);
         for (stage, part) in (0..).zip(done.parts).filter(|_| is_sent) {
             let span = row::index_span(part.table.place(), part.table.primary_id());
             // The source is built only for a row, because building it may fail.
             let mut number = None;
             let mut add = |stored: (Option<&[u8]>, Option<&[u8]>)| {
                 if number.is_none() {
-                    let source = self.catalog.source_of(&part.table)?;
+                    let source = catalog.source_of(&part.table)?;
                     number = Some(source.map(|it| commit.transaction.begin_part(it, stage)));
                 }
                 let Some(Some(number)) = number else { return Ok(()) };
@@ -305,16 +329,13 @@ impl Reader {
                     }
                 }
                 Reading::Changes => {
-                    let (mut history, mut old_values) = (self.history(span, ts), OldValues::new());
+                    let mut history = self.history(span, ts);
                     while let Some(page) = history.next_page().await.or_sql()? {
-                        old_values.clear();
-                        for (at, change) in page.iter().enumerate() {
-                            if old_values.get(at).is_none() {
-                                old_values.read(&self.engine.db, &page, at, false).await?;
-                                self.engine.env.tasks.give_way().await;
+                        for changes in page.chunks(SLICE) {
+                            for Change { old, value, .. } in changes {
+                                add((old.as_deref(), value.as_deref()))?;
                             }
-                            let old = old_values.get(at).flatten().map(Bytes::as_ref);
-                            add((old, change.value.as_deref()))?;
+                            self.engine.env.tasks.give_way().await;
                         }
                     }
                 }
@@ -325,6 +346,6 @@ impl Reader {
 
     /// Returns a span's changes at one timestamp.
     fn history(&self, span: Range<Bytes>, ts: Timestamp) -> History {
-        History::new(self.feed(vec![span], ts.prev().unwrap_or_default()), ts)
+        History::new(self.feed(vec![span], ts.prev().unwrap_or_default()).with_old_values(), ts)
     }
 }

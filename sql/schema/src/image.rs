@@ -39,8 +39,27 @@ fn range((start, end): (Bytes, Bytes)) -> Range<Bytes> {
 
 /// The spans that every image needs: the databases, their comments and the roles.
 pub fn shared_spans() -> Vec<Range<Bytes>> {
-    let roles = prefix_span(&keys::descriptor(DatabaseId::FIRST, ROLES));
-    vec![range(keys::databases()), range(keys::comments(SHARED)), roles]
+    vec![range(keys::databases()), range(keys::comments(SHARED)), role_span()]
+}
+
+/// The span of the roles, which lies among the first database's descriptors.
+pub fn role_span() -> Range<Bytes> {
+    prefix_span(&keys::roles())
+}
+
+/// The span of the names of a database's schemas.
+pub fn schema_span(database: DatabaseId) -> Range<Bytes> {
+    range(keys::schemas(database))
+}
+
+/// Decodes a key of [`schema_span`].
+pub fn schema_name(key: &[u8]) -> SqlResult<String> {
+    keys::schema_in(key).ok_or_else(|| SqlError::internal("a schema's key has no name"))
+}
+
+/// Decodes a value of [`schema_span`]. Returns `None` for the record that `public` was dropped.
+pub fn schema_oid(value: &[u8]) -> SqlResult<Option<u32>> {
+    Ok(Some(codec::decode_object(value)?.oid).filter(|oid| *oid != DROPPED))
 }
 
 /// The spans of all present and future databases' catalogs.

@@ -704,7 +704,7 @@ impl TxnCatalog {
         self.statistics.drop_table(txn, table)?;
         if let Some(table) = table.relation() {
             crate::schedules::delete_ttl(txn, table)?;
-            self.drop_commit_mark(txn, table.id)?;
+            self.drop_commit_mark(txn, table)?;
         }
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {

@@ -150,3 +150,22 @@ async fn a_backlog_is_not_read_again_for_each_new_table() {
     let reads = world.cluster.sent()[before..].iter().filter(reaches_the_end).count();
     assert!((1..=4).contains(&reads), "{reads}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_with_catalog_changes_costs_one_scan_and_no_lookups() {
+    const ROWS: usize = 2_000;
+    let load = format!("insert into t select g, g from generate_series(1, {ROWS}) g");
+    let mut world = World::new(&format!("{TABLE}\n{load}")).await;
+    for table in 0..10 {
+        world.ok(&format!("update t set u = -u where id % 10 = {table}")).await;
+        world.ok(&format!("create table t{table} (id int primary key)")).await;
+        world.ok(&format!("insert into t{table} values (1)")).await;
+    }
+    world.ok("drop table t0").await;
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    world.cluster.take_work();
+    assert_eq!(world.changes_of("").await.len(), ROWS + 10);
+    // Each row has its newest version and the one before.
+    let work = world.cluster.take_work();
+    assert!(work.scanned < 2 * ROWS + 200 && work.lookups < 200, "{work:?}");
+}

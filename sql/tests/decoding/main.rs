@@ -13,3 +13,4 @@ mod order;
 mod positions;
 mod recorded;
 mod schema;
+mod unpublishing;

@@ -88,6 +88,47 @@ async fn transactions_that_crowd_a_millisecond_keep_their_numbers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_start_keeps_its_meaning_under_other_publications() {
+    let ids = |messages: &[Message]| {
+        let mut lines = wire::show(messages.iter().map(|message| &message.data[..]));
+        lines.retain(|line| line.starts_with("I t"));
+        lines
+    };
+    // Transactions pass their anchors if they are large, or if their counters are high.
+    for (ticks, rows) in [(0, 1), (0, 30_000), (2_000, 30)] {
+        let mut world = World::new(TABLES).await;
+        (0..ticks).for_each(|_| _ = world.engine.env.clock.now());
+        world.ok("insert into u values (0)").await;
+        world.ok(&format!("insert into u select generate_series(1, {rows})")).await;
+        for id in 0..3 {
+            world.ok(&format!("insert into t values ({id})")).await;
+        }
+        let (both, mut wrong) = (format!("{PGOUTPUT},q"), 0);
+        for (old, new) in [(&*both, PGOUTPUT), (PGOUTPUT, &*both)] {
+            let all = world.peek(old).await;
+            // The end of a transaction, and a change of the next one.
+            let end = ends(&all).into_iter().nth_back(2).unwrap();
+            let change = all.iter().rfind(|it| it.kind == MessageKind::Change).unwrap().lsn;
+            for (confirmed, left) in [(end, 2), (change, 1)] {
+                let position = Position { confirmed, ..world.position };
+                let request = Request { position, ..world.request(new) };
+                let names = world.request(old).options.publications().to_vec();
+                let position = Decoder::new_start(&world.engine, &names, &request).await.unwrap();
+                let found = drain(&world.engine, Request { position, ..request }).await.unwrap().0;
+                assert_eq!(ids(&found), ids(&all)[3 - left..], "{ticks} {rows} {old}");
+                wrong += usize::from(ids(&resumed(&world, new, confirmed).await) != ids(&found));
+                // The new numbers are found again.
+                let first = ends(&found)[0];
+                let position = Position { confirmed: first, ..position };
+                let rest = drain(&world.engine, Request { position, ..world.request(new) }).await;
+                assert_eq!(ends(&rest.unwrap().0), ends(&found)[1..]);
+            }
+        }
+        assert_eq!(wrong > 0, rows > 1, "the LSN alone suffices unless a transaction is displaced");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_commits_with_one_timestamp_are_one_transaction() {
     let mut world = World::new(&format!("{TABLES}\ninsert into t values (1), (2)")).await;
     let id = world.ok("select 't'::regclass::oid").await[0].parse().unwrap();
@@ -181,6 +222,6 @@ async fn collected_history_is_an_error_and_the_oldest_read_suffices() {
     assert_eq!(world.changes_of("").await, ["D t K(2)"]);
     let mut decoder = Decoder::open(&world.engine, lost);
     for _ in 0..2 {
-        assert_eq!(decoder.next().await.unwrap_err().state.as_str(), "55000");
+        assert_eq!(decoder.next().await.unwrap_err().state.as_str(), "72000");
     }
 }

@@ -1,6 +1,6 @@
 //! Schema changes that run as jobs, and errors of publications.
 
-use sql_replication::MessageKind;
+use sql_replication::{MessageKind, Position, Request};
 
 use super::support::{PGOUTPUT, World, drain, options, run};
 
@@ -115,6 +115,32 @@ async fn a_stream_has_only_its_own_database() {
     );
     assert!(lines[2].starts_with(&format!("COMMIT {xid} (at 2027-01-15 08:00:")), "{lines:?}");
     assert_eq!(lines.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn schemas_and_roles_have_the_names_of_their_time() {
+    let world = World::new("create database other").await;
+    let engine = world.engine.of_database("other").await.unwrap();
+    let mut other = sql::session::Session::new(engine.clone(), "postgres", "other", &[]).unwrap();
+    let setup = "create role ann; create schema a; create table t (s regnamespace, r regrole[])";
+    run(&mut other, setup).await.unwrap();
+    let position = Position::new(world.now().await);
+    for text in [
+        "insert into t values ('a', '{ann}')",
+        "alter schema a rename to b; alter role ann rename to bea; insert into t values ('b', '{bea}')",
+        "create schema c; insert into t values ('c', '{}'), ('public', '{}')",
+    ] {
+        run(&mut other, text).await.unwrap();
+    }
+    let request = Request { position, ..world.request("test_decoding") };
+    let messages = drain(&engine, request).await.unwrap().0;
+    let changes = messages.iter().filter(|it| it.kind == MessageKind::Change);
+    let mut lines = Vec::from_iter(changes.map(|it| String::from_utf8_lossy(&it.data)));
+    lines.sort();
+    let line = |(schema, roles)| {
+        format!("table public.t: INSERT: s[regnamespace]:'{schema}' r[regrole[]]:'{{{roles}}}'")
+    };
+    assert_eq!(lines, [("a", "ann"), ("b", "bea"), ("c", ""), ("public", "")].map(line));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use sql::types::TextFormat;
 use sql_rows::pages::snapshot;
 use sql_schema::store::commit_mark::{self, Reading};
 use txn::Timestamp;
+use txn::api::RequestKind;
 use txn::feed::FeedOptions;
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
@@ -323,4 +324,24 @@ async fn a_mark_is_a_system_key_that_goes_with_its_table() {
         let found = txn.scan(span.start.clone(), span.end.clone(), 9).await.unwrap();
         assert_eq!(found.len(), marks, "{text}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drop_deletes_a_mark_only_if_there_may_be_one() {
+    let (cluster, marks) = (LocalCluster::new(), commit_mark::span(DatabaseId::FIRST));
+    let (node, version) = unfinalized(&cluster, ClusterVersion(2));
+    let mut root = session(&node);
+    let mut writes_mark = async |create: &str, drop: &str| {
+        ok(&mut root, create).await;
+        let before = cluster.sent().len();
+        ok(&mut root, drop).await;
+        let mut requests = cluster.sent().split_off(before).into_iter().flat_map(|it| it.requests);
+        requests
+            .any(|it| matches!(it.kind, Some(RequestKind::Put(put)) if marks.contains(&put.key)))
+    };
+    assert!(!writes_mark("create table t (a int)", "drop table t").await);
+    version.activate(ClusterVersion::NEWEST);
+    assert!(!writes_mark("create temp table t (a int)", "drop table t").await);
+    assert!(!writes_mark("create view v as select 1", "drop view v").await);
+    assert!(writes_mark("create table t (a int)", "drop table t").await);
 }

@@ -240,6 +240,52 @@ async fn every_use_needs_the_attribute_and_is_audited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stream_ends_when_its_role_loses_the_right() {
+    let node = engine(&LocalCluster::new());
+    let mut admin = with_slot(&node).await;
+    for revocation in ["alter role feed noreplication", "drop role feed"] {
+        ok(&mut admin, "drop role if exists feed; create role feed login replication").await;
+        let (login, engine) = login(&node, "feed", "defaultdb").await.expect("logs in");
+        let feed = Session::new(engine, "feed", "defaultdb", &[]).expect("opens").of_role(login);
+        let mut feed = feed.for_replication().await.expect("may replicate");
+        start(&mut feed, START).await;
+        assert_eq!(idle(&mut feed, 3).await, None);
+        ok(&mut admin, revocation).await;
+        assert_eq!(idle(&mut feed, 2).await, Some("42501"));
+        feed.stream_end().await.expect("ends");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_publications_neither_skip_nor_repeat_a_transaction() {
+    let node = engine(&LocalCluster::new());
+    let mut admin = session(&node);
+    let setup = "create table t (a int); create table u (a int); \
+                 create publication p for table t; create publication q for table u";
+    ok(&mut admin, setup).await;
+    ok(&mut admin, "select pg_create_logical_replication_slot('s', 'pgoutput')").await;
+    // In such a millisecond, each transaction ends where the messages before it allow.
+    (0..2_000).for_each(|_| _ = node.env.clock.now());
+    ok(&mut admin, "insert into u values (0)").await;
+    ok(&mut admin, "insert into u select generate_series(1, 30)").await;
+    for value in 1..=5 {
+        ok(&mut admin, &format!("insert into t values ({value})")).await;
+    }
+    let mut next = async |publications: &str| {
+        let text = format!(
+            "select chr(get_byte(data, 13)) from pg_logical_slot_get_binary_changes('s', null, 1, \
+             'proto_version', '1', 'publication_names', '{publications}') where get_byte(data, 0) = 73"
+        );
+        rows(&mut admin, &text).await
+    };
+    assert_eq!([next("p,q").await.len(), next("q,p").await.len()], [1, 30]);
+    for (publications, value) in [("p,q", "1"), ("p", "2"), ("p", "3"), ("p,q", "4"), ("p", "5")] {
+        assert_eq!(next(publications).await, [value]);
+    }
+    assert_eq!(next("p,q").await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slot_belongs_to_its_database_and_ends_with_it() {
     let node = engine(&LocalCluster::new());
     let mut admin = session(&node);

@@ -9,10 +9,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 
-use super::record::{Definition, Loss, Position, Progress, Slot};
+use super::record::{Loss, Position, Progress, Slot};
 use super::rows;
 use crate::claim::{Claim, Kind, Record, Term};
-use crate::codec;
 use crate::keys::{self, SlotRow};
 use crate::lease::Leases;
 use crate::presence::Presence;
@@ -111,6 +110,7 @@ impl OwnedSlot {
             database: new.database,
             plugin: new.plugin,
             is_temporary: new.is_temporary,
+            publications: Vec::new(),
             position: new.position,
             retained_until: new.position.oldest_read.saturating_add(limits.retention),
             loss: None,
@@ -214,23 +214,47 @@ impl OwnedSlot {
     /// `slots`), and with 55000 if it is lost.
     #[txn::boxed]
     pub async fn store(&mut self) -> SqlResult<()> {
-        self.write(self.unstored).await
+        self.write(self.unstored, None).await
     }
 
     /// Like [`OwnedSlot::store`], for a position that must not take effect later if this fails.
     #[txn::boxed]
     pub async fn move_to(&mut self, position: Position, retention: Duration) -> SqlResult<()> {
-        self.write(Some((position, retention))).await
+        self.write(Some((position, retention)), None).await
     }
 
-    async fn write(&mut self, unstored: Option<(Position, Duration)>) -> SqlResult<()> {
-        let (term, slot) = (self.claim.term(Timestamp::ZERO), self.slot.clone());
+    /// Like [`OwnedSlot::move_to`], for a position that is numbered by other publications.
+    #[txn::boxed]
+    pub async fn switch_to(
+        &mut self,
+        publications: &[String],
+        position: Position,
+        retention: Duration,
+    ) -> SqlResult<()> {
+        self.write(Some((position, retention)), Some(publications)).await?;
+        self.slot.publications = publications.to_vec();
+        Ok(())
+    }
+
+    async fn write(
+        &mut self,
+        unstored: Option<(Position, Duration)>,
+        publications: Option<&[String]>,
+    ) -> SqlResult<()> {
+        let (term, mut slot) = (self.claim.term(Timestamp::ZERO), self.slot.clone());
+        let is_switch = publications.is_some();
+        if let Some(publications) = publications {
+            slot.publications = publications.to_vec();
+        }
         let stored = self.leases.db().run(TxnOptions::default(), move |txn| {
             let (term, slot) = (term.clone(), slot.clone());
             Box::pin(async move {
                 let Some(mut progress) = own_progress(txn, &term, &slot.name).await? else {
                     return Ok::<_, TxnError>(None);
                 };
+                if is_switch {
+                    rows::put_definition(txn, &slot)?;
+                }
                 if apply(txn, &mut progress, unstored) {
                     rows::put_progress(txn, &slot.name, slot.database, &progress)?;
                 }
@@ -325,9 +349,7 @@ async fn insert(
         return Ok(Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, text)
             .hint("Free one or increase the cluster setting max_replication_slots.")));
     }
-    let (database, plugin) = (slot.database.0, slot.plugin.clone());
-    let definition = Definition { database, plugin, is_temporary: slot.is_temporary };
-    txn.put(keys::slot(SlotRow::Definition, name), codec::encode(&definition))?;
+    rows::put_definition(txn, slot)?;
     let (pid, retained_until) = (slot.active_pid.unwrap_or(0), slot.retained_until.raw());
     let mut progress = Progress { pid, retained_until, ..Progress::default() };
     progress.set_position(slot.position);
@@ -376,7 +398,9 @@ async fn own_progress(
 /// Moves `progress` to a position, unless the slot is lost. Returns whether it has changed.
 fn apply(txn: &mut Txn, progress: &mut Progress, to: Option<(Position, Duration)>) -> bool {
     let Some((position, retention)) = to else { return false };
-    if progress.loss(txn.read_ts()).is_some() || position.confirmed_lsn <= progress.confirmed_lsn {
+    let is_later =
+        (position.confirmed_lsn, position.start_lsn) > (progress.confirmed_lsn, progress.start_lsn);
+    if progress.loss(txn.read_ts()).is_some() || !is_later {
         return false;
     }
     // The protection must have no gap (S3 of `slots`).

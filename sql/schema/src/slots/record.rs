@@ -10,7 +10,7 @@ use crate::claim::{Heartbeat, Record};
 use crate::codec;
 use crate::keys::{self, SlotRow};
 
-/// What never changes. It has its own row, so that reading it conflicts with no confirmation.
+/// What rarely changes. It has its own row, so that reading it conflicts with no confirmation.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Definition {
     #[prost(uint32, tag = "1")]
@@ -19,6 +19,15 @@ pub(super) struct Definition {
     pub(super) plugin: String,
     #[prost(bool, tag = "3")]
     pub(super) is_temporary: bool,
+    #[prost(string, repeated, tag = "4")]
+    pub(super) publications: Vec<String>,
+}
+
+impl Definition {
+    pub(super) fn of(slot: &Slot) -> Definition {
+        let Slot { database, plugin, is_temporary, publications, .. } = slot.clone();
+        Definition { database: database.0, plugin, is_temporary, publications }
+    }
 }
 
 /// Times are raw timestamps.
@@ -42,18 +51,21 @@ pub(super) struct Progress {
     /// When the latest owner released the slot.
     #[prost(fixed64, tag = "7")]
     pub(super) released_at: u64,
+    #[prost(fixed64, tag = "8")]
+    pub(super) start_after: u64,
 }
 
 impl Progress {
     pub(super) fn position(&self) -> Position {
-        let Progress { confirmed_lsn, start_lsn, oldest_read, .. } = *self;
-        Position { confirmed_lsn, start_lsn, oldest_read: Timestamp::from_raw(oldest_read) }
+        let Progress { confirmed_lsn, start_lsn, start_after, oldest_read, .. } = *self;
+        let [start_after, oldest_read] = [start_after, oldest_read].map(Timestamp::from_raw);
+        Position { confirmed_lsn, start_lsn, start_after, oldest_read }
     }
 
     pub(super) fn set_position(&mut self, position: Position) {
-        let Position { confirmed_lsn, start_lsn, oldest_read } = position;
+        let Position { confirmed_lsn, start_lsn, start_after, oldest_read } = position;
         (self.confirmed_lsn, self.start_lsn) = (confirmed_lsn, start_lsn);
-        self.oldest_read = oldest_read.raw();
+        (self.start_after, self.oldest_read) = (start_after.raw(), oldest_read.raw());
     }
 
     /// Returns why the slot is lost at a read timestamp, if it is (S3 of `slots`).
@@ -70,8 +82,10 @@ impl Progress {
 pub struct Position {
     /// The consumer has every transaction whose commit lies below this LSN.
     pub confirmed_lsn: u64,
-    /// The LSN of the slot's snapshot.
+    /// The LSN of the slot's snapshot, or the one at which its publications last changed.
     pub start_lsn: u64,
+    /// The timestamp that this LSN stands for.
+    pub start_after: Timestamp,
     /// The oldest timestamp at which decoding from here reads.
     pub oldest_read: Timestamp,
 }
@@ -110,6 +124,8 @@ pub struct Slot {
     pub plugin: String,
     /// It ends with its owner.
     pub is_temporary: bool,
+    /// The publications that it was last read with, by which its LSNs are numbered.
+    pub publications: Vec<String>,
     /// The stored position.
     pub position: Position,
     /// When the slot is lost, unless it moves.
@@ -125,7 +141,7 @@ pub struct Slot {
 impl Slot {
     pub(super) fn of_rows(
         name: String,
-        Definition { database, plugin, is_temporary }: Definition,
+        Definition { database, plugin, is_temporary, publications }: Definition,
         progress: Progress,
         heartbeat: Option<Heartbeat>,
         read_ts: Timestamp,
@@ -137,6 +153,7 @@ impl Slot {
             database: DatabaseId(database),
             plugin,
             is_temporary,
+            publications,
             position: progress.position(),
             retained_until: Timestamp::from_raw(progress.retained_until),
             loss: progress.loss(read_ts),

@@ -11,8 +11,8 @@ use txn::{Timestamp, garbage};
 
 use super::record::{Definition, Progress, Slot};
 use crate::claim::Heartbeat;
-use crate::codec;
 use crate::keys::{self, SlotRow};
+use crate::{codec, image};
 
 /// More rows than the highest `max_replication_slots` allows.
 const MAX_ROWS: usize = 100_000;
@@ -70,16 +70,18 @@ fn protection_owner(name: &str) -> Vec<u8> {
     format!("slot {name}").into_bytes()
 }
 
-/// Returns the keys whose history a slot needs: its database's data, and the catalog.
-fn needed_spans(database: DatabaseId) -> [Range<Bytes>; 2] {
-    let (start, end) = match database {
-        DatabaseId::FIRST => keys::first_catalog(),
-        _ => {
-            let span = row::prefix_span(&keys::catalog_of(database));
-            (span.start, span.end)
-        }
-    };
-    [start..end, row::prefix_span(&row::database_prefix(database))]
+/// Returns the keys whose history a slot needs: the roles, and its database's catalog and data.
+fn needed_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
+    let data = row::prefix_span(&row::database_prefix(database));
+    if database == DatabaseId::FIRST {
+        let (start, end) = keys::first_catalog();
+        return vec![start..end, data];
+    }
+    vec![image::role_span(), row::prefix_span(&keys::catalog_of(database)), data]
+}
+
+pub(super) fn put_definition(txn: &mut Txn, slot: &Slot) -> Result<(), TxnError> {
+    txn.put(keys::slot(SlotRow::Definition, &slot.name), codec::encode(&Definition::of(slot)))
 }
 
 /// Writes a slot's progress together with the protection that it describes (S2 of `slots`).

@@ -29,6 +29,8 @@ struct Uncommitted {
     is_dropped: bool,
     /// A statement has written rows, even if `changes` has been reset since.
     is_written: bool,
+    /// The statements that have written rows, or truncated, loaded or rewritten the table.
+    writes: u64,
 }
 
 /// The statistics that a transaction sees. A savepoint keeps a copy.
@@ -49,8 +51,24 @@ impl TxnStatistics {
         for (id, changes) in changes {
             let own = self.tables.entry(id).or_default();
             own.is_written |= changes.modified > 0;
+            own.writes += u64::from(changes.modified > 0);
             own.changes += changes;
         }
+    }
+
+    /// Counts a statement that changes a table's rows as a whole.
+    pub(crate) fn count_write(&mut self, id: TableId) {
+        self.tables.entry(id).or_default().writes += 1;
+    }
+
+    /// Returns a number that grows with each statement that changes a table's rows.
+    pub(crate) fn writes(&self, id: TableId) -> u64 {
+        self.tables.get(&id).map_or(0, |own| own.writes)
+    }
+
+    /// Returns the existing tables whose rows the transaction has changed.
+    pub fn written_tables(&self) -> impl Iterator<Item = TableId> {
+        self.tables.iter().filter(|(_, own)| own.writes > 0 && !own.is_dropped).map(|(id, _)| *id)
     }
 
     /// Returns whether a statement of the transaction has written rows of a table.
@@ -143,14 +161,20 @@ impl TxnStatistics {
             txn.make_room().await.or_sql()?;
         }
         let (record, is_written) = (Some(Arc::new(record)), self.is_written(table.id));
-        let own = Uncommitted { record, is_written, ..Uncommitted::default() };
+        let own = Uncommitted {
+            record,
+            is_written,
+            writes: self.writes(table.id),
+            ..Uncommitted::default()
+        };
         self.tables.insert(table.id, own);
         Ok(())
     }
 
     /// Deletes the statistics of a table that the transaction drops.
     pub(crate) fn drop_table(&mut self, txn: &mut Txn, table: &Descriptor) -> SqlResult<()> {
-        self.tables.insert(table.id, Uncommitted { is_dropped: true, ..Uncommitted::default() });
+        let own = Uncommitted { is_dropped: true, ..Uncommitted::default() };
+        self.tables.insert(table.id, Uncommitted { writes: self.writes(table.id), ..own });
         // Another node may learn of the new cluster version first, so ask what may be read.
         if table.relation().is_some_and(|table| has_rows(table))
             && txn.version().check_readable(Gate::Statistics).is_ok()

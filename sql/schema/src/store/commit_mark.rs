@@ -11,6 +11,8 @@
 //!   writes before and after a rewrite from the rewrite itself.
 //! - M3. A rewrite in place mixes its rows with such writes. If there are any, the mark asks the
 //!   reader to send the table again. DDL avoids this for published tables.
+//! - M4. If a written table leaves a publication, the mark keeps the descriptors by which its writes
+//!   were published. A reader could not tell later writes from those, so they fail the commit.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,9 +20,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 
 use crate::{codec, keys};
@@ -126,8 +128,16 @@ pub fn interpret(
         let table = table.ok_or_else(|| SqlError::internal("a commit mark without a table"))?;
         parts.push(Part { table, reading: replaced.reading() });
     }
-    parts.extend(after.map(|table| Part { table: table.clone(), reading: mark.reading() }));
+    // A table that was dropped without such steps still has its first index.
+    let last = after.or((parts.is_empty() && mark.truncations.is_empty()).then_some(before));
+    parts.extend(last.map(|table| Part { table: table.clone(), reading: mark.reading() }));
     Ok(TableCommit { truncations: mark.truncations, parts })
+}
+
+/// Returns the descriptors by which a commit's writes are published (M4): the table, its ancestors
+/// and the publications. Returns none if the commit's own apply.
+pub fn before_unpublishing(mark: &[u8]) -> SqlResult<Vec<Descriptor>> {
+    codec::decode::<Mark>(mark)?.descriptors()
 }
 
 /// What a statement does to a table's rows as a whole.
@@ -156,6 +166,12 @@ struct Mark {
     /// Applies to the last primary index.
     #[prost(enumeration = "Reading", tag = "4")]
     reading: i32,
+    /// See [`before_unpublishing`].
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    unpublished: Vec<Bytes>,
+    /// The number of statements that had written the table by then.
+    #[prost(uint64, tag = "6")]
+    writes: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -175,6 +191,10 @@ impl Mark {
         let stored = stored.or_sql()?.map(|bytes| codec::decode::<Mark>(&bytes)).transpose()?;
         let own = stored.filter(|mark| mark.writer == *txn.id());
         Ok(own.unwrap_or_else(|| Mark { writer: txn.id().clone(), ..Mark::default() }))
+    }
+
+    fn descriptors(&self) -> SqlResult<Vec<Descriptor>> {
+        self.unpublished.iter().map(|stored| codec::decode_table(stored)).collect()
     }
 
     fn truncate(&mut self, truncation: Truncation) {
@@ -216,4 +236,42 @@ pub(super) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlRes
     }
     mark.truncate(Truncation::of([table.id]));
     txn.put(key(table), codec::encode(&mark)).or_sql()
+}
+
+/// Returns what [`unpublish`] has stored in this transaction.
+pub(super) async fn unpublished(
+    txn: &mut Txn,
+    table: QualifiedTableId,
+) -> SqlResult<Vec<Descriptor>> {
+    Mark::own(txn, table).await?.descriptors()
+}
+
+/// Stores the result of [`before_unpublishing`], after `writes` statements have written the table.
+pub(super) async fn unpublish(
+    txn: &mut Txn,
+    table: QualifiedTableId,
+    descriptors: &[Descriptor],
+    writes: u64,
+) -> SqlResult<()> {
+    let unpublished = descriptors.iter().map(codec::encode_table).collect();
+    let mark = Mark { unpublished, writes, ..Mark::own(txn, table).await? };
+    txn.put(key(table), codec::encode(&mark)).or_sql()
+}
+
+/// Fails with 0A000 if the table was written again after [`unpublish`] (M4).
+pub(super) async fn check_writes(
+    txn: &mut Txn,
+    table: QualifiedTableId,
+    writes: u64,
+) -> SqlResult<()> {
+    let mark = Mark::own(txn, table).await?;
+    let Some(stored) = mark.unpublished.first().filter(|_| mark.writes != writes) else {
+        return Ok(());
+    };
+    let text = format!(
+        "cannot change table \"{}\" both before and after it leaves a publication",
+        codec::decode_table(stored)?.name
+    );
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+        .hint("Make the later changes in another transaction."))
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, Persistence, RelationKind, TableDescriptor, TableId};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
@@ -93,6 +93,7 @@ impl TxnCatalog {
         table: &TableDescriptor,
         step: Step,
     ) -> SqlResult<()> {
+        self.statistics.count_write(table.id);
         if !self.needs_commit_mark(txn, table) {
             return Ok(());
         }
@@ -107,26 +108,61 @@ impl TxnCatalog {
             && txn.version().is_active(Gate::LogicalReplication)
     }
 
-    /// Corrects the marks of tables that were rewritten in place and also written (M3 of
-    /// `commit_mark`).
+    /// Returns what [`TxnCatalog::mark_unpublished`] has recorded for a table, if anything.
+    #[txn::boxed]
+    pub async fn unpublished(&self, txn: &mut Txn, id: TableId) -> SqlResult<Vec<Descriptor>> {
+        match self.staged.marked.contains(&id) {
+            true => commit_mark::unpublished(txn, self.place(id)).await,
+            false => Ok(Vec::new()),
+        }
+    }
+
+    /// Records the descriptors by which the table's writes so far are published (M4 of
+    /// `commit_mark`). Without any, those of the commit apply again.
+    #[txn::boxed]
+    pub async fn mark_unpublished(
+        &mut self,
+        txn: &mut Txn,
+        id: TableId,
+        descriptors: &[Descriptor],
+    ) -> SqlResult<()> {
+        self.staged.marked.insert(id);
+        commit_mark::unpublish(txn, self.place(id), descriptors, self.statistics.writes(id)).await
+    }
+
+    /// Corrects the marks of tables that were rewritten in place and also written, and refuses
+    /// writes that no mark can describe (M3 and M4 of `commit_mark`).
     pub(super) async fn finish_commit_marks(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        for &id in self.staged.marked.iter().filter(|id| self.statistics.is_written(**id)) {
-            commit_mark::send_again(txn, self.place(id)).await?;
+        for &id in &self.staged.marked {
+            let writes = self.statistics.writes(id);
+            // One write cannot lie on both sides of a statement.
+            if writes > 1 {
+                commit_mark::check_writes(txn, self.place(id), writes).await?;
+            }
+            if self.statistics.is_written(id) {
+                commit_mark::send_again(txn, self.place(id)).await?;
+            }
         }
         Ok(())
     }
 
     /// Deletes the mark of a table that the transaction drops.
-    pub(super) fn drop_commit_mark(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
-        let key = commit_mark::key(self.place(id));
-        if self.staged.marked.contains(&id) {
+    pub(super) fn drop_commit_mark(
+        &mut self,
+        txn: &mut Txn,
+        table: &TableDescriptor,
+    ) -> SqlResult<()> {
+        let key = commit_mark::key(table.place());
+        if self.staged.marked.contains(&table.id) {
             // The transaction's own mark must be a part of its commit.
             return self.schedule_deletion(txn, key.to_vec());
         }
-        // Another node may learn of the new cluster version first, so ask what may be read.
-        match txn.version().check_readable(Gate::LogicalReplication) {
-            Ok(()) => txn.delete(key).or_sql(),
-            Err(_) => Ok(()),
-        }
+        // An unlogged table may have been permanent. A node that learns of the upgrade late may
+        // leave a mark behind, which no reader looks at.
+        let may_have_one = matches!(table.kind, RelationKind::Table)
+            && !matches!(table.persistence, Persistence::Temporary(_))
+            && !self.created.contains(&table.id)
+            && txn.version().is_active(Gate::LogicalReplication);
+        if may_have_one { txn.delete(key).or_sql() } else { Ok(()) }
     }
 }

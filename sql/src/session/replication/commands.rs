@@ -15,7 +15,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Isolation, SessionLocks};
 
-use super::holdings::{check_right, position_of};
+use super::holdings::{adopt_publications, check_right, position_of};
 use super::sender::{Sender, StandbyStatus, StreamMessage};
 use super::syntax::{self, Command, OptionList, SnapshotAction};
 use crate::session::context::session_context;
@@ -231,7 +231,7 @@ impl Session {
         }
         let (held, slot) = self.slots.open(&session_context!(self), name).await?;
         let (position, present) = (position_of(&slot), self.settings.present());
-        let request = Request {
+        let mut request = Request {
             options: Options::parse(Plugin::named(&slot.plugin)?, options)?,
             position: Position { confirmed: position.confirmed.max(from), ..position },
             until: Until::Forever,
@@ -246,7 +246,9 @@ impl Session {
             self.notify(SqlError::new(SqlState::WARNING, text), sink)?;
         }
         let timeout = present.wal_sender_timeout;
-        let sender = Sender::start(&self.engine, held, position, request, timeout);
+        let position = adopt_publications(&self.engine, &held, &mut request).await?;
+        let role = self.client.login.role();
+        let sender = Sender::start(&self.engine, (held, position), request, role, timeout);
         self.replication.get_or_insert_default().sender = Some(sender);
         self.show_sender();
         Ok(())

@@ -175,7 +175,8 @@ async fn changes(
     let until = wanted.upto.into_iter().chain(own_writes).min().map_or(Until::Present, Until::Lsn);
     let present = cx.settings.present();
     let format = TextFormat::new(&present.time_zone, cx.statement_time).with_style(present.style);
-    let request = Request { options, position, until, format, work_mem: present.work_mem };
+    let mut request = Request { options, position, until, format, work_mem: present.work_mem };
+    let position = holdings::adopt_publications(cx.engine, held, &mut request).await?;
     let mut memory = caller.memory.reserve();
     let (rows, confirmed) = match read(cx, request, &wanted, &mut memory).await {
         Err(error) if holdings::is_loss(&error) => return Err(held.lock().await.lose().await),

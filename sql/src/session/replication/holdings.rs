@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sql_auth::audit::AuditEvent;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_replication::{Lsn, Plugin, Position};
+use sql_replication::{Decoder, Lsn, Plugin, Position, Request};
 use sql_schema::slots::{self, Limits, NewSlot, OwnedSlot, Slot};
 use sql_schema::store::roles_now;
 use sql_statement::context::SessionContext;
@@ -47,12 +47,14 @@ pub(super) fn limits(engine: &SqlEngine) -> Limits {
 }
 
 pub(super) fn position_of(slot: &Slot) -> Position {
-    Position { start: Lsn(slot.position.start_lsn), confirmed: Lsn(slot.position.confirmed_lsn) }
+    let slots::Position { start_lsn, start_after, confirmed_lsn, .. } = slot.position;
+    Position { start: Lsn(start_lsn), after: start_after, confirmed: Lsn(confirmed_lsn) }
 }
 
 pub(super) fn stored(position: Position) -> slots::Position {
     slots::Position {
         start_lsn: position.start.0,
+        start_after: position.after,
         confirmed_lsn: position.confirmed.0,
         oldest_read: position.oldest_read(),
     }
@@ -82,11 +84,33 @@ async fn store_noted(owned: &mut OwnedSlot) -> SqlResult<()> {
     if owned.needs_store() { owned.store().await } else { Ok(()) }
 }
 
-/// True for the error of a decoder whose history has been collected. Other errors have the same
-/// SQLSTATE, and must not cost the slot.
+/// True for the error of a decoder whose history has been collected.
 pub(super) fn is_loss(error: &SqlError) -> bool {
-    error.state == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
-        && error.message.ends_with("no longer retained")
+    error.state == SqlState::SNAPSHOT_TOO_OLD
+}
+
+/// Records the request's publications in the slot. If it was last read with others, the slot gets
+/// a new start at the request's position. Returns the slot's position.
+pub(super) async fn adopt_publications(
+    engine: &Arc<SqlEngine>,
+    held: &Held,
+    request: &mut Request,
+) -> SqlResult<Position> {
+    let mut owned = held.lock().await;
+    let (mut position, earlier) = (position_of(owned.slot()), owned.slot().publications.clone());
+    if earlier == request.options.publications() {
+        return Ok(position);
+    }
+    if !earlier.is_empty() {
+        position = match Decoder::new_start(engine, &earlier, request).await {
+            Err(error) if is_loss(&error) => return Err(owned.lose().await),
+            start => start?,
+        };
+        request.position = position;
+    }
+    let retention = limits(engine).retention;
+    owned.switch_to(request.options.publications(), stored(position), retention).await?;
+    Ok(position)
 }
 
 impl SessionSlots {

@@ -7,13 +7,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql_monitoring::activity::SenderInfo;
 use sql_replication::{Decoder, Event, Lsn, MessageKind, Position, Request};
 use sql_statement::engine::{EPOCH_MS, SqlEngine};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::holdings::{self, Held, limits, stored};
+use super::holdings::{self, Held, check_right, limits, stored};
 
 /// The shortest interval between two writes of a slot's position, and the longest between checks.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,6 +61,7 @@ pub struct StandbyStatus {
 
 /// Why [`Sender::next`] stopped waiting.
 enum Woken {
+    Authorized(SqlResult<()>),
     Stored(SqlResult<()>),
     Decoded(SqlResult<Event>),
     Timer,
@@ -68,6 +70,10 @@ enum Woken {
 /// Times are monotonic.
 pub(super) struct Sender {
     engine: Arc<SqlEngine>,
+    /// The login role, which must keep its right to replicate.
+    role: u32,
+    /// A check of that right that is under way.
+    authorizing: Option<BoxFuture<'static, SqlResult<()>>>,
     /// A write of the slot that is under way. It holds the slot's lock, and outlives the calls that
     /// poll it, so that frequent messages from the consumer cannot starve it.
     storing: Option<BoxFuture<'static, SqlResult<()>>>,
@@ -103,14 +109,16 @@ impl Sender {
     /// Starts decoding. `confirmed` is the slot's own position, which the request may exceed.
     pub(super) fn start(
         engine: &Arc<SqlEngine>,
-        held: Held,
-        confirmed: Position,
+        (held, confirmed): (Held, Position),
         request: Request,
+        role: u32,
         timeout: Option<Duration>,
     ) -> Sender {
         let (now, sent) = (engine.env.clock.monotonic(), request.position.confirmed);
         let mut sender = Sender {
             engine: engine.clone(),
+            role,
+            authorizing: None,
             storing: None,
             held,
             decoder: Some(Decoder::open(engine, request)),
@@ -152,6 +160,15 @@ impl Sender {
             }
             match self.wait(has_room, self.check_at.saturating_sub(now)).await {
                 Woken::Timer => {}
+                Woken::Authorized(result) => {
+                    self.authorizing = None;
+                    // The next check repeats one that failed while the cluster was unavailable.
+                    if let Err(error) = result
+                        && error.state == SqlState::INSUFFICIENT_PRIVILEGE
+                    {
+                        return Err(error);
+                    }
+                }
                 Woken::Stored(result) => {
                     self.storing = None;
                     // The next write repeats one that failed while the cluster was unavailable.
@@ -180,6 +197,7 @@ impl Sender {
     async fn wait(&mut self, has_room: bool, longest: Duration) -> Woken {
         let mut timer = self.engine.env.clock.sleep(longest);
         let (storing, decoder) = (&mut self.storing, self.decoder.as_mut().filter(|_| has_room));
+        let authorizing = &mut self.authorizing;
         let mut decoded = pin!(async move {
             match decoder {
                 Some(decoder) => decoder.next().await,
@@ -187,8 +205,11 @@ impl Sender {
             }
         });
         poll_fn(|context| {
-            if let Some(Poll::Ready(result)) = storing.as_mut().map(|it| it.as_mut().poll(context))
+            if let Some(Poll::Ready(result)) = authorizing.as_mut().map(|it| it.poll_unpin(context))
             {
+                return Poll::Ready(Woken::Authorized(result));
+            }
+            if let Some(Poll::Ready(result)) = storing.as_mut().map(|it| it.poll_unpin(context)) {
                 return Poll::Ready(Woken::Stored(result));
             }
             if let Poll::Ready(event) = decoded.as_mut().poll(context) {
@@ -213,7 +234,8 @@ impl Sender {
         out
     }
 
-    /// Applies the timeouts, checks that the slot is still usable, and starts a write if one is due.
+    /// Applies the timeouts, checks that the role may still use the slot, and starts a write if one
+    /// is due.
     fn check(&mut self, now: Duration) -> SqlResult<()> {
         let period = self.timeout.map_or(STORE_INTERVAL, |timeout| STORE_INTERVAL.min(timeout / 4));
         self.check_at = now + period.max(Duration::from_millis(10));
@@ -227,6 +249,9 @@ impl Sender {
         } else if now.saturating_sub(self.spoke_at) >= KEEPALIVE_INTERVAL {
             self.keepalive.get_or_insert(false);
         }
+        let (engine, role) = (self.engine.clone(), self.role);
+        let right = async move { check_right(&engine, role, "use replication slots").await };
+        self.authorizing.get_or_insert_with(|| Box::pin(right));
         if self.storing.is_some() {
             return Ok(());
         }
