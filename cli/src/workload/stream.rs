@@ -75,7 +75,7 @@ async fn consume(
         let data = tokio::select! {
             data = stream.read_stream() => data.map_err(error)?.context("the stream has ended")?,
             _ = ticks.tick() => {
-                if end.is_none() && start.elapsed().as_secs() >= options.seconds.into() {
+                if end.is_none() && start.elapsed().as_secs() >= u64::from(options.seconds) {
                     end = Some(present(&mut control).await?);
                 }
                 let status = pgoutput::status(position, position, end.is_some());

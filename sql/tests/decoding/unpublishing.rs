@@ -28,6 +28,7 @@ async fn only_the_writes_before_the_removal_are_sent() {
     ] {
         let (write, sent) = (format!("insert into {table} values (2)"), format!("I {table} N(2)"));
         assert_eq!(changes(&format!("{write}; {removal}")).await, [sent], "{removal}");
+        let write = if removal.ends_with("public") { write.replace("s.u", "u") } else { write };
         assert_eq!(changes(&format!("{removal}; {write}")).await, [""; 0], "{removal}");
     }
     assert_eq!(changes(&format!("delete from r; {DETACH}")).await, ["D r K(1)"]);
