@@ -159,7 +159,7 @@ impl Options {
     fn start_peer(&self, directory: &Path, settings: &[&str]) -> Result<Server> {
         match &self.peer {
             Some(peer) => self.start(peer, directory, false),
-            None => Server::postgres(directory, settings),
+            None => Server::postgres_with(directory, settings),
         }
     }
 

@@ -171,8 +171,12 @@ impl Server {
     }
 
     /// Starts PostgreSQL without TLS or authentication, from `PG_BINDIR` or else from conda-forge.
-    /// `settings` have the form `NAME=VALUE`.
-    pub(crate) fn postgres(directory: &Path, settings: &[&str]) -> Result<Server> {
+    pub(crate) fn postgres(directory: &Path) -> Result<Server> {
+        Server::postgres_with(directory, &[])
+    }
+
+    /// As [`Server::postgres`], with settings of the form `NAME=VALUE`.
+    pub(crate) fn postgres_with(directory: &Path, settings: &[&str]) -> Result<Server> {
         let bin = match std::env::var_os("PG_BINDIR") {
             Some(bin) => PathBuf::from(bin),
             None => conda_postgres()?,
@@ -180,7 +184,7 @@ impl Server {
         Server::postgres_of(&bin, directory, settings)
     }
 
-    /// As [`Server::postgres`], with the programs in `bin`.
+    /// As [`Server::postgres_with`], with the programs in `bin`.
     pub(crate) fn postgres_of(bin: &Path, directory: &Path, settings: &[&str]) -> Result<Server> {
         let (mut server, log) = (Server::new(directory, "postgres")?, directory.join("server.log"));
         create_unprivileged_dir(&server.data)?;
