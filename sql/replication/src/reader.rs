@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
@@ -37,6 +38,9 @@ use crate::transaction::Transaction;
 
 /// The changes that are decoded without yielding.
 const SLICE: usize = 512;
+/// A stream that is current reads its changes at most this often. Each read has a fixed cost in every
+/// range, and wakes the sender and the consumer, which would take a large share from busy writers.
+const READ_INTERVAL: Duration = Duration::from_millis(10);
 /// A plan ends before the present once it has about this many spans that are followed only later.
 const MAX_LATER_SPANS: usize = 4_096;
 
@@ -86,17 +90,28 @@ impl Reader {
         self.check_publications().await?;
         let (spans, mut planned) = self.plan(from, to).await?;
         let (mut feed, mut open) = (self.feed(spans, from).with_old_values(), None);
+        let (clock, mut read_at) = (self.engine.env.clock.clone(), Duration::ZERO);
         let end = loop {
             if let Some(to) = to.filter(|to| *to <= feed.resolved()) {
                 break to;
             }
             let batch = match planned.or(to) {
                 Some(stop) => feed.catch_up(stop).await.or_sql()?,
-                None => feed.next().await.or_sql()?,
+                None => {
+                    let pause = read_at.saturating_sub(clock.monotonic());
+                    if !pause.is_zero() {
+                        clock.sleep(pause).await;
+                    }
+                    let batch = feed.next().await.or_sql()?;
+                    if (1..SLICE).contains(&batch.changes.len()) {
+                        read_at = clock.monotonic() + READ_INTERVAL;
+                    }
+                    batch
+                }
             };
             // Tables are scanned at timestamps of the batch, which another node may have chosen.
             let last = batch.changes.last().map(|change| Timestamp::from_raw(change.ts));
-            self.engine.env.clock.reach(last.unwrap_or_default()).await;
+            clock.reach(last.unwrap_or_default()).await;
             let (next, ts) = self.consume(&batch, &mut open, planned.is_some()).await?;
             if next == Next::Stop {
                 break ts.prev().unwrap_or_default();

@@ -210,6 +210,30 @@ async fn a_live_stream_survives_cancelled_calls_and_advances_on_quiet_tables() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_busy_stream_reads_many_commits_at_once() {
+    let mut world = World::new(TABLES).await;
+    let request = Request { until: Until::Forever, ..world.request(PGOUTPUT) };
+    let mut decoder = Decoder::open(&world.engine, request);
+    let write = async {
+        for id in 0..100 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            world.ok(&format!("insert into t values ({id})")).await;
+        }
+    };
+    let read = async {
+        let mut batches = Vec::new();
+        while batches.iter().sum::<usize>() < 100 {
+            if let Event::Messages(messages) = decoder.next().await.unwrap() {
+                batches.push(ends(&messages).len());
+            }
+        }
+        batches
+    };
+    let ((), batches) = tokio::join!(write, read);
+    assert!(batches[0] == 1 && batches.len() <= 12, "{batches:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn collected_history_is_an_error_and_the_oldest_read_suffices() {
     let mut world = World::new(&format!("{TABLES}\ninsert into t values (1), (2)")).await;
     world.ok("delete from t where id = 1").await;

@@ -5,7 +5,7 @@
 //! - C2. The result is complete for the part of the span that it covers. An intent there that may
 //!   commit at or below `to` is a conflict, and any conflict invalidates the rest of the result.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
@@ -32,7 +32,7 @@ const BYTES: usize = 4 << 20;
 /// Overhead per change, excluding key and value.
 const OVERHEAD: usize = 32;
 /// Passing this many old versions costs about as much as a seek.
-const MAX_SKIPPED: usize = 48;
+const MAX_SKIPPED: usize = 200;
 /// Small keys and values share buffers of this size.
 const BUFFER_BYTES: usize = 8 << 10;
 
@@ -99,9 +99,14 @@ impl Candidates {
     }
 }
 
-/// Possibly changed keys, each with its newest stored version and the version of a committed but
-/// unresolved intent.
-type Touched = BTreeMap<Bytes, (Option<Version>, Option<Version>)>;
+/// A key that may have changed.
+struct Touched {
+    key: Bytes,
+    /// Its newest stored version.
+    newest: Option<Version>,
+    /// The version of a committed but unresolved intent.
+    latest: Option<Version>,
+}
 
 /// A search for the changes in `(from, to]`.
 #[derive(Clone, Copy)]
@@ -142,17 +147,18 @@ impl ChangeQuery<'_> {
         // A range tombstone changes keys without writing them.
         candidates.spans.extend(tombstones.spans_where(|ts| self.is_within(ts)));
         candidates.spans.sort_unstable();
-        let (mut touched, mut found) = (Touched::new(), Changed::default());
+        let (mut touched, mut found) = (Vec::new(), Changed::default());
         let mut reach = self.find_versions(start, &candidates, &tombstones, &mut touched)?;
         self.find_intents((start, &mut reach), candidates.intents, &mut touched, &mut found)?;
         if !found.conflicts.is_empty() {
             return Ok(found);
         }
+        touched.truncate(touched.partition_point(|it| it.key < reach));
         let is_scanned = !candidates.spans.is_empty();
         self.collect((&touched, is_scanned), &tombstones, &mut reach, &mut found)?;
         let after = self.times.0.max(self.times.1);
-        let newest = touched.range::<Bytes, _>(..&reach).filter_map(|(key, (newest, _))| {
-            newest.as_ref().filter(|it| it.ts > after).map(|it| (key.clone(), it.ts))
+        let newest = touched.into_iter().filter(|it| it.key < reach).filter_map(|touched| {
+            touched.newest.filter(|it| it.ts > after).map(|it| (touched.key, it.ts))
         });
         (found.seen.after, found.seen.versions) = (after, newest.collect());
         found.seen.intents.retain(|key| *key < reach);
@@ -183,15 +189,15 @@ impl ChangeQuery<'_> {
         start: &Bytes,
         candidates: &Candidates,
         tombstones: &RangeTombstones,
-        touched: &mut Touched,
+        touched: &mut Vec<Touched>,
     ) -> Result<Bytes, EngineError> {
         let (end, mut reach) = (&candidates.end, None);
         let (mut visits, mut bytes, mut buffer) = (0, 0, BytesMut::new());
         let mut visit = |key: &[u8], stored: &[u8]| {
             let is_erased = || tombstones.of(key).iter().any(|at| self.is_within(at.ts));
             if VersionRef::of(stored)?.ts > self.times.0 || is_erased() {
-                let newest = Version::decode(copy(&mut buffer, stored))?;
-                touched.insert(copy(&mut buffer, key), (Some(newest), None));
+                let newest = Some(Version::decode(copy(&mut buffer, stored))?);
+                touched.push(Touched { key: copy(&mut buffer, key), newest, latest: None });
                 bytes += key.len() + stored.len();
             }
             visits += 1;
@@ -233,7 +239,7 @@ impl ChangeQuery<'_> {
         &self,
         (start, reach): (&Bytes, &mut Bytes),
         known: Option<Vec<Bytes>>,
-        touched: &mut Touched,
+        touched: &mut Vec<Touched>,
         found: &mut Changed,
     ) -> Result<(), EngineError> {
         let (snapshot, to) = (self.snapshot, self.times.1);
@@ -249,7 +255,7 @@ impl ChangeQuery<'_> {
                 Box::new(keys.into_iter().map(look_up).filter_map(Result::transpose))
             }
         };
-        let mut bytes = 0;
+        let (mut bytes, stored) = (0, touched.len());
         for entry in intents {
             let (key, intent) = entry?;
             if found.seen.intents.len() == MAX_CHANGED_KEYS || bytes > BYTES {
@@ -261,12 +267,14 @@ impl ChangeQuery<'_> {
             match self.owners.finished.get(&intent.txn.id) {
                 Some(finished) => {
                     let version = finished.version_of(&intent).filter(|it| self.is_within(it.ts));
-                    if let Some(version) = version {
-                        let newest = match touched.remove(&key) {
-                            Some((newest, _)) => newest,
-                            None => layout::newest(snapshot, &key)?,
-                        };
-                        touched.insert(key, (newest, Some(version)));
+                    if version.is_some() {
+                        match touched[..stored].binary_search_by(|it| it.key.cmp(&key)) {
+                            Ok(at) => touched[at].latest = version,
+                            Err(_) => {
+                                let newest = layout::newest(snapshot, &key)?;
+                                touched.push(Touched { key, newest, latest: version });
+                            }
+                        }
                     }
                 }
                 None if to < intent.ts() || self.owners.is_pushed_above(&intent, to) => {}
@@ -276,6 +284,9 @@ impl ChangeQuery<'_> {
                 break;
             }
         }
+        if touched.len() > stored {
+            touched.sort_by(|a, b| a.key.cmp(&b.key));
+        }
         Ok(())
     }
 
@@ -283,7 +294,7 @@ impl ChangeQuery<'_> {
     /// history finds cheaply. For each, these are the ones within the interval and the one below it.
     fn read_older(
         &self,
-        keys: &[&Bytes],
+        keys: &[Touched],
         first: usize,
         older: &mut OlderVersions,
     ) -> Result<(), EngineError> {
@@ -292,12 +303,12 @@ impl ChangeQuery<'_> {
         // The number and size of the versions of the key at `unread`.
         let (mut count, mut size) = (0, 0);
         *unread = first;
-        let end = keys::successor(keys[keys.len() - 1]);
-        layout::visit_older(self.snapshot, (keys[first], &end), to, &mut |key, stored| {
-            while keys[*unread] < key {
+        let end = keys::successor(&keys[keys.len() - 1].key);
+        layout::visit_older(self.snapshot, (&keys[first].key, &end), to, &mut |key, stored| {
+            while keys[*unread].key < key {
                 (*unread, count, size) = (*unread + 1, 0, 0);
             }
-            if keys[*unread] != key || VersionRef::of(stored)?.ts > to {
+            if keys[*unread].key != key || VersionRef::of(stored)?.ts > to {
                 skipped += 1;
             } else if count > 0 || bytes <= BYTES {
                 let version = Version::decode(copy(buffer, stored))?;
@@ -320,25 +331,24 @@ impl ChangeQuery<'_> {
         Ok(())
     }
 
-    /// Reads the changes of the touched keys before `reach`. Lowers it if they are large.
+    /// Reads the changes of the touched keys. Lowers `reach` if they are large.
     fn collect(
         &self,
-        (touched, is_scanned): (&Touched, bool),
+        (touched, is_scanned): (&[Touched], bool),
         tombstones: &RangeTombstones,
         reach: &mut Bytes,
         found: &mut Changed,
     ) -> Result<(), EngineError> {
         let ((from, to), mut bytes) = (self.times, 0);
-        let touched = touched.range(..reach.clone());
-        let keys = Vec::from_iter(touched.clone().map(|(key, _)| key));
+        found.changes.reserve(touched.len());
         let (mut older, mut versions) = (OlderVersions::default(), Vec::new());
-        for (at, (key, (newest, latest))) in touched.enumerate() {
+        for (at, Touched { key, newest, latest }) in touched.iter().enumerate() {
             versions.extend(latest.clone());
             let (mut size, mut count, mut old) = (0, 0, None);
             if let Some(newest) = newest {
                 if at >= older.unread && newest.ts > from {
                     // Listed keys lie far apart, so each gets a seek of its own.
-                    let ahead = if is_scanned { &keys[..] } else { &keys[..=at] };
+                    let ahead = if is_scanned { touched } else { &touched[..=at] };
                     older.versions.clear();
                     self.read_older(ahead, at, &mut older)?;
                 }
