@@ -248,7 +248,7 @@ async fn a_stream_ends_when_its_role_loses_the_right() {
         let (login, engine) = login(&node, "feed", "defaultdb").await.expect("logs in");
         let feed = Session::new(engine, "feed", "defaultdb", &[]).expect("opens").of_role(login);
         let mut feed = feed.for_replication().await.expect("may replicate");
-        start(&mut feed, START).await;
+        start(&mut feed, &START.replace("include-xids\" '0'", "skip-empty-xacts\" '1'")).await;
         assert_eq!(idle(&mut feed, 3).await, None);
         ok(&mut admin, revocation).await;
         assert_eq!(idle(&mut feed, 2).await, Some("42501"));
