@@ -11,8 +11,8 @@ use txn::{Timestamp, garbage};
 
 use super::record::{Definition, Progress, Slot};
 use crate::claim::Heartbeat;
+use crate::codec;
 use crate::keys::{self, SlotRow};
-use crate::{codec, image};
 
 /// More rows than the highest `max_replication_slots` allows.
 const MAX_ROWS: usize = 100_000;
@@ -77,7 +77,7 @@ fn needed_spans(database: DatabaseId) -> Vec<Range<Bytes>> {
         let (start, end) = keys::first_catalog();
         return vec![start..end, data];
     }
-    vec![image::role_span(), row::prefix_span(&keys::catalog_of(database)), data]
+    vec![row::prefix_span(&keys::roles()), row::prefix_span(&keys::catalog_of(database)), data]
 }
 
 pub(super) fn put_definition(txn: &mut Txn, slot: &Slot) -> Result<(), TxnError> {
