@@ -11,6 +11,7 @@ mod hot_rows;
 mod leases;
 mod lost_locks;
 mod row_calls;
+mod runs;
 mod scans;
 mod stalled_write;
 mod steps;
@@ -45,6 +46,7 @@ enum Drill {
     Contention,
     HotRows(&'static [hot_rows::Fate]),
     LostLocks,
+    Runs,
 }
 
 /// Which drills run.
@@ -53,7 +55,7 @@ pub(super) enum Selection {
     All,
     /// Those for scan pushdown and the column cache.
     Scans,
-    /// Those for row calls, deferred cleanup and lock handoff.
+    /// Those for row calls, deferred cleanup, lock handoff and sorted runs.
     Commits,
     /// The one for hot rows, with every fate of their commits.
     HotRows,
@@ -88,10 +90,11 @@ pub(super) async fn run(
     // These need the newest version.
     let fate = &hot_rows::FATES[(fixture.cluster.seed / 2) as usize % hot_rows::FATES.len()];
     drills.extend([Scans, RowCalls, Contention, LostLocks, HotRows(std::slice::from_ref(fate))]);
+    drills.push(Runs);
     match selection {
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
-        Selection::Commits => drills = vec![RowCalls, Contention],
+        Selection::Commits => drills = vec![RowCalls, Contention, Runs],
         Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
         Selection::Locks => drills = vec![LostLocks],
     }
@@ -118,6 +121,7 @@ pub(super) async fn run(
                 Calm => fault_free::run(&fixture).await?,
                 Upgrade(race) => Box::pin(upgrade::run(&fixture, race)).await?,
                 Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
+                Runs => Box::pin(runs::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
                 RowCalls => {
                     Box::pin(row_calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
                 }
