@@ -116,6 +116,29 @@ async fn a_vector_index_that_began_empty_skips_most_entries() {
     assert!(counter(old, &search, "bytes=").await > 100_000);
 }
 
+#[tokio::test(start_paused = true)]
+async fn both_sides_of_a_split_keep_the_partitions() {
+    let (cluster, _, mut client) = cluster(64).await;
+    let client = &mut client;
+    ok(client, "create table t (id int primary key, e vector(6))").await;
+    ok(client, "create index on t using hnsw (e vector_l2_ops); set hnsw.ef_search = 10").await;
+    ok(client, &format!("insert into t select g, {} from generate_series(1, 3000) g", vector("g")))
+        .await;
+    let [search, _] = nearest("t", 7, 10);
+    for _ in 0..40 {
+        ok(client, &search).await;
+    }
+    let mut txn = db(&cluster).begin(txn::db::TxnOptions::default());
+    let span = sql::row::prefix_span(&[sql::row::DATA_PREFIX]);
+    let entries = txn.scan(span.start, span.end, 9_999).await.unwrap();
+    // The index follows the 3,000 rows.
+    db(&cluster).split(entries[4_500].key.clone()).await.unwrap();
+    let scored = counter(client, &search, "Pushdown: rows=").await;
+    assert!(scored < 1_200, "the first search after the split scored {scored} entries");
+    assert_eq!(processed_scans(&cluster, client, &search).await, 2);
+    assert_recall(client, "t", 10).await;
+}
+
 /// Returns the written keys in order, which include those of all indexes.
 fn split_keys(cluster: &LocalCluster) -> Vec<Bytes> {
     let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
