@@ -15,7 +15,7 @@ use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 
 use super::EngineError;
-use super::run::{Run, RunBuilder};
+use super::run::{Run, RunBuilder, common_prefix};
 use crate::keys::{self, Space};
 
 /// At most one change for each user key. Cheap to clone.
@@ -92,7 +92,7 @@ impl ChangeRunBuilder {
         self.body.clear();
         self.body.extend_from_slice(suffix);
         self.body.extend_from_slice(value.unwrap_or_default());
-        let shared = self.previous.iter().zip(&self.body).take_while(|(a, b)| a == b).count();
+        let shared = common_prefix(&self.previous, &self.body);
         self.change.clear();
         encode_varint((2 * suffix.len() + usize::from(value.is_some())) as u64, &mut self.change);
         encode_varint(shared as u64, &mut self.change);

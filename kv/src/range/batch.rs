@@ -237,13 +237,18 @@ impl WriteBatch {
     }
 
     /// Appends the operations of `other`.
-    pub fn append(&mut self, other: WriteBatch) {
+    pub fn append(&mut self, mut other: WriteBatch) {
+        self.take_from(&mut other);
+    }
+
+    /// Like [`WriteBatch::append`], but leaves `other` empty, with its capacity.
+    pub fn take_from(&mut self, other: &mut WriteBatch) {
         assert!(other.bulk.is_none(), "a bulk change cannot follow other operations");
-        self.bytes += other.bytes;
-        self.growth += other.growth;
+        self.bytes += std::mem::take(&mut other.bytes);
+        self.growth += std::mem::take(&mut other.growth);
         let offset = self.ops.len();
-        self.repeated.extend(other.repeated.into_iter().map(|(at, part)| (offset + at, part)));
-        self.ops.extend(other.ops);
+        self.repeated.extend(other.repeated.drain(..).map(|(at, part)| (offset + at, part)));
+        self.ops.append(&mut other.ops);
     }
 
     /// Returns the change in range size.

@@ -1,17 +1,23 @@
 //! Intents: provisional writes that also act as exclusive locks.
 
+use std::ops::ControlFlow;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::api::{RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::Space;
 use prost::Message;
+use prost::encoding::{decode_varint, encode_varint};
 
 use super::layout::{self, Order};
 use crate::api::{SequenceRange, TxnMeta};
 use crate::concurrency::without;
 
 const FORMAT: u8 = 1;
+/// The protobuf keys of [`Intent::sequence`] and [`Intent::value`]: a tag and a wire type.
+const SEQUENCE_KEY: u8 = 3 << 3;
+const VALUE_KEY: u8 = (4 << 3) | 2;
 
 /// An earlier write of the same transaction to the same key.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -139,6 +145,60 @@ impl Intent {
     }
 }
 
+/// An intent's owner and timestamps, with their stored form. The intents of a run have these in
+/// common, and so share the work of encoding and decoding them.
+pub(crate) struct Template {
+    intent: Intent,
+    stored: Vec<u8>,
+}
+
+impl Template {
+    /// Keeps the fields of an intent that precede its writes.
+    pub(crate) fn of(intent: &Intent) -> Self {
+        let (txn, local_ts) = (intent.txn.clone(), intent.local_ts);
+        let intent = Intent { txn, local_ts, ..Intent::default() };
+        let mut stored = vec![FORMAT];
+        intent.encode(&mut stored).expect("a Vec grows");
+        Template { intent, stored }
+    }
+
+    /// As [`Intent::ts`].
+    pub(crate) fn ts(&self) -> Timestamp {
+        self.intent.ts()
+    }
+
+    /// Returns the stored form of the intent with one write, whose number must not be zero.
+    pub(crate) fn encode(&self, sequence: u32, value: Option<&[u8]>) -> Bytes {
+        let field = |number: usize| 1 + prost::length_delimiter_len(number);
+        let value_len = value.map_or(0, |value| field(value.len()) + value.len());
+        // An exact capacity saves `Bytes` a second allocation.
+        let mut out = Vec::with_capacity(self.stored.len() + field(sequence as usize) + value_len);
+        out.extend_from_slice(&self.stored);
+        out.push(SEQUENCE_KEY);
+        encode_varint(sequence.into(), &mut out);
+        if let Some(value) = value {
+            out.push(VALUE_KEY);
+            encode_varint(value.len() as u64, &mut out);
+            out.extend_from_slice(value);
+        }
+        out.into()
+    }
+
+    /// The inverse of [`Template::encode`]. Returns `None` for any other intent.
+    pub(crate) fn decode(&self, stored: &[u8]) -> Option<Intent> {
+        let mut rest = stored.strip_prefix(&self.stored[..])?.strip_prefix(&[SEQUENCE_KEY])?;
+        let sequence = u32::try_from(decode_varint(&mut rest).ok()?).ok()?;
+        let mut value = None;
+        if !rest.is_empty() {
+            rest = rest.strip_prefix(&[VALUE_KEY])?;
+            // A history would follow the value.
+            decode_varint(&mut rest).ok().filter(|length| *length == rest.len() as u64)?;
+            value = Some(Bytes::copy_from_slice(rest));
+        }
+        Some(Intent { sequence, value, ..self.intent.clone() })
+    }
+}
+
 /// Returns the transaction ID of a stored intent, without decoding the rest.
 pub(crate) fn owner(stored: &[u8]) -> Result<&[u8], EngineError> {
     /// Returns the contents of a message's first field, which must have tag 1 and a length.
@@ -186,6 +246,36 @@ pub(crate) fn scan_all<'s>(
     Box::new(rest.into_iter().flat_map(move |(from, to)| scan(snapshot, &from, &to, order)))
 }
 
+/// Like [`scan_all`] in ascending order, but passes over the intents of one transaction without
+/// decoding them. Returns the value with which `visit` breaks.
+pub(super) fn visit_foreign<T>(
+    snapshot: &RangeSnapshot,
+    ((start, end), dead): ((&[u8], &[u8]), &[(Bytes, Bytes)]),
+    own_id: &[u8],
+    mut visit: impl FnMut(&[u8], Intent) -> ControlFlow<T>,
+) -> Result<Option<T>, EngineError> {
+    let whole = vec![(Bytes::copy_from_slice(start), Bytes::copy_from_slice(end))];
+    let mut result = None;
+    for (start, end) in without(whole, dead) {
+        let mut each = |key: &[u8], stored: &[u8]| -> Result<ControlFlow<()>, EngineError> {
+            if owner(stored)? == own_id {
+                return Ok(ControlFlow::Continue(()));
+            }
+            let found = Intent::decode_stored(Bytes::copy_from_slice(stored))?;
+            Ok(visit(key, found).map_break(|value| result = Some(value)))
+        };
+        if !layout::is_key(&start, &end) {
+            snapshot.visit(Space::Lock, (&start, &end), false, &mut each)?;
+        } else if let Some(stored) = snapshot.get(Space::Lock, &start, &[])? {
+            let _ = each(&start, &stored)?;
+        }
+        if result.is_some() {
+            break;
+        }
+    }
+    Ok(result)
+}
+
 /// Writes an intent. `replaced` is the stored length of the intent that the key already has.
 pub fn put(batch: &mut WriteBatch, key: Bytes, intent: &Intent, replaced: Option<usize>) {
     let mut out = BytesMut::with_capacity(intent.stored_len());
@@ -205,6 +295,29 @@ pub fn remove(batch: &mut WriteBatch, key: Bytes, intent: &Intent) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_template_encodes_and_recognizes_exactly_the_intents_with_one_write() {
+        let ts = Timestamp::from_raw;
+        let txn = TxnMeta { id: "id".into(), anchor: "anchor".into(), ..TxnMeta::default() };
+        let stored = |intent: &Intent| {
+            let mut batch = WriteBatch::default();
+            put(&mut batch, Bytes::from_static(b"k"), intent, None);
+            batch.ops[0].value.clone().unwrap()
+        };
+        let template = Template::of(&Intent::new(&txn, ts(6), ts(5), 9, Some("other".into())));
+        for (sequence, value) in
+            [(2, None), (127, Some(&[][..])), (128, Some(&[7; 127][..])), (2, Some(&[7; 128][..]))]
+        {
+            let copy = value.map(Bytes::copy_from_slice);
+            let mut intent = Intent::new(&txn, ts(6), ts(5), sequence, copy);
+            assert_eq!(template.encode(sequence, value), stored(&intent));
+            assert_eq!(template.decode(&stored(&intent)).as_ref(), Some(&intent));
+            assert_eq!(template.decode(&stored(&Intent { local_ts: 4, ..intent.clone() })), None);
+            intent.add((1, None), 1);
+            assert_eq!(template.decode(&stored(&intent)), None, "it has a history");
+        }
+    }
 
     #[test]
     fn a_read_sees_the_newest_own_write_at_or_below_its_sequence() {

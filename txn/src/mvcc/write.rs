@@ -1,5 +1,7 @@
 //! Intent resolution and read refresh.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use kv::api::{RangeSnapshot, Repeated, WriteBatch};
 use kv::clock::Timestamp;
@@ -8,7 +10,7 @@ use kv::keys::Space;
 
 use super::finished::{Finished, Owners};
 use super::intent;
-use super::layout::{self, Order};
+use super::layout;
 use super::range_tombstone::RangeTombstones;
 use super::read::MAX_CONFLICTS;
 use super::version::Version;
@@ -115,26 +117,26 @@ fn refresh_intents(
     to: Timestamp,
 ) -> Result<Refreshed, EngineError> {
     let mut conflicts = Vec::new();
-    let whole = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-    for entry in intent::scan_all(snapshot, &whole, dead, Order::Ascending) {
-        let (key, found) = entry?;
-        if found.txn.id == txn_id {
-            continue;
-        }
+    let changed = intent::visit_foreign(snapshot, ((start, end), dead), txn_id, |key, found| {
         if let Some(finished) = owners.finished.get(&found.txn.id) {
             let version = finished.version_of(&found);
             if version.is_some_and(|version| from < version.ts && version.ts <= to) {
-                return Ok(Refreshed::Changed(key));
+                return ControlFlow::Break(Some(Bytes::copy_from_slice(key)));
             }
         } else if found.ts() <= to && !owners.is_pushed_above(&found, to) {
             // Its owner may still commit at or below `to`.
-            conflicts.push((key, found));
+            conflicts.push((Bytes::copy_from_slice(key), found));
             if conflicts.len() >= MAX_CONFLICTS {
-                break;
+                return ControlFlow::Break(None);
             }
         }
-    }
-    Ok(if conflicts.is_empty() { Refreshed::Unchanged } else { Refreshed::Intents(conflicts) })
+        ControlFlow::Continue(())
+    })?;
+    Ok(match changed.flatten() {
+        Some(key) => Refreshed::Changed(key),
+        None if conflicts.is_empty() => Refreshed::Unchanged,
+        None => Refreshed::Intents(conflicts),
+    })
 }
 
 #[cfg(test)]

@@ -334,13 +334,19 @@ impl State {
     }
 
     /// Patches the chunk that contains an operation's key. Returns false if there is none left.
-    fn patch(&mut self, op: &BatchOp) -> bool {
+    /// `rest` is the batch from this operation on.
+    fn patch(&mut self, op: &BatchOp, rest: &[BatchOp]) -> bool {
         let found = self.by_start.range_mut::<Bytes, _>(..=&op.key).next_back();
         let Some((start, entry)) = found.filter(|(_, entry)| op.key < entry.end) else {
             return false;
         };
         self.bytes -= entry.bytes();
-        let is_kept = entry.patch(op);
+        // A batch's intents ascend. If they would overflow the patches, it saves making any.
+        let is_intent = |op: &BatchOp| op.space == Space::Lock as u32 && op.value.is_some();
+        let last = rest.get(max_patches(entry.max_rows)).filter(|last| is_intent(last));
+        let overflows =
+            is_intent(op) && last.is_some_and(|it| op.key < it.key && it.key < entry.end);
+        let is_kept = !overflows && entry.patch(op);
         self.bytes += entry.bytes();
         if !is_kept {
             let start = start.clone();
@@ -573,17 +579,20 @@ impl ColumnCache {
     /// Patches the chunks that a latched batch writes to, before it is proposed (C2).
     pub(super) fn patch(&self, ops: &[BatchOp]) -> Unconfirmed {
         // Garbage collection removes only versions that no reader sees.
-        let is_write = |op: &&BatchOp| {
+        let is_write = |op: &BatchOp| {
             op.space == Space::Lock as u32 || op.space == Space::Data as u32 && op.value.is_some()
         };
         let mut keys = Vec::new();
-        for ops in ops.chunks(OPS_PER_LOCK) {
+        for first in (0..ops.len()).step_by(OPS_PER_LOCK) {
             let mut state = self.state();
             if state.by_start.is_empty() {
                 break;
             }
-            let patched = ops.iter().filter(is_write).filter(|op| state.patch(op));
-            keys.extend(patched.map(|op| op.key.clone()));
+            for (at, op) in ops.iter().enumerate().skip(first).take(OPS_PER_LOCK) {
+                if is_write(op) && state.patch(op, &ops[at..]) {
+                    keys.push(op.key.clone());
+                }
+            }
             state.evict_to(self.capacity);
         }
         Unconfirmed((!keys.is_empty()).then(|| (self.state.clone(), keys)))

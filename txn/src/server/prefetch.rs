@@ -18,6 +18,7 @@ use kv::api::RangeSnapshot;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 
+use crate::mvcc::intent::Template;
 use crate::mvcc::{Intent, Version, find_each};
 
 /// Fewer writes are looked up one by one.
@@ -70,8 +71,13 @@ impl Window {
             found[at].1 = Some(Version::decode(Bytes::copy_from_slice(stored))?);
             Ok(count(stored, BYTES))
         })?;
+        let mut last: Option<Template> = None;
         let examined = find_each(snapshot, Space::Lock, &keys[..examined], |at, stored| {
-            found[at].0 = Some(Intent::decode_stored(Bytes::copy_from_slice(stored))?);
+            found[at].0 = last.as_ref().and_then(|last| last.decode(stored));
+            if found[at].0.is_none() {
+                let intent = Intent::decode_stored(Bytes::copy_from_slice(stored))?;
+                last = Some(Template::of(found[at].0.insert(intent)));
+            }
             Ok(count(stored, 2 * BYTES))
         })?;
         let (start, end) = (keys[0].clone(), keys::successor(&keys[examined - 1]));

@@ -24,6 +24,7 @@ use crate::api::{
     ErrorKind, MAX_KEY_BYTES, MAX_ONE_PHASE_WRITES, MAX_VALUE_BYTES, PutRun, Response, RunWrite,
     TxnMeta,
 };
+use crate::mvcc::intent::Template;
 use crate::mvcc::{Intent, RangeTombstones, Version, find_each, intent};
 use crate::rows::RowsBuilder;
 use crate::server::evaluation::{Evaluation, Stop, error};
@@ -151,7 +152,9 @@ impl PutRun {
         let budget = POINTS_PER_WRITE * self.run.count as usize;
         let read = above(server.reads.bound_of_span(start, end, evaluation.write_ts, budget));
         let is_unread = read <= evaluation.write_ts || server.env.mutation(Mutant::RunUnderReads);
-        let mut fresh = Intent::new(txn, evaluation.write_ts, evaluation.written_by(), 0, None);
+        let clock = evaluation.written_by();
+        let template = |ts| Template::of(&Intent::new(txn, ts, clock, 0, None));
+        let mut fresh = template(evaluation.write_ts);
         let mut left = RowsBuilder::default();
         evaluation.batch.ops.reserve(self.run.count as usize);
         self.run.try_for_each(|_, write| {
@@ -175,19 +178,18 @@ impl PutRun {
                 // The intent replaces the replicated lock.
                 evaluation.remove_locks(std::slice::from_ref(&key), &txn.id, Timestamp::ZERO);
             }
-            let value = write.value.map(Bytes::copy_from_slice);
             if let Some(mut own) = stored.own {
                 let replaced = own.stored_len();
-                own.add((write.sequence, value), txn.keep);
+                own.add((write.sequence, write.value.map(Bytes::copy_from_slice)), txn.keep);
                 // The response to the first delivery may have been lost.
                 ts = ts.max(own.ts());
                 intent::put(&mut evaluation.batch, key, &own, Some(replaced));
             } else {
                 if fresh.ts() != ts {
-                    fresh = Intent::new(txn, ts, evaluation.written_by(), 0, None);
+                    fresh = template(ts);
                 }
-                (fresh.sequence, fresh.value) = (write.sequence, value);
-                intent::put(&mut evaluation.batch, key, &fresh, None);
+                let intent = fresh.encode(write.sequence, write.value);
+                evaluation.batch.put(Space::Lock, key, Bytes::new(), intent);
             }
             (evaluation.write_ts, evaluation.batch_ts) = (ts, evaluation.batch_ts.max(ts));
             evaluation.fits()

@@ -60,16 +60,22 @@ impl Command for Resolve {
             evaluation.effects.push(Effect::RollBack { id, keys, numbers });
             return Ok(Response::default());
         }
-        if self.is_run {
+        let mut is_unlocked = false;
+        if let (true, Some(first), Some(last)) = (self.is_run, self.keys.first(), self.keys.last())
+        {
             // The resolution cannot yield.
             evaluation.server.env.tasks.hand_over();
             evaluation.batch.prefer_runs();
+            evaluation.batch.ops.reserve(3 * self.keys.len());
+            // The keys get no holder until the run is applied, because that needs their latches.
+            is_unlocked = evaluation.server.locks.has_nothing(first, &successor(last));
         }
         let limit = if self.is_run { RUN_BYTES } else { RESOLVED_BYTES };
         let finished = Finished::of_resolution(self);
-        let resolved = evaluation.resolve(&self.txn_id, finished, &self.keys, limit)?;
+        let resolved =
+            evaluation.resolve(&self.txn_id, finished, (&self.keys, is_unlocked), limit)?;
         // Keys that did not fit still have intents, so their waiters stay blocked.
-        let keys = self.keys[..resolved].to_vec();
+        let keys = if is_unlocked { Vec::new() } else { self.keys[..resolved].to_vec() };
         evaluation.effects.push(Effect::Release { id: self.txn_id.clone(), keys });
         let resume = self.keys.get(resolved).cloned().unwrap_or_default();
         Ok(Response { resume, ..Response::default() })
@@ -78,23 +84,23 @@ impl Command for Resolve {
 
 impl Evaluation<'_> {
     /// Resolves latched keys until the command has `limit` bytes, and returns their number.
+    /// `is_unlocked` says that the lock table has none of them.
     fn resolve(
         &mut self,
         id: &Bytes,
         mut finished: Finished,
-        keys: &[Bytes],
+        (keys, is_unlocked): (&[Bytes], bool),
         limit: usize,
     ) -> Result<usize, Stop> {
         if self.server.env.mutation(Mutant::UndoneWritesCommitted) {
             finished.ignored.clear();
         }
         let mut resolved = keys.len();
-        let mut ahead = Window::default();
+        let (mut ahead, mut changes) = (Window::default(), WriteBatch::default());
         for (at, key) in keys.iter().enumerate() {
             if at % WINDOW_KEYS == 0 {
                 ahead = Window::over(&self.eval.snapshot, keys[at..].iter().take(WINDOW_KEYS))?;
             }
-            let mut changes = WriteBatch::default();
             if !mvcc::resolve(
                 &self.eval.snapshot,
                 &mut changes,
@@ -111,9 +117,11 @@ impl Evaluation<'_> {
                 resolved = at;
                 break;
             }
-            self.batch.append(changes);
+            self.batch.take_from(&mut changes);
             let commit_ts = finished.commit_ts.unwrap_or_default();
-            self.remove_locks(std::slice::from_ref(key), id, commit_ts);
+            if !is_unlocked {
+                self.remove_locks(std::slice::from_ref(key), id, commit_ts);
+            }
             if !finished.ignored.is_empty() {
                 // A rolled-back write may have replaced a lock, which must count as a read at the
                 // commit (L5 of `server::replicated`).
@@ -135,7 +143,7 @@ impl Evaluation<'_> {
         near: &[Bytes],
     ) -> Result<Response, Stop> {
         let finished = Finished::of_record(&record).expect("it was just finished");
-        let resolved = self.resolve(id, finished, near, RESOLVED_BYTES)?;
+        let resolved = self.resolve(id, finished, (near, false), RESOLVED_BYTES)?;
         let mut keys = std::mem::take(&mut record.keys);
         if !record.spans.is_empty() {
             // A record with spans may not list these keys.
