@@ -214,6 +214,13 @@ impl ChangeLog {
         }
     }
 
+    /// Takes back counted updates that the statement will repeat.
+    pub(crate) fn uncount_updates(&self, table: TableId, rows: u64) {
+        let mut inner = self.inner();
+        let access = inner.access(AccessKey { table, index: 0 });
+        access.updated = access.updated.saturating_sub(rows);
+    }
+
     /// Counts executions of a scan, and the rows that it read.
     pub(crate) fn count_reads(&self, scan: &node::Scan, scans: usize, rows: usize) {
         let mut inner = self.inner();

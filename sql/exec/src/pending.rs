@@ -280,6 +280,16 @@ impl Pending {
         std::mem::take(&mut self.entries)
     }
 
+    /// Hides the writes that the transaction receives from now on from the statement's reads, and
+    /// lets a failure undo them.
+    pub(crate) fn hide_flushes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if self.through.is_none() {
+            self.through = Some(txn.savepoint().or_sql()?);
+            txn.pin();
+        }
+        Ok(())
+    }
+
     /// Flushes the writes to their ranges if the buffer is too large. They remain invisible to the
     /// statement's reads.
     pub(crate) async fn write_through(&mut self, pool: &Pool, txn: &mut Txn) -> SqlResult<()> {
@@ -289,10 +299,7 @@ impl Pending {
         if self.entries.len() <= keys && self.bytes <= bytes && !is_large {
             return Ok(());
         }
-        if self.through.is_none() {
-            self.through = Some(txn.savepoint().or_sql()?);
-            txn.pin();
-        }
+        self.hide_flushes(txn)?;
         let entries = self.take_entries();
         if self.own.is_some() {
             self.note_own(entries.keys().cloned().collect::<Vec<_>>())?;
@@ -301,9 +308,9 @@ impl Pending {
     }
 
     /// Sorts further writes to the writer's indexes until [`Pending::send_deferred`]. Nothing finds
-    /// them meanwhile, not even [`Pending::known`]. Call it right after a flush.
+    /// them meanwhile, not even [`Pending::known`]. Call it while no write is buffered.
     pub(crate) fn defer(&mut self, writer: SortedWriter) {
-        self.deferred = Some(Box::new((writer.after_flush(), 0)));
+        self.deferred = Some(Box::new((writer, 0)));
     }
 
     /// Keeps the deferred writes within the statement's memory.

@@ -43,6 +43,8 @@ const SCRIPTS: &[&str] = &[
      from generate_series(1, 98) g; update t set d = d + 1; update t set d = d - 1 where a > 9; commit",
     "begin isolation level repeatable read; copy; savepoint s; delete from t where d < 9; rollback to s; commit",
     "update t set a = a + 2; update t set b = b - 2; update t set a = 7; update t set d = 1 / (a - 100)",
+    "update t set d = d + 30 where d > 3; update t set c = (c + 1) % 3; update t set c = c + 1; \
+     update t set d = null where a > 50; update t set c = nullif(a, 100) % 3",
     "create function n(int) returns bigint language sql as 'select count(*) from t where d = $1'; \
      update t set d = case when a > 100 then n(77) else 77 end",
 ];
@@ -147,5 +149,42 @@ async fn a_load_fails_on_a_key_that_another_transaction_commits_first() {
         ok(&mut two, "insert into t values (51, 5, 0, 0)").await;
         let error = step(&mut one, "copy").await.unwrap_err();
         assert_eq!(error.detail.as_deref(), Some("Key (a)=(51) already exists."), "{level}");
+    }
+}
+
+/// The rows outnumber a batch, and the scan of the index would meet their new entries.
+#[tokio::test(start_paused = true)]
+async fn a_large_update_changes_each_row_once() {
+    let cluster = LocalCluster::new();
+    let mut one = eager(&cluster, 500).await;
+    ok(&mut one, "create table t (a int primary key, b int, c int); create index on t (b)").await;
+    ok(&mut one, "insert into t select g, g, 0 from generate_series(1, 2500) g").await;
+    ok(&mut one, "set enable_seqscan = off; set debug_force_spill = on").await;
+    ok(&mut one, "update t set b = b + 10000, c = c + 1 where b > 0").await;
+    let sums = "select sum(b - a) + sum(c) from t where b > 0";
+    assert_eq!(first(&mut one, sums).await, (2_500 * 10_001).to_string());
+    let counted = "select n_tup_upd from pg_stat_user_tables where relname = 't'";
+    assert_eq!(first(&mut one, counted).await, "2500");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_update_locks_one_batch_and_loses_no_other_update() {
+    for level in ["read committed", "repeatable read", "serializable"] {
+        let cluster = LocalCluster::new();
+        let (mut one, mut two) = (eager(&cluster, 50_000).await, session(&engine(&cluster)));
+        ok(&mut one, "create table t (a int primary key, n int)").await;
+        ok(&mut one, "insert into t select g, 0 from generate_series(1, 3000) g").await;
+        ok(&mut one, &format!("set default_transaction_isolation = '{level}'")).await;
+        ok(&mut two, "begin; update t set n = n + 100 where a = 2900").await;
+        let other = async {
+            pause(500).await;
+            let span = sql::row::prefix_span(&[sql::row::DATA_PREFIX]);
+            let locks = db(&cluster).locks((span.start, span.end)).await.unwrap();
+            ok(&mut two, "commit").await;
+            locks.len()
+        };
+        let (_, locks) = tokio::join!(ok(&mut one, "update t set n = n + 1"), other);
+        assert!(locks < 2_500, "{level}: {locks} locks");
+        assert_eq!(first(&mut one, "select sum(n) from t").await, "3100", "{level}");
     }
 }

@@ -134,6 +134,9 @@ impl Scenario {
                         link.run(text, &[]).await?;
                     }
                 }
+            }
+            // Outside a block, this takes no locks, and only its commit can notice a small update.
+            if in_block || self.rng.percent(50) {
                 link.run(&update(0), &[]).await?;
             }
             let text = match change {

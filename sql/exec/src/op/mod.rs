@@ -15,7 +15,7 @@ mod aggregate;
 mod append;
 mod apply;
 mod arguments;
-mod bulk_delete;
+mod bulk_change;
 mod cte_scan;
 mod distinct;
 mod filter;

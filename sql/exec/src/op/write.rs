@@ -2,10 +2,11 @@
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{Node, node};
-use sql_values::error::SqlResult;
+use sql_rows::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
 
-use super::{Input, bulk_delete};
+use super::{Input, bulk_change};
 use crate::batch::Batch;
 use crate::bulk::{Load, SortedWriter};
 use crate::context::Run;
@@ -14,6 +15,8 @@ use crate::write::{WriteResult, input_of, try_delete_range};
 /// Row and byte limits of a write batch. The last row may exceed the byte limit.
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
+/// An UPDATE without locks validates its reads whenever its rows have grown by this factor.
+const VALIDATION_FACTOR: u64 = 8;
 
 /// A running write. It consumes all input before it returns the first row.
 pub(crate) struct Write {
@@ -46,7 +49,7 @@ impl Write {
             let most = if singly { 1 } else { batch_rows(node) };
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
-                // These read at the transaction's timestamp, and cannot hide their deletions.
+                // These read at the transaction's timestamp, and cannot hide their writes from a cursor.
                 may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
                     if try_delete_range(run, node, &mut written).await? {
@@ -54,9 +57,17 @@ impl Write {
                     }
                     if more
                         && let Some(count) =
-                            Box::pin(bulk_delete::try_delete(node, written.affected, run)).await?
+                            Box::pin(bulk_change::try_delete(node, written.affected, run)).await?
                     {
                         written.affected = count;
+                        break;
+                    }
+                    if let Some(update) = bulk_change::unlocked_update(node, run) {
+                        run.ctx.changes.uncount_updates(update.table.id, written.affected);
+                        let relied = run.txn.rely(true);
+                        let count = Box::pin(update_again(update, run)).await;
+                        run.txn.rely(relied);
+                        written.affected = count?;
                         break;
                     }
                     may_erase = false;
@@ -120,6 +131,33 @@ impl Write {
     }
 }
 
+/// Discards the buffered writes, runs a [`bulk_change::unlocked_update`], and returns its row count.
+async fn update_again(update: node::Update, run: &mut Run<'_>) -> SqlResult<u64> {
+    let ordered = update.table.indexes.iter().filter(|index| index.is_ordered());
+    let indexes = ordered.map(|index| (index, false));
+    let writer = SortedWriter::new(&update.table, indexes, &run.shared.pool);
+    run.shared.pending.drop_entries();
+    run.shared.pending.hide_flushes(run.txn)?;
+    run.shared.pending.defer(writer);
+    let node = &Node::Update(update);
+    let (mut write, mut written) = (Write::open(node), WriteResult::new(run));
+    let mut validated = run.txn.erases_from() as u64;
+    while write.write_batch(node, batch_rows(node), &mut written, run).await? {
+        // On a busy table, the attempt should fail long before its commit.
+        if written.affected >= VALIDATION_FACTOR * validated {
+            validated = written.affected;
+            if !run.txn.try_catch_up().await.or_sql()? {
+                let text = "could not serialize access due to concurrent update";
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            }
+        }
+        let shared = &mut *run.shared;
+        shared.pending.write_through(&shared.pool, run.txn).await?;
+        shared.pending.limit_deferred(run.txn, run.ctx.eval.interrupt).await?;
+    }
+    Ok(written.affected)
+}
+
 /// Lets a statement that has flushed its writes sort the further entries of secondary indexes. Each
 /// flush would otherwise scatter them over the whole index.
 fn defer_indexes(node: &Node, run: &mut Run<'_>) {
@@ -140,7 +178,7 @@ fn defer_indexes(node: &Node, run: &mut Run<'_>) {
         index.is_ordered() && !index.is_exclusion() && !is_checked && !table.holds_rows(index)
     };
     let indexes = table.indexes.iter().filter(is_unread).map(|index| (index, false));
-    run.shared.pending.defer(SortedWriter::new(table, indexes, &run.shared.pool));
+    run.shared.pending.defer(SortedWriter::new(table, indexes, &run.shared.pool).after_flush());
 }
 
 /// Returns the rows of a batch. A row may have thousands of entries in an inverted index, and the

@@ -1,15 +1,18 @@
-//! Deletes many rows of one table without locking them first.
+//! Updates or deletes many rows of one table without locking them first.
 //!
-//! A DELETE starts row by row. Once it has proved large, it starts over with a plain scan that
-//! decodes only the columns of the filter and the keys, and sends the deletions as sorted runs.
+//! The statement starts row by row. Once it has proved large, it starts over with a plain scan, and
+//! sends its writes as sorted runs. A DELETE decodes only the columns of the filter and the keys.
 //!
 //! - K1. This applies only to a retryable single-statement transaction. The commit validates the
 //!   scan at every isolation level. After a conflict, the statement is retried with locks.
 //! - K2. The filter reads only its own row, and the scan has passed every deleted row. The
-//!   deletions therefore need not be hidden from the statement.
+//!   deletions therefore need not be hidden from the statement. Updates are hidden, because the
+//!   scan may meet their new index entries.
+//! - K3. An update changes no unique key. It therefore reads no key of an index, and need not wait
+//!   for FOR KEY SHARE.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, Node, node};
+use sql_plan::{Expr, LockStrength, Node, node};
 use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -22,6 +25,52 @@ use crate::store;
 /// Rows and search index entries between two checks of the memory.
 const CHECKED_KEYS: usize = 1_000;
 
+/// Returns whether the node's expressions depend only on their row, and have no effects.
+fn is_pure(node: &Node) -> bool {
+    let mut is_pure = true;
+    node.exprs(&mut |expr| is_pure &= !expr.waits() && !expr.is_volatile());
+    is_pure
+}
+
+/// Returns a statement's input if it is a scan that may start over without locks (K1).
+fn repeatable_scan<'n>(
+    table: &TableDescriptor,
+    input: &'n Node,
+    run: &Run<'_>,
+) -> Option<&'n node::Scan> {
+    let Node::Scan(scan @ node::Scan { limit: None, .. }) = input else { return None };
+    let is_alone = run.ctx.may_repeat
+        && !run.shared.has_ctes
+        && run.shared.profile.is_none()
+        && !run.shared.pending.has_written_through();
+    let is_plain =
+        table.triggers.is_empty() && table.building.is_empty() && table.layout.transition.is_none();
+    (is_alone && is_plain && is_pure(input)).then_some(scan)
+}
+
+/// Returns the UPDATE with a plain scan, if it may start over with that.
+pub(super) fn unlocked_update(node: &Node, run: &Run<'_>) -> Option<node::Update> {
+    let Node::Update(update @ node::Update { leaves: None, returning: None, .. }) = node else {
+        return None;
+    };
+    let node::Update { table, input, assignments, rules, .. } = update;
+    let scan = repeatable_scan(table, input, run)?;
+    let is_set = |id: ColumnId| {
+        let mut set = assignments.iter().chain(&rules.generated);
+        set.any(|(at, _)| table.position(id) == Some(*at))
+    };
+    let is_checked = |index: &&IndexDescriptor| {
+        index.unique || index.is_checked_late() || index.is_exclusion() || table.holds_rows(index)
+    };
+    let mut keys = table.indexes.iter().filter(is_checked).flat_map(|index| &index.key);
+    let keeps_keys = !keys.any(|(id, _)| is_set(*id))
+        && scan.lock.is_some_and(|lock| lock.strength == LockStrength::NoKeyUpdate);
+    (keeps_keys && is_pure(node)).then(|| {
+        let input = Node::Scan(node::Scan { lock: None, looks: None, ..scan.clone() });
+        node::Update { input: Box::new(input), ..update.clone() }
+    })
+}
+
 /// Runs the whole DELETE and returns its row count, or returns `None` without effect. `deleted` is
 /// the number of rows whose deletions are buffered.
 pub(super) async fn try_delete(
@@ -33,19 +82,8 @@ pub(super) async fn try_delete(
     else {
         return Ok(None);
     };
-    let Node::Scan(scan @ node::Scan { limit: None, .. }) = &**input else { return Ok(None) };
-    let is_alone = run.ctx.may_repeat
-        && !run.shared.has_ctes
-        && run.shared.profile.is_none()
-        && !run.shared.pending.has_written_through();
-    let is_plain = table.references.is_empty()
-        && table.triggers.is_empty()
-        && table.building.is_empty()
-        && table.layout.transition.is_none()
-        && scan.filter.as_ref().is_none_or(|filter| !filter.waits() && !filter.is_volatile());
-    if !is_alone || !is_plain {
-        return Ok(None);
-    }
+    let scan = repeatable_scan(table, input, run).filter(|_| table.references.is_empty());
+    let Some(scan) = scan else { return Ok(None) };
     run.shared.pending.drop_entries();
     let relied = run.txn.rely(true);
     let count = delete_all(table, narrowed(scan), run).await;
