@@ -15,6 +15,7 @@ use kv::ids::RangeId;
 
 use crate::api::{BatchRequest, RequestKind};
 use crate::concurrency::{LatchSpan, Latches};
+use crate::sync::Mutex;
 
 /// A batch that writes this many bytes is a bulk write.
 const BULK_BYTES: usize = 64 << 10;
@@ -69,13 +70,31 @@ pub(super) async fn wait_for_compactions(ranges: &dyn Ranges, clock: &Clock) {
     }
 }
 
-/// Delays the answer to an ingestion until its latches are released. An answer at the commit would
-/// let the gateway queue runs faster than the engine applies them.
-pub(super) async fn wait_until_applied(latches: &Latches, clock: &Clock, batch: &BatchRequest) {
-    if let Some(run) = run_of(batch) {
-        let (start, end) = (run.start.clone(), kv::keys::successor(&run.start));
-        let released = latches.acquire(vec![LatchSpan { start, end, write: false }]);
-        Box::pin(clock.timeout(DELAY_MAX, released)).await;
+/// The first key of the run of intents that this node has answered last.
+#[derive(Default)]
+pub(super) struct LastRun(Mutex<Option<Bytes>>);
+
+impl LastRun {
+    /// Delays the answer to a run until the engine has caught up. An answer at the commit would let
+    /// the gateway queue runs faster than the engine applies them.
+    pub(super) async fn await_engine(
+        &self,
+        latches: &Latches,
+        clock: &Clock,
+        batch: &BatchRequest,
+    ) {
+        let Some(run) = run_of(batch) else { return };
+        let mut awaited = Some(Bytes::copy_from_slice(&run.start));
+        // A transaction sends no more intents until it has this answer. It therefore waits only
+        // for the previous run, and the next one is evaluated while the engine applies this one.
+        if matches!(batch.requests[0].kind, Some(RequestKind::PutRun(_))) {
+            std::mem::swap(&mut awaited, &mut *self.0.lock().expect("lock poisoned"));
+        }
+        if let Some(start) = awaited {
+            let end = kv::keys::successor(&start);
+            let released = latches.acquire(vec![LatchSpan { start, end, write: false }]);
+            Box::pin(clock.timeout(DELAY_MAX, released)).await;
+        }
     }
 }
 

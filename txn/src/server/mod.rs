@@ -171,6 +171,7 @@ struct ServerState {
     /// See [`CacheConfig::run_keys`].
     run_keys: usize,
     newest: NewestVersions,
+    last_run: backpressure::LastRun,
     recent: RecentWrites,
     markers: Markers,
     quarantine: Quarantine,
@@ -244,6 +245,7 @@ impl Server {
             dead_min: memory.dead_keys,
             run_keys: memory.run_keys,
             newest: NewestVersions::default(),
+            last_run: backpressure::LastRun::default(),
             recent,
             markers: Markers::new(),
             quarantine: Quarantine::default(),
@@ -310,7 +312,7 @@ impl RangeService<BatchProtocol> for Server {
                 false => inner.run(range, &request).await?,
             };
             scan_load::note(&*inner.ranges, range, &response);
-            backpressure::wait_until_applied(&inner.latches, &inner.env.clock, &request).await;
+            inner.last_run.await_engine(&inner.latches, &inner.env.clock, &request).await;
             Ok(response)
         }
         .boxed()
