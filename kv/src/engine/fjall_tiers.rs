@@ -2,9 +2,9 @@
 //!
 //! lsm-tree flushes the memtable before each ingestion, and its strategies compact level 0 only as
 //! a whole. Such a compaction spans nearly all keys, so it would rewrite all of level 1. A load's
-//! tables are therefore merged into an empty level above it. The *tiers* are the highest levels
-//! that together fit into [`L1_BYTES`]. They are folded into one when they are full, or when
-//! other writes next fill level 0. Those include replica snapshots, which arrive one by one and
+//! tables are therefore merged into an empty level above it. The *tiers* are level 1 and the levels
+//! above it, as far as they fit into [`TIERS_BYTES`]. They are folded into one when they are full, or
+//! when other writes next fill level 0. Those include replica snapshots, which arrive one by one and
 //! would leave no empty level for the next load.
 //!
 //! - T1. A step merges two whole levels that have no table between them, while no other compaction
@@ -23,6 +23,11 @@ use lsm_tree::compaction::PullDown;
 
 /// The size of level 1. Each further level is ten times as large.
 pub(super) const L1_BYTES: u64 = 64 << 20;
+/// The most bytes of all tiers. Level 0 cannot be compacted while they are folded.
+const TIERS_BYTES: u64 = 4 * L1_BYTES;
+/// After a fold, level 1 must shrink to this size before it gets a tier. Otherwise a few tables
+/// would fill the tiers again.
+const BASE_BYTES_MAX: u64 = L1_BYTES / 2 * 3;
 /// Includes the level of the older data. Each tier adds a seek to a scan.
 const TIERS_MAX: usize = 4;
 
@@ -56,9 +61,14 @@ impl Shape {
 
     /// Returns the number of tiers and their total size.
     fn tiers(&self) -> (usize, u64) {
+        // The leveled strategy adds a level whenever the last one has grown tenfold. It takes the
+        // highest one for level 1, so that number of levels tells which are in excess.
+        let last = self.levels.last().map_or(0, |(_, bytes)| *bytes);
+        let sizes = std::iter::successors(Some(L1_BYTES), |bytes| bytes.checked_mul(10));
+        let below = sizes.take_while(|bytes| *bytes < last).count();
         let (mut count, mut total) = (0, 0_u64);
-        for (_, bytes) in &self.levels {
-            if total + bytes > L1_BYTES {
+        for (_, bytes) in self.levels.iter().take(self.levels.len().saturating_sub(below)) {
+            if total + bytes > TIERS_BYTES {
                 break;
             }
             (count, total) = (count + 1, total + bytes);
@@ -66,11 +76,17 @@ impl Shape {
         (count, total)
     }
 
+    /// Returns whether the tiers can take level 0.
+    fn has_room(&self) -> bool {
+        let (count, bytes) = self.tiers();
+        (count > 1 || count == 1 && bytes <= BASE_BYTES_MAX) && bytes + self.l0_bytes <= TIERS_BYTES
+    }
+
     /// Returns the empty level for a new tier, if there is room for one and it would save work.
     fn next_tier(&self) -> Option<u8> {
         let ((count, bytes), (top, _)) = (self.tiers(), *self.levels.first()?);
-        let has_room = (1..TIERS_MAX).contains(&count) && bytes + self.l0_bytes <= L1_BYTES;
-        (has_room && top > 1 && bytes >= 2 * self.loaded_bytes).then(|| top - 1)
+        let is_free = count < TIERS_MAX && top > 1;
+        (is_free && self.has_room() && bytes >= 2 * self.loaded_bytes).then(|| top - 1)
     }
 
     /// Estimates the older data that the next compaction of a load rewrites.
@@ -85,12 +101,14 @@ impl Shape {
         if self.l0_tables < usize::from(due_tables) {
             return None;
         }
-        let (count, bytes) = self.tiers();
-        if self.loaded_bytes > 0 && bytes + self.l0_bytes <= L1_BYTES {
-            return self.next_tier().map(|level| PullDown(0, level));
-        }
         // Tiers that stayed would keep tombstones from reaching the last level, which drops them.
-        (count > 1).then(|| PullDown(self.levels[0].0, self.levels[1].0))
+        let fold = (self.tiers().0 > 1).then(|| PullDown(self.levels[0].0, self.levels[1].0));
+        if self.loaded_bytes == 0 || !self.has_room() {
+            return fold;
+        }
+        // Without a free level, the top tier grows until it is as large as the next one.
+        let is_due = |_: &PullDown| self.levels[0].1 >= self.levels[1].1.max(2 * self.loaded_bytes);
+        self.next_tier().map(|level| PullDown(0, level)).or(fold.filter(is_due))
     }
 }
 
@@ -166,13 +184,40 @@ mod tests {
         assert_eq!(step(true, 3, &[(6, 20)]), Some((0, 5)));
         assert_eq!(step(true, 3, &[(4, 3), (5, 20), (6, 500)]), Some((0, 3)));
         assert_eq!(step(false, 3, &[(4, 3), (5, 20), (6, 500)]), Some((4, 5)));
-        assert_eq!(step(true, 30, &[(4, 20), (6, 20)]), Some((4, 6)));
+        assert_eq!(step(true, 3, &[(5, 63), (6, 500)]), Some((0, 4)));
+        assert_eq!(step(true, 10, &[(4, 90), (5, 60), (6, 500)]), Some((0, 3)));
+        assert_eq!(step(true, 10, &[(2, 30), (3, 30), (4, 60), (5, 60), (6, 500)]), Some((2, 3)));
+        assert_eq!(step(true, 30, &[(4, 180), (5, 60), (6, 500)]), Some((4, 5)));
+        assert_eq!(step(false, 3, &[(4, 60), (5, 60), (6, 500)]), Some((4, 5)));
         // The leveled strategy handles all other cases.
         assert_eq!(step(true, 3, &[]), None);
         assert_eq!(step(true, 3, &[(6, 5)]), None);
+        assert_eq!(step(true, 3, &[(6, 100)]), None);
+        assert_eq!(step(true, 30, &[(4, 20), (6, 20)]), None);
         assert_eq!(step(true, 3, &[(1, 20), (2, 500)]), None);
         assert_eq!(step(true, 3, &[(3, 3), (4, 3), (5, 3), (6, 20)]), None);
-        assert_eq!(step(true, 3, &[(5, 63), (6, 500)]), None);
+        assert_eq!(step(true, 3, &[(5, 200), (6, 500)]), None);
         assert_eq!(step(false, 3, &[(5, 20), (6, 500)]), None);
+        assert_eq!(step(false, 3, &[(4, 60), (5, 100), (6, 900)]), None);
+    }
+
+    /// Follows the steps, and merges level 0 into the top level where there is none.
+    #[test]
+    fn a_load_beside_a_full_level_1_is_rewritten_less_than_three_times() {
+        const BATCH: u64 = 10 << 20;
+        let (mut levels, mut written) = (vec![(5, 60 << 20), (6, 500 << 20)], 0);
+        let mut batches = 0;
+        while batches < 12 {
+            let (l0_bytes, loaded_bytes) = (BATCH, BATCH);
+            let shape = Shape { l0_tables: 4, l0_bytes, loaded_bytes, levels: levels.clone() };
+            let (from, to) = shape.step(4).map_or((0, levels[0].0), |step| (step.0, step.1));
+            let moved = if from == 0 { BATCH } else { levels.remove(0).1 };
+            if levels[0].0 != to {
+                levels.insert(0, (to, 0));
+            }
+            levels[0].1 += moved;
+            (written, batches) = (written + levels[0].1, batches + u64::from(from == 0));
+        }
+        assert!(written < 3 * batches * BATCH, "{written} bytes: {levels:?}");
     }
 }

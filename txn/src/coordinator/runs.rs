@@ -19,7 +19,7 @@ use crate::api::{BatchRequest, MAX_ONE_PHASE_WRITES, Put, PutRun, RequestKind};
 use crate::rows::Rows;
 
 /// The most bytes of the intents of a batch. The rest of a command is for earlier writes of its keys.
-const BATCH_BYTES: usize = 13 << 20;
+const BATCH_BYTES: usize = 14 << 20;
 /// An intent's size in a command, apart from its key, its value and the anchor.
 const INTENT_BYTES: usize = 96;
 /// The most runs in a batch.
