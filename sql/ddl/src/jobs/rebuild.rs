@@ -453,7 +453,9 @@ fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedR
             if sender.unbounded_send((page, pages.clone())).is_err() || is_last {
                 return;
             }
-            env.pace().await;
+            // A yield would let the caller take turns with this task on one thread.
+            env.tasks.hand_over();
+            env.throttle().await;
         }
     };
     engine.env.tasks.spawn("index scan", Box::pin(read));
