@@ -407,6 +407,24 @@ impl DerefMut for Portals {
 }
 
 impl Portals {
+    /// Finds the unnamed portal, which sorts first, without a comparison. A statement looks for it
+    /// many times, and glibc's `memcmp` is slow on the dangling pointer of an empty string.
+    pub(super) fn get(&self, name: &str) -> Option<&Portal> {
+        let found = match name.is_empty() {
+            true => self.0.first_key_value().filter(|it| it.0.is_empty()).map(|it| it.1),
+            false => self.0.get(name),
+        };
+        found.map(|portal| &**portal)
+    }
+
+    /// Like [`Portals::get`].
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Box<Portal>> {
+        match name.is_empty() {
+            true => self.0.first_entry().filter(|it| it.key().is_empty()).map(|it| it.into_mut()),
+            false => self.0.get_mut(name),
+        }
+    }
+
     /// Takes a portal to work with. If it is not put back it is broken (S1).
     pub(super) fn take(&mut self, name: &str) -> SqlResult<Box<Portal>> {
         let portal = self.get_mut(name).ok_or_else(|| unknown_cursor(name))?;

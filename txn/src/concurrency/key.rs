@@ -15,7 +15,7 @@ const HEAD: usize = 16;
 const MIX: [u64; 2] = [0x9e37_79b9_7f4a_7c15, 0x6a09_e667_f3bc_c909];
 
 /// A key, ordered as its bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub(super) struct Key {
     /// The first bytes, zero-padded. Preserves byte order except for trailing zeros.
     head: [u64; 2],
@@ -62,10 +62,21 @@ impl Key {
     }
 }
 
+impl PartialEq for Key {
+    fn eq(&self, other: &Self) -> bool {
+        // glibc's `memcmp` is slow on the dangling pointer of an empty `rest`.
+        (self.head, self.len) == (other.head, other.len)
+            && (self.rest.is_empty() || self.rest == other.rest)
+    }
+}
+
 impl Ord for Key {
     fn cmp(&self, other: &Self) -> Ordering {
         // With equal heads, the shorter key is a prefix of the other.
-        (self.head, self.len).cmp(&(other.head, other.len)).then_with(|| self.rest.cmp(&other.rest))
+        match (self.head, self.len).cmp(&(other.head, other.len)) {
+            Ordering::Equal if !self.rest.is_empty() => self.rest.cmp(&other.rest),
+            order => order,
+        }
     }
 }
 

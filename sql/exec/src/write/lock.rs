@@ -34,7 +34,11 @@ impl Run<'_> {
             return self.txn.get_many(keys).await.or_sql();
         }
         if !self.shared.pending.has_written_through() {
-            return self.txn.get_many_for_update(keys).await.or_sql();
+            let values = match keys {
+                [key] => self.txn.get_for_update(key.clone()).await.map(|value| vec![value]),
+                keys => self.txn.get_many_for_update(keys).await,
+            };
+            return values.or_sql();
         }
         let newest = self.txn.get_many_newest_for_update(keys).await;
         let (values, written) = newest.or_sql()?;
