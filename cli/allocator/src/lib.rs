@@ -4,7 +4,8 @@
 //! aggregate would thus occupy up to three times the memory that `--sql-memory` counts. The system
 //! allocator remaps a large buffer to grow it, and unmaps it when it is freed.
 //!
-//! This is a separate crate because all others forbid unsafe code.
+//! This is a separate crate because all others forbid unsafe code. For the same reason, it also asks
+//! for huge pages for the program's code.
 
 pub mod counting;
 #[cfg(target_os = "linux")]
