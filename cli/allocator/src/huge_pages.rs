@@ -3,8 +3,6 @@
 //! A short statement runs about a thousand functions once each, so misses of the TLB take a sixth of
 //! its time. The pages stay those of the file's cache: processes share them, and Linux may evict them.
 
-#![expect(clippy::disallowed_methods, reason = "it asks the real kernel")]
-
 use std::ffi::{c_int, c_void};
 use std::fs;
 use std::ops::Range;
