@@ -108,7 +108,7 @@ async fn serve(
     if !cfg!(debug_assertions) {
         tokio::task::spawn_blocking(|| {
             let bytes = allocator::huge_pages::map_program();
-            tracing::debug!(bytes, "mapped the program with huge pages");
+            tracing::debug!(bytes, "mapped the hot code with huge pages");
         });
     }
     options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
