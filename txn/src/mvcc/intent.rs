@@ -250,7 +250,8 @@ pub(crate) fn scan_all<'s>(
 /// decoding them. Returns the value with which `visit` breaks.
 pub(super) fn visit_foreign<T>(
     snapshot: &RangeSnapshot,
-    ((start, end), dead): ((&[u8], &[u8]), &[(Bytes, Bytes)]),
+    (start, end): (&[u8], &[u8]),
+    dead: &[(Bytes, Bytes)],
     own_id: &[u8],
     mut visit: impl FnMut(&[u8], Intent) -> ControlFlow<T>,
 ) -> Result<Option<T>, EngineError> {

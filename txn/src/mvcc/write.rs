@@ -117,7 +117,7 @@ fn refresh_intents(
     to: Timestamp,
 ) -> Result<Refreshed, EngineError> {
     let mut conflicts = Vec::new();
-    let changed = intent::visit_foreign(snapshot, ((start, end), dead), txn_id, |key, found| {
+    let changed = intent::visit_foreign(snapshot, (start, end), dead, txn_id, |key, found| {
         if let Some(finished) = owners.finished.get(&found.txn.id) {
             let version = finished.version_of(&found);
             if version.is_some_and(|version| from < version.ts && version.ts <= to) {
