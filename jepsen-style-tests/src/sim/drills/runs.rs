@@ -31,7 +31,7 @@ async fn owner(
     (written, resume): (oneshot::Sender<()>, oneshot::Receiver<()>),
 ) -> Result<Timestamp, TxnError> {
     let mut txn = node.db().begin(TxnOptions::default());
-    txn.write_through([(shared(), Some("owner".into()))]).await?;
+    txn.write_through([(shared(), Some(Bytes::from("owner")))]).await?;
     // Either fails only if the drill has ended.
     let _ = written.send(());
     let _ = resume.await;
@@ -45,7 +45,7 @@ async fn runner(node: Node) -> Result<Timestamp, TxnError> {
     let db = Db::new(node.env().clone(), Arc::new(node.router().clone()), config);
     let mut txn = db.begin(TxnOptions::default());
     let keys = [key(RIGHT, "run1"), shared(), key(RIGHT, "run3")];
-    txn.write_sorted(keys.map(|key| (key, Some("runner".into()))).to_vec()).await?;
+    txn.write_sorted(keys.map(|key| (key, Some(Bytes::from("runner")))).to_vec()).await?;
     txn.commit().await
 }
 
@@ -69,7 +69,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
     });
     let value = read.await??;
     ensure!(
-        first < second && value == Some("runner".into()),
+        first < second && value == Some(Bytes::from("runner")),
         "I2 of command::put_run: a run committed at {second} over an intent that committed at \
          {first}, and left {value:?}"
     );
