@@ -272,6 +272,7 @@ fn answered(
             releases(model, txn_id(&it.txn_id), &[], false);
             let fate = Fate::Committed(it.commit_ts);
             decide(model, txn_id(&it.txn_id), fate, "H1 of server::handoff")?;
+            model.txn(txn_id(&it.txn_id)).handed_off_at = Some(it.commit_ts);
             model.reach(batch.node, Path::StagedHandedOff);
         }
         RequestKind::PushTxn(push) => pushed(model, batch, push, response)?,
@@ -362,6 +363,17 @@ fn check_rows(
             let may_be_visible =
                 owner.is_commit_evaluated && surviving(intent, &owner.ignored).is_some();
             if intent.txn.id == reader.id || may_be_visible {
+                continue;
+            }
+            if owner.handed_off_at.is_some_and(|committed| committed <= ts)
+                && let Some(value) = surviving(intent, &[])
+            {
+                require!(
+                    found == value.as_deref().map(fingerprint),
+                    "H2 of server::handoff",
+                    "a read of {} missed a commit that was handed off",
+                    key.escape_ascii()
+                );
                 continue;
             }
             if intent.txn.write_ts <= ts && !owner.is_commit_evaluated {
