@@ -254,7 +254,9 @@ fn a_snapshot_and_its_stream_equal_the_tables_unless_a_mutant_omits_a_load() {
         run_seed(&SeedOptions { seed: 1, mutant, parts, ..Default::default() }).violations.concat()
     };
     assert_eq!(violations(None), "");
-    assert!(violations(Some(Mutant::LoadNotDecoded)).contains("differ from the tables"));
+    // A later change of a loaded row reveals the omission before the final comparison does.
+    let found = violations(Some(Mutant::LoadNotDecoded));
+    assert!(found.contains("differ from the tables") || found.contains("has no row"), "{found}");
 }
 
 /// The history checkers find mutants of different kinds without the observer. `sim --mutants` tests
