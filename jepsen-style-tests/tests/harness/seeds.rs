@@ -188,10 +188,14 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
         (Mutant::RowCallSentAgain, "M3 of coordinator::commit"),
         (Mutant::HandoffReadsStale, "H2 of server::handoff"),
         (Mutant::HandoffDropsWrite, "C1 of coordinator::cleanup"),
+        (Mutant::RunOverIntents, "I2 of mvcc::read"),
     ] {
         let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
         assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
     }
+    // The next write seldom arrives before the record's commit, so few seeds show this one.
+    let found = violations(62, Some(Mutant::HandoffResolvesStaged));
+    assert!(found.starts_with("G3 of coordinator::parallel_commit"), "{found}");
 }
 
 #[test]
@@ -252,7 +256,9 @@ fn a_snapshot_and_its_stream_equal_the_tables_unless_a_mutant_omits_a_load() {
         run_seed(&SeedOptions { seed: 1, mutant, parts, ..Default::default() }).violations.concat()
     };
     assert_eq!(violations(None), "");
-    assert!(violations(Some(Mutant::LoadNotDecoded)).contains("differ from the tables"));
+    // A later change of a loaded row reveals the omission before the final comparison does.
+    let found = violations(Some(Mutant::LoadNotDecoded));
+    assert!(found.contains("differ from the tables") || found.contains("has no row"), "{found}");
 }
 
 /// The history checkers find mutants of different kinds without the observer. `sim --mutants` tests
