@@ -30,6 +30,7 @@ pub struct Sessions {
     engine: Arc<SqlEngine>,
     /// Makes counting sessions and registering a new one a single step.
     admission: Mutex<()>,
+    allows_faults: bool,
 }
 
 impl Sessions {
@@ -46,7 +47,7 @@ impl Sessions {
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
-        Sessions { engine, admission: Mutex::default() }
+        Sessions { engine, admission: Mutex::default(), allows_faults: false }
     }
 
     /// Returns the state that the sessions share.
@@ -58,6 +59,13 @@ impl Sessions {
     #[must_use]
     pub fn with_object_stores(self, stores: Arc<dyn ObjectStores>) -> Self {
         self.engine.object_stores.get_or_init(|| stores);
+        self
+    }
+
+    /// Sets whether clients may use `inject_faults`. By default they may not.
+    #[must_use]
+    pub fn with_fault_injection(mut self, is_allowed: bool) -> Self {
+        self.allows_faults = is_allowed;
         self
     }
 
