@@ -11,8 +11,8 @@ use sql::object_store::ObjectStores;
 use sql::plan::OutputColumn;
 use sql::session::spans::{self, Work, traced};
 use sql::session::{
-    Description, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, StandbyStatus,
-    Step, StreamMessage, TxnStatus, Value, login,
+    Description, FaultSequences, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine,
+    StandbyStatus, Step, StreamMessage, TxnStatus, Value, login,
 };
 use tokio::sync::{Notify, watch};
 
@@ -30,7 +30,8 @@ pub struct Sessions {
     engine: Arc<SqlEngine>,
     /// Makes counting sessions and registering a new one a single step.
     admission: Mutex<()>,
-    allows_faults: bool,
+    /// Set if clients may use `inject_faults`.
+    faults: Option<FaultSequences>,
 }
 
 impl Sessions {
@@ -47,7 +48,7 @@ impl Sessions {
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
-        Sessions { engine, admission: Mutex::default(), allows_faults: false }
+        Sessions { engine, admission: Mutex::default(), faults: None }
     }
 
     /// Returns the state that the sessions share.
@@ -65,7 +66,7 @@ impl Sessions {
     /// Sets whether clients may use `inject_faults`. By default they may not.
     #[must_use]
     pub fn with_fault_injection(mut self, is_allowed: bool) -> Self {
-        self.allows_faults = is_allowed;
+        self.faults = is_allowed.then(FaultSequences::default);
         self
     }
 
@@ -105,6 +106,7 @@ impl Sessions {
             }
         };
         let session = Session::new(engine.clone(), user, database, settings)?;
+        let session = session.with_faults(self.faults.clone())?;
         let session = match login {
             Some(login) => {
                 let _counting = self.admission.lock().unwrap_or_else(PoisonError::into_inner);
@@ -169,6 +171,10 @@ impl PgSession for NodeSession {
 
     fn fatal_error(&self) -> Option<SqlError> {
         self.0.fatal_error()
+    }
+
+    fn drops_connection(&self) -> bool {
+        self.0.drops_connection()
     }
 
     fn idle_limit(&self) -> Option<std::time::Duration> {

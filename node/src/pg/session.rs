@@ -87,6 +87,10 @@ pub trait PgSession: Send + 'static {
     fn fatal_error(&self) -> Option<SqlError> {
         None
     }
+    /// True if an injected fault closes the connection, in place of reporting the last error.
+    fn drops_connection(&self) -> bool {
+        false
+    }
     /// Returns the current idle timeout after ReadyForQuery. Expiry closes the connection with
     /// 25P03, or 57P05 outside a transaction.
     fn idle_limit(&self) -> Option<Duration>;

@@ -77,6 +77,9 @@ impl Session {
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     pub(super) fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.retry.end_transaction(committed);
+        if let Some(faults) = &mut self.faults {
+            faults.has_run_ddl = false;
+        }
         self.audit.end_transaction(committed);
         self.recorder.end_transaction(committed);
         self.client.activity.iter().for_each(|entry| entry.end_transaction());
@@ -129,7 +132,15 @@ impl Session {
             return Err(error);
         }
         nested_ddl::log_changes(self);
+        let fault = self.draw_fault();
         let State::Open(open) = &mut self.state else { return Ok(()) };
+        if let Some(fault) = fault.filter(|fault| !fault.commits) {
+            open.txn.rollback();
+            // The client's retry must not meet the locks of this attempt.
+            open.txn.released().await;
+            self.roll_back(sink)?;
+            return Err(self.inject(fault));
+        }
         self.resources.advisory.bind(&mut open.txn, true);
         open.txn.set_commit_wait(self.settings.present().commit_wait);
         // If the commit fails, dropping these cancels the jobs in case it applied after all.
@@ -164,7 +175,7 @@ impl Session {
         for job in jobs {
             Box::pin(job.committed()).await?;
         }
-        Ok(())
+        fault.map_or(Ok(()), |fault| Err(self.inject(fault)))
     }
 
     /// Checks deferred constraints. At READ COMMITTED this acts as a statement, with a new snapshot

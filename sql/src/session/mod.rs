@@ -37,6 +37,7 @@ mod events;
 mod explain;
 mod extended;
 mod fast_path;
+mod faults;
 mod job;
 mod nested_ddl;
 mod notify;
@@ -89,6 +90,7 @@ pub use control::overview;
 pub use copy_in::CopyFormat;
 pub use extended::Value;
 pub use fast_path::fast_path_query;
+pub use faults::FaultSequences;
 pub use job::resume_jobs;
 pub use portal::Description;
 pub use replication::{SlotStatus, StandbyStatus, StreamMessage, slot_statuses};
@@ -190,6 +192,8 @@ pub struct Session {
     /// Owns the types that the transaction and the cursors use.
     types: Holder,
     retry: RetryState,
+    /// Set for a client of a node that allows fault injection.
+    faults: Option<Box<faults::SessionFaults>>,
     running: RunningStatement,
     nested_ddl: nested_ddl::NestedDdl,
     slots: replication::SessionSlots,
@@ -246,6 +250,7 @@ impl Session {
             copy: None,
             types: Holder::default(),
             retry: RetryState::default(),
+            faults: None,
             running: RunningStatement { started, ..RunningStatement::default() },
             slots: replication::SessionSlots::new(audit_log.clone()),
             nested_ddl: nested_ddl::NestedDdl::new(audit_log),

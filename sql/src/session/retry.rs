@@ -256,6 +256,12 @@ impl Session {
         }
     }
 
+    /// Passes the failure of a commit that has just ended on to the client, without any retry.
+    pub(super) fn forbid_commit_retry(&mut self) {
+        self.retry.was_alone = false;
+        self.forbid_scope_retry();
+    }
+
     /// Returns whether the scope may be retried after `error`, provided that no output was sent.
     pub fn can_retry(&self, error: &SqlError) -> bool {
         let runs_again = self.engine.env.mutation(Mutant::CommittedRunAgain);

@@ -38,6 +38,8 @@ impl Session {
             // A repeated statement takes locks, so that it makes progress.
             && open.txn.failed_attempts() == 0
             && sink.can_discard()
+            // An injected fault must not hide the statement's own error or result.
+            && present.faults.is_none()
             // A job writes its fence in the same transaction.
             && self.fence.is_none()
             // A timeout must be able to cancel the statement with a known outcome.

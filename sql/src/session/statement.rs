@@ -244,6 +244,9 @@ impl Session {
     ) -> SqlResult<Step> {
         self.update_was_alone();
         self.running.changes_schema = changes_schema(&parsed.statement);
+        if let Some(faults) = &mut self.faults {
+            faults.has_run_ddl |= self.running.changes_schema;
+        }
         let tag = match &parsed.statement {
             statement if procedure::may_commit(self, statement) => {
                 Box::pin(procedure::run(self, parsed, mode, sink)).await?

@@ -286,7 +286,7 @@ where
 
 /// Why a connection ends.
 enum End {
-    /// The client disconnected, with or without Terminate.
+    /// The client disconnected, with or without Terminate, or an injected fault cut it off.
     Gone,
     /// The server ends it, and says why.
     Fatal(SqlError),

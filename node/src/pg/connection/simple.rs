@@ -51,6 +51,9 @@ where
     /// Sends an error to the client. A statement that was cancelled because its session is being
     /// terminated ends the connection instead, so that a pool does not reuse it.
     pub(super) fn report(&mut self, error: &SqlError) -> Result<(), End> {
+        if self.session.drops_connection() {
+            return Err(End::Gone);
+        }
         if error.state == SqlState::QUERY_CANCELED && self.registration.signals.end.is_raised() {
             let text = "terminating connection due to administrator command";
             return Err(End::Fatal(SqlError::new(SqlState::ADMIN_SHUTDOWN, text)));

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::pg::{Limits, Server};
-use node::real::os_rng;
-use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
+use node::pg::Server;
+use node::sessions::Sessions;
 
 use super::client::{Client, field, tags};
+use super::{real_server, value};
 use crate::cluster::{Cluster, NODES};
 
 const START: &str = "START_REPLICATION SLOT s LOGICAL 0/0 (\"include-xids\" '0')";
@@ -21,15 +21,6 @@ async fn connect(server: &Arc<Server<Sessions>>, replication: &str) -> Client {
     client.send_startup(startup.as_bytes()).await;
     assert!(tags(&client.answers().await).ends_with("K Z:I"));
     client
-}
-
-/// Returns the only value of a query.
-async fn value(client: &mut Client, query: &str) -> String {
-    client.query(query).send().await;
-    let answers = client.answers().await;
-    let row = answers.iter().find(|(tag, _)| *tag == 'D');
-    String::from_utf8_lossy(&row.unwrap_or_else(|| panic!("{}", tags(&answers))).1[6..])
-        .into_owned()
 }
 
 async fn start(client: &mut Client) {
@@ -61,17 +52,7 @@ async fn ending(client: &mut Client) -> String {
 async fn a_stream_resumes_on_another_node_and_ends_in_every_way() {
     let cluster = Cluster::start().await;
     cluster.put(NODES[0], "\x03a", "1").await;
-    let [one, other] = [NODES[0], NODES[1]].map(|id| {
-        let node = cluster.nodes[&id].node();
-        let sessions = Sessions::new(node, Memory::new(DEFAULT_NODE_BYTES));
-        let server = Server::new(
-            sessions,
-            node.env().clock.clone(),
-            os_rng().unwrap(),
-            Limits::recommended(),
-        );
-        Arc::new(server.with_cancels(node.cancels().clone()))
-    });
+    let [one, other] = [NODES[0], NODES[1]].map(|id| real_server(&cluster, id, false));
     let (mut admin, mut stream) = (connect(&other, "off").await, connect(&one, "database").await);
     admin.query("CREATE TABLE t (a int PRIMARY KEY, b text)").exchange().await;
     assert_eq!(stream.query("IDENTIFY_SYSTEM").exchange().await, "T D C:IDENTIFY_SYSTEM Z:I");

@@ -145,7 +145,10 @@ fn definition(name: &str) -> SqlResult<&'static SettingDef> {
         };
         return Err(super::unrecognized(name).hint(hint));
     };
-    if Settings::is_role(&key) || Settings::is_of_transaction(&key) || key == REPLICATION_ROLE {
+    if Settings::is_role(&key)
+        || Settings::is_of_transaction(&key)
+        || [REPLICATION_ROLE, super::faults::INJECT_FAULTS].contains(&key.as_str())
+    {
         let text = format!("parameter \"{key}\" cannot be set for the whole cluster");
         return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, text));
     }

@@ -33,6 +33,8 @@ pub(super) enum Kind {
     Isolation,
     /// A role.
     Role,
+    /// The probabilities of injected faults.
+    Faults,
 }
 
 /// A quantity's dimension.
@@ -216,6 +218,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     reported("in_hot_standby", "off", Kind::Internal),
     // Meridian-specific: the rows from which loads and index builds ingest. Zero disables that.
     known("ingest_threshold", "10000", Kind::Integer(0, 100_000)),
+    // Meridian-specific: makes commits fail, so that applications can test their retries.
+    known("inject_faults", "off", Kind::Faults),
     reported("integer_datetimes", "on", Kind::Internal),
     reported(
         "IntervalStyle",

@@ -6,6 +6,7 @@
 mod assignments;
 pub mod cluster;
 mod epoch;
+mod faults;
 mod keepalive;
 mod list;
 mod newer;
@@ -33,6 +34,7 @@ use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, is_for_superusers};
 pub use epoch::SettingsEpoch;
+pub use faults::FaultRates;
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
@@ -94,6 +96,8 @@ pub struct Settings {
     user: String,
     /// Whether the `$user` schema exists, if known.
     has_schema: Option<bool>,
+    /// The session may set `inject_faults`.
+    allows_faults: bool,
     present: ParsedSettings,
 }
 
@@ -159,6 +163,8 @@ pub struct ParsedSettings {
     pub never_pushes_down: bool,
     /// `scan_pushdown` is `always`.
     pub always_pushes_down: bool,
+    /// `inject_faults`, unless it is off.
+    pub faults: Option<FaultRates>,
     /// Default transaction modes.
     pub modes: Modes,
 }
@@ -351,7 +357,10 @@ impl Settings {
         let key = canonical(name);
         match (value, self.reset_value(&key), find(&key)) {
             (_, _, Some(_)) if self.definition(&key).is_none() => Err(unrecognized(&key)),
-            (Some(value), ..) => check(&key, value, self.get(&key).as_deref()),
+            (Some(value), ..) => {
+                let value = check(&key, value, self.get(&key).as_deref())?;
+                self.check_faults_allowed(&key, &value).map(|()| value)
+            }
             (None, Some(first), _) => Ok(first.clone()),
             (None, None, Some(known)) => Ok(self.default_of(known).to_owned()),
             (None, None, None) => check(&key, "", None),
@@ -487,6 +496,9 @@ impl Settings {
             },
             never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
             always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
+            faults: self
+                .configured(faults::INJECT_FAULTS)
+                .and_then(|value| FaultRates::parse(value).ok()?),
             modes: Modes {
                 read_only: self.is_on("default_transaction_read_only"),
                 isolation: self.isolation(),

@@ -27,6 +27,8 @@ impl Settings {
                 continue;
             }
             match check(&key, &default.value, None) {
+                // The default may come from a test cluster's backup, or from a node with the flag.
+                Ok(value) if self.check_faults_allowed(&key, &value).is_err() => {}
                 Ok(value) => {
                     self.sources.insert(key.clone(), source(default));
                     self.start.insert(key, value);

@@ -52,6 +52,9 @@ pub(super) fn check(known: &SettingDef, value: &str, present: &str) -> SqlResult
                 number => number.to_string(),
             })
         }
+        Kind::Faults => super::faults::normalized(lower).map_err(|detail| {
+            invalid().detail(detail).hint("Use 'off', or a list such as 'retry=0.1, seed=7'.")
+        }),
         Kind::Text => Ok(value.into()),
         Kind::OneOf(all) => match all.iter().find(|one| **one == lower) {
             Some(one) => Ok((*one).to_owned()),
