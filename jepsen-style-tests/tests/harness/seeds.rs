@@ -188,14 +188,18 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
         (Mutant::RowCallSentAgain, "M3 of coordinator::commit"),
         (Mutant::HandoffReadsStale, "H2 of server::handoff"),
         (Mutant::HandoffDropsWrite, "C1 of coordinator::cleanup"),
-        (Mutant::RunOverIntents, "I2 of mvcc::read"),
     ] {
         let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
         assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
     }
-    // The next write seldom arrives before the record's commit, so few seeds show this one.
-    let found = violations(62, Some(Mutant::HandoffResolvesStaged));
-    assert!(found.starts_with("G3 of coordinator::parallel_commit"), "{found}");
+    // These have drills of their own, which must not depend on a lucky schedule.
+    for (mutant, rule) in [
+        (Mutant::HandoffResolvesStaged, "G3 of coordinator::parallel_commit"),
+        (Mutant::RunOverIntents, "I2 of mvcc::read"),
+    ] {
+        let finds = (1..=5).filter(|seed| violations(*seed, Some(mutant)).starts_with(rule));
+        assert_eq!(finds.take(3).count(), 3, "{mutant:?}");
+    }
 }
 
 #[test]

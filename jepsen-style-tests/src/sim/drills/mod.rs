@@ -8,6 +8,7 @@ mod contention;
 mod fault_free;
 pub mod fixture;
 mod hot_rows;
+mod late_record;
 mod leases;
 mod lost_locks;
 mod row_calls;
@@ -47,6 +48,7 @@ enum Drill {
     HotRows(&'static [hot_rows::Fate]),
     LostLocks,
     Runs,
+    LateRecord,
 }
 
 /// Which drills run.
@@ -90,11 +92,11 @@ pub(super) async fn run(
     // These need the newest version.
     let fate = &hot_rows::FATES[(fixture.cluster.seed / 2) as usize % hot_rows::FATES.len()];
     drills.extend([Scans, RowCalls, Contention, LostLocks, HotRows(std::slice::from_ref(fate))]);
-    drills.push(Runs);
+    drills.extend([Runs, LateRecord]);
     match selection {
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
-        Selection::Commits => drills = vec![RowCalls, Contention, Runs],
+        Selection::Commits => drills = vec![RowCalls, Contention, Runs, LateRecord],
         Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
         Selection::Locks => drills = vec![LostLocks],
     }
@@ -122,6 +124,9 @@ pub(super) async fn run(
                 Upgrade(race) => Box::pin(upgrade::run(&fixture, race)).await?,
                 Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
                 Runs => Box::pin(runs::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
+                LateRecord => {
+                    Box::pin(late_record::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
+                }
                 RowCalls => {
                     Box::pin(row_calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
                 }

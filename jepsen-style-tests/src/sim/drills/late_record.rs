@@ -1,0 +1,97 @@
+//! The drill of a key that is handed off long before its owner's record is committed.
+//!
+//! The owner's gateway has a slow link to the record's leaseholder, and a fast one to the key's.
+//! The next write of the key therefore arrives while the record is still staged, and the observer
+//! checks that it waits (H4 of `server::handoff`).
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::future::join;
+use kv::ids::NodeId;
+use node::node::Node;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use txn::db::{Config, Db, TxnError, TxnOptions};
+
+use super::fixture::{Fixture, LEFT, RIGHT, key, update};
+use crate::sim::settings::{ALL, NODES};
+use crate::world::LinkProfile;
+
+/// It has no replicas, so its slow link delays no replication.
+const GATEWAY: NodeId = ALL[NODES.len()];
+const SLOW_LINK: Duration = Duration::from_millis(150);
+/// The time that the next writer gets to queue for the key.
+const QUEUE: Duration = Duration::from_millis(50);
+/// The pause between the writes that keep the key's range busy.
+const BUSY: Duration = Duration::from_millis(5);
+const ROUNDS: usize = 2;
+/// Exceeds the timeouts of a few operations.
+const MAX_WAIT: Duration = Duration::from_secs(60);
+
+/// Writes both ranges in a parallel commit, whatever the seed's limits are.
+async fn owner(node: Node, locked: oneshot::Sender<()>) -> Result<(), TxnError> {
+    let db = Db::new(node.env().clone(), Arc::new(node.router().clone()), Config::default());
+    let mut txn = db.begin(TxnOptions::default());
+    for side in [LEFT, RIGHT] {
+        txn.get_for_update(key(side, "late")).await?;
+        txn.put(key(side, "late"), txn.id().clone())?;
+    }
+    // This fails only if the drill has ended.
+    let _ = locked.send(());
+    node.env().clock.sleep(QUEUE).await;
+    txn.commit().await.map(drop)
+}
+
+async fn next_writer(node: Node, locked: oneshot::Receiver<()>) -> Result<(), TxnError> {
+    // If the owner has failed, this is an ordinary write.
+    let _ = locked.await;
+    let mut txn = node.db().begin(TxnOptions::default());
+    txn.get_for_update(key(RIGHT, "late")).await?;
+    txn.put(key(RIGHT, "late"), txn.id().clone())?;
+    txn.commit().await.map(drop)
+}
+
+/// Only a busy range hands keys off.
+async fn keep_busy(fixture: &Fixture, holder: NodeId) -> Infallible {
+    let mut number = 0u8;
+    loop {
+        number = number.wrapping_add(1);
+        fixture.start(holder, |node| update(node, vec![key(RIGHT, &format!("busy{number}"))]));
+        sleep(BUSY).await;
+    }
+}
+
+pub(super) async fn run(fixture: &Fixture) -> Result<()> {
+    let ((left, of_record), (_, of_key)) = (fixture.range(LEFT), fixture.range(RIGHT));
+    if of_record == of_key {
+        let [other, _] = fixture.others(of_key);
+        let give = |node: Node| async move { node.router().give_lease(&left, other).await };
+        // After a refusal the rounds still run, without the race.
+        let _ = timeout(MAX_WAIT, fixture.start(of_key, give)).await;
+        fixture.pause(600, 700).await;
+    }
+    // The seed's distances would blur the race.
+    let network = &fixture.cluster.network;
+    network.set_profile_all(LinkProfile::LAN);
+    let slow = LinkProfile { base: SLOW_LINK, ..LinkProfile::LAN };
+    network.set_profile(GATEWAY, fixture.range(LEFT).1, slow);
+    let rounds = async {
+        for _ in 0..ROUNDS {
+            let (locked, is_locked) = oneshot::channel();
+            let first = fixture.start(GATEWAY, |node| owner(node, locked));
+            let second = fixture.start(of_key, |node| next_writer(node, is_locked));
+            // The observer judges them, whatever their outcomes are.
+            let _ = join(first, second).await;
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = timeout(MAX_WAIT, rounds) => ended,
+        never = keep_busy(fixture, of_key) => match never {},
+    };
+    fixture.cluster.shape_links(LinkProfile::default());
+    ended.context("a commit hangs")
+}
