@@ -10,7 +10,8 @@
 //! 4. [`history`] records the results in Jepsen's model, as JSONL and EDN for other checkers.
 //! 5. A [`checker`], selected by [`judge`], checks the history, and [`report`] formats the verdict.
 //!
-//! In the simulator an [`observer`] also checks the protocol rules inside the nodes.
+//! In the simulator an [`observer`] also checks the protocol rules inside the nodes. The simulator
+//! can run a user's [`pgbench`] scripts in place of the workloads below.
 //!
 //! Everything except the runner is a pure function. [`rng`] derives a stream for each consumer from
 //! one root seed, so the same seed gives identical operations and faults.
@@ -54,6 +55,7 @@ pub mod judge;
 pub mod level;
 pub mod nemesis;
 pub mod observer;
+pub mod pgbench;
 pub mod report;
 
 pub mod activity;

@@ -35,6 +35,9 @@ enum Command {
     /// Run seeds in the simulator. Exits with 0 if there is no violation; with --mutant, if there
     /// is one.
     Sim(command::sim::Sim),
+    /// Run your own pgbench scripts in the simulator, and check invariant queries. Exit codes as
+    /// for `check`.
+    Scripts(command::scripts::Scripts),
     /// Repeatedly kill a real process or simulate power loss. Exits with 0 if all acknowledged
     /// writes survive.
     Crash(command::crash::Crash),
@@ -61,6 +64,7 @@ fn main() -> ExitCode {
         Command::Run(run) => command::run::run(&run),
         Command::Check(check) => command::check::run(&check),
         Command::Sim(sim) => command::sim::run(&sim).map(ExitStatus::from),
+        Command::Scripts(scripts) => command::scripts::run(&scripts),
         Command::Crash(crash) => command::crash::run(&crash).map(ExitStatus::from),
         Command::Failover(failover) => command::failover::run(&failover).map(ExitStatus::from),
         Command::Shapes(shapes) => command::shapes::run(&shapes).map(ExitStatus::from),

@@ -9,11 +9,13 @@ pub(crate) mod fuzz;
 pub(crate) mod migrations;
 pub(crate) mod run;
 pub(crate) mod scale;
+pub(crate) mod scripts;
 pub(crate) mod shapes;
 pub(crate) mod sim;
 mod watchdog;
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use jepsen_style_tests::checker::Verdict;
@@ -70,6 +72,19 @@ fn workloads() -> impl TypedValueParser<Value = Workload> {
 /// Parses an isolation level, written with a space or a hyphen.
 fn level(name: &str) -> Result<Level, String> {
     named(&Level::ALL, &name.replace('-', " "))
+}
+
+fn parse_time(text: &str) -> Result<Duration, String> {
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let number: u64 = text[..digits].parse().map_err(|_| "not a number".to_owned())?;
+    let unit = match &text[digits..] {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        _ => return Err("expected a time unit: ms, s, m or h".into()),
+    };
+    number.checked_mul(unit).map(Duration::from_millis).ok_or_else(|| "too long".into())
 }
 
 fn model(name: &str) -> Result<Model, String> {

@@ -50,7 +50,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "COMMAND", requires = "url")]
     nemesis_command: Option<String>,
     /// How long: 500ms, 60s, 10m or 1h.
-    #[arg(long, value_parser = parse_time, default_value = "60s")]
+    #[arg(long, value_parser = super::parse_time, default_value = "60s")]
     time: Duration,
     /// The seed for operations and faults.
     #[arg(long, default_value_t = 1)]
@@ -97,19 +97,6 @@ fn faults_help() -> String {
 /// Any name is accepted, because other databases have levels of their own.
 fn parse_isolation(text: &str) -> Result<String, std::convert::Infallible> {
     Ok(text.to_ascii_lowercase().replace('-', " "))
-}
-
-fn parse_time(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().map_err(|_| "not a number".to_owned())?;
-    let unit = match &text[digits..] {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err("expected a time unit: ms, s, m or h".into()),
-    };
-    number.checked_mul(unit).map(Duration::from_millis).ok_or_else(|| "too long".into())
 }
 
 impl Run {

@@ -55,6 +55,7 @@ pub mod restore;
 pub mod scale;
 mod schedules;
 pub mod schema;
+pub mod scripts;
 mod seed;
 pub mod settings;
 mod single_node;
@@ -66,5 +67,5 @@ pub mod wire_client;
 
 pub use cluster::Cluster;
 pub use mutants::SearchQueue;
-pub use seed::{Parts, SeedOptions, SeedOutcome, run_seed};
+pub use seed::{Parts, SeedOptions, SeedOutcome, run_seed, trace_into};
 pub use settings::NODES;

@@ -289,8 +289,8 @@ impl SeedOutcome {
 /// Workloads that can detect violations of real-time order.
 const OBSERVERS: [Workload; 2] = [Workload::LongFork, Workload::ListAppend];
 
-/// Runs a seed on a new runtime on this thread. The caller fills in the report's CPU time.
-pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
+/// Runs `world` in simulated time, on a new runtime on this thread, and then drops its tasks.
+pub(super) fn simulate<T>(world: LocalBoxFuture<'_, T>) -> T {
     // Grow the stack once, or every poll and statement tree would allocate a segment.
     sql::stack::grow_stack(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -299,29 +299,35 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
             .build()
             .expect("a runtime without I/O needs nothing of the system");
         let clients = LocalSet::new();
-        let (mut outcome, disks) = runtime.block_on(clients.run_until(run(options)));
-        drop((clients, runtime));
-        // A remaining reference to a disk means that a store leaked.
-        let kept = disks.iter().filter(|disk| disk.strong_count() > 0).count();
-        if kept > 0 {
-            let text =
-                format!("{kept} nodes are still in memory after their last handle was dropped");
-            outcome.report.verdict = outcome.report.verdict.and(Verdict::Invalid(vec![text]));
-        }
-        outcome
+        runtime.block_on(clients.run_until(world))
     })
+}
+
+/// Returns a sink that appends its lines to `trace`.
+pub fn trace_into(trace: &Arc<Mutex<Vec<u8>>>) -> TraceSink {
+    let trace = trace.clone();
+    Arc::new(move |line: &str| {
+        let mut trace = trace.lock().expect("no panic while the trace is held");
+        writeln!(trace, "{line}").expect("Vec writes succeed");
+    })
+}
+
+/// Runs a seed on this thread. The caller fills in the report's CPU time.
+pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
+    let (mut outcome, disks) = simulate(Box::pin(run(options)));
+    // A remaining reference to a disk means that a store leaked.
+    let kept = disks.iter().filter(|disk| disk.strong_count() > 0).count();
+    if kept > 0 {
+        let text = format!("{kept} nodes are still in memory after their last handle was dropped");
+        outcome.report.verdict = outcome.report.verdict.and(Verdict::Invalid(vec![text]));
+    }
+    outcome
 }
 
 /// Runs a seed. Also returns weak references to the disks, for leak detection.
 async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let trace: Arc<Mutex<Vec<u8>>> = Arc::default();
-    let sink: Option<TraceSink> = options.trace.then(|| {
-        let trace = trace.clone();
-        Arc::new(move |line: &str| {
-            let mut trace = trace.lock().expect("no panic while the trace is held");
-            writeln!(trace, "{line}").expect("Vec writes succeed");
-        }) as TraceSink
-    });
+    let sink = options.trace.then(|| trace_into(&trace));
     // Clear any count left by an unfinished run on this thread.
     kv::mutant::take_reached();
     let mut disks = Vec::new();
@@ -418,7 +424,7 @@ async fn run_part(
 }
 
 /// Runs a scenario, and then compares the replicas.
-async fn then_compare(
+pub(super) async fn then_compare(
     cluster: &Cluster,
     scenario: LocalBoxFuture<'_, anyhow::Result<()>>,
 ) -> Result<(), String> {
@@ -646,7 +652,7 @@ async fn load_rows(
 }
 
 /// Splits ranges at random during the load, regardless of faults.
-async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
+pub(super) async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
     let rng = SeedRng::stream(seed, "splits", 0);
     rng.shuffle(&mut keys);
     keys.truncate(MAX_SPLITS);
@@ -664,7 +670,7 @@ async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
 }
 
 /// In two thirds of the seeds, randomly merges and re-splits ranges during faults.
-async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration) {
+pub(super) async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration) {
     let rng = SeedRng::stream(seed, "merges", 0);
     if rng.below(3) == 0 || keys.is_empty() {
         return;

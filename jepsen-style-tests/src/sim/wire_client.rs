@@ -14,6 +14,18 @@ use crate::sql_client::{Pipe, Servers};
 /// Protocol 3.0.
 const PROTOCOL: u32 = 196_608;
 
+/// A row's values, as texts.
+pub type Row = Vec<Option<String>>;
+
+/// A column of a result.
+#[derive(Debug)]
+pub struct Column {
+    /// Its name.
+    pub name: String,
+    /// The OID of its type.
+    pub type_oid: u32,
+}
+
 /// The responses since the client's last read.
 #[derive(Debug, Default)]
 pub struct Responses {
@@ -22,19 +34,31 @@ pub struct Responses {
     /// The first error: SQLSTATE and message.
     pub error: Option<(String, String)>,
     /// Rows, as texts.
-    pub rows: Vec<Vec<Option<String>>>,
+    pub rows: Vec<Row>,
     /// Notification payloads.
     pub notifications: Vec<String>,
     /// A COPY waits for its data.
     pub awaits_data: bool,
     /// The node waits for the next query.
     pub is_ready: bool,
+    /// A transaction block is open, or has failed.
+    pub is_in_block: bool,
+    /// The columns of the last result.
+    columns: Vec<Column>,
+    /// The indexes of that result's command in `done`, and of its first row in `rows`.
+    result_start: Option<(usize, usize)>,
 }
 
 impl Responses {
     /// Returns true if the server is waiting for the client.
     pub fn is_over(&self) -> bool {
         self.is_ready || self.awaits_data
+    }
+
+    /// Returns the columns and rows of the last command, if that was a query.
+    pub fn last_result(&self) -> Option<(&[Column], &[Row])> {
+        let (command, row) = self.result_start?;
+        (command + 1 == self.done.len()).then(|| (&self.columns[..], &self.rows[row..]))
     }
 
     fn take(&mut self, tag: u8, mut body: Bytes) {
@@ -51,6 +75,16 @@ impl Responses {
                 }
                 self.error = Some((state, message));
             }
+            b'T' => {
+                let count = body.get_u16();
+                let column = |_| {
+                    let name = text(&mut body);
+                    // The type's OID follows the table's OID and the column's number.
+                    Column { name, type_oid: body.split_to(18).slice(6..).get_u32() }
+                };
+                self.columns = (0..count).map(column).collect();
+                self.result_start = Some((self.done.len(), self.rows.len()));
+            }
             b'D' => {
                 let value = |body: &mut Bytes| {
                     let length = usize::try_from(body.get_i32()).ok()?;
@@ -65,7 +99,7 @@ impl Responses {
                 self.notifications.push(text(&mut body));
             }
             b'G' => self.awaits_data = true,
-            b'Z' => self.is_ready = true,
+            b'Z' => (self.is_ready, self.is_in_block) = (true, body[..] != *b"I"),
             _ => {}
         }
     }

@@ -5,6 +5,7 @@
 
 mod check;
 mod determinism;
+mod scripts;
 mod seeds;
 mod sim;
 mod world;
