@@ -679,7 +679,7 @@ impl Txn {
     }
 
     /// Returns whether the commit has anything to write.
-    fn has_writes(&self) -> bool {
+    pub fn has_writes(&self) -> bool {
         !self.buffer.is_empty()
             || self.flushed
             || !self.erased.is_empty()
