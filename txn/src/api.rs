@@ -92,14 +92,14 @@ pub trait LocalServer: Send + Sync {
         to_write: bool,
     ) -> Option<FastRead>;
 
-    /// Like [`LocalServer::fast_read`] for ascending keys. Returns the values of those that the
-    /// first one's range has.
+    /// Like [`LocalServer::fast_read`] for ascending keys. Returns the values of the first ones,
+    /// up to a range that needs a batch.
     fn fast_read_many(
         &self,
         txn: &TxnMeta,
         observed: Option<Timestamp>,
         keys: &[Bytes],
-    ) -> Option<Vec<Option<Bytes>>>;
+    ) -> Vec<Option<Bytes>>;
 
     /// Like [`LocalServer::fast_read_many`] for keys in any order within a half-open span. Returns
     /// the rows that exist. The timestamp cache may record the whole span.

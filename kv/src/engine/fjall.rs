@@ -69,6 +69,9 @@ use crate::keys::{Space, successor};
 const KEYSPACE: &str = "meridian";
 /// Shorter values are copied, which is cheaper than reference counting and releases their block.
 const COPY_BELOW: usize = 1024;
+/// The most entries and bytes that a point read passes to fill the row cache.
+const NEIGHBOURS: usize = 256;
+const NEIGHBOUR_BYTES: usize = 32 << 10;
 
 /// Written and removed again to find out why the database is poisoned.
 const PROBE: &str = "probe";
@@ -546,6 +549,27 @@ impl FjallSnapshot {
         })
     }
 
+    /// Caches the rows after `key`, up to the first that is cached. A scan finds a row for a small
+    /// part of a lookup's cost, so an empty cache becomes useful much sooner.
+    fn cache_neighbours(&self, key: &[u8]) {
+        let Some(sources) = &self.sources else { return };
+        // A seek lists all tables of its span, so the span covers only keys that begin alike.
+        let span = successor(key)..Bytes::from([&key[..key.len().div_ceil(2)], &[0xff]].concat());
+        if span.is_empty() {
+            return;
+        }
+        let mut bytes = 0;
+        let mut add = |key: &[u8], value: &[u8]| {
+            bytes += key.len() + value.len();
+            let goes_on =
+                bytes <= NEIGHBOUR_BYTES && self.rows.add_neighbour(self.batches, key, value);
+            Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        };
+        let failed = |error: lsm_tree::Error| fjall::Error::from(error).into();
+        // A damaged block must fail only the reads that need it.
+        drop(sources.visit_first(&span, NEIGHBOURS, self.pool.as_deref(), failed, &mut add));
+    }
+
     /// Looks up the entry for a `Part::Key`.
     fn one(&self, key: Bytes) -> Option<Entry> {
         let found = self.read(&key);
@@ -625,7 +649,13 @@ impl FjallSnapshot {
 
 impl EngineSnapshot for FjallSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.rows.get(self.batches, key, || Ok(self.read(key)?.map(to_bytes)))
+        self.rows.get(self.batches, key, || {
+            let value = self.read(key)?;
+            if value.as_ref().is_some_and(|it| self.rows.wants_neighbours(self.batches, key, it)) {
+                self.cache_neighbours(key);
+            }
+            Ok(value.map(to_bytes))
+        })
     }
 
     fn get_each(&self, keys: &[&[u8]], found: &mut FoundValue<'_>) -> Result<(), EngineError> {
@@ -747,6 +777,26 @@ mod tests {
         let (before, after) = (sizes(0..10), sizes(10..110));
         // fjall frames a batch with 26 bytes, and an entry with 21.
         assert_eq!((after.0 - before.0, after.1 - before.1), (100, 100 * (26 + 21 + 8 + 100)));
+    }
+
+    #[test]
+    fn a_miss_caches_the_following_rows_as_its_snapshot_sees_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let number = |n: u64| ((Space::Data as u64) << 56) + n;
+        let key = |n: u64| number(n).to_be_bytes();
+        (0..600).for_each(|n| put(&engine, number(n), 1).unwrap());
+        let old = engine.present();
+        put(&engine, number(5), 2).unwrap();
+        engine.rows.invalidate_all(old.batches);
+        engine.rows.invalidate(old.batches + 1, |note| note(&key(5)));
+        let new = engine.present();
+        let is_cached = |n: u64| engine.rows.get_cached(new.batches, &[&key(n)]).1[0].is_some();
+        old.get(&key(0)).unwrap();
+        assert!(is_cached(4) && !is_cached(5));
+        assert_eq!(new.get(&key(5)).unwrap().unwrap().len(), 2);
+        assert_eq!((6..600).filter(|n| is_cached(*n)).count(), NEIGHBOURS);
+        assert_eq!(old.get(&key(5)).unwrap().unwrap().len(), 1);
     }
 
     #[test]

@@ -12,7 +12,7 @@
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use quick_cache::Weighter;
@@ -32,9 +32,11 @@ const ENTRY_BYTES: u64 = 96;
 const CACHE_LINE: usize = 64;
 /// Keys of a bulk load that leave a shard under one lock.
 const INVALIDATED_TOGETHER: usize = 64;
+/// Keys that are looked up under one set of locks.
+const READ_TOGETHER: usize = 32;
 
 /// A sharded cache of current row values.
-pub(super) struct RowCache([Mutex<Shard>; SHARDS]);
+pub(super) struct RowCache([RwLock<Shard>; SHARDS]);
 
 struct Shard {
     /// Rows by key hash. A collision keeps only one row.
@@ -59,14 +61,18 @@ impl RowCache {
         RowCache(std::array::from_fn(|_| {
             let (hasher, lifecycle) = (BuildHasherDefault::new(), DefaultLifecycle::default());
             let rows = Cache::with(rows, bytes, ByBytes, hasher, lifecycle);
-            Mutex::new(Shard { rows, written: [0; STRIPES] })
+            RwLock::new(Shard { rows, written: [0; STRIPES] })
         }))
     }
 
     /// Picks the shard and stripe from hash bits that the hash table does not use.
-    fn place(&self, hash: u64) -> (MutexGuard<'_, Shard>, usize) {
-        let shard = self.0[shard_of(hash)].lock();
+    fn place(&self, hash: u64) -> (RwLockWriteGuard<'_, Shard>, usize) {
+        let shard = self.0[shard_of(hash)].write();
         (shard.expect("no panic while rows are cached"), stripe_of(hash))
+    }
+
+    fn shard(&self, number: usize) -> RwLockReadGuard<'_, Shard> {
+        self.0[number].read().expect("lock poisoned")
     }
 
     /// Updates the cache before `batch` is applied (K1).
@@ -100,7 +106,7 @@ impl RowCache {
     ) -> T {
         // Locking a shard for many keys at once lets their memory stalls overlap.
         let remove = |number: usize, hashes: &mut Vec<u64>| {
-            let mut shard = self.0[number].lock().expect("lock poisoned");
+            let mut shard = self.0[number].write().expect("lock poisoned");
             for hash in hashes.drain(..) {
                 shard.written[stripe_of(hash)] = batch;
                 shard.rows.remove(&hash);
@@ -122,7 +128,7 @@ impl RowCache {
     /// Like [`RowCache::invalidate`], for all keys.
     pub(super) fn invalidate_all(&self, batch: u64) {
         for shard in &self.0 {
-            let mut shard = shard.lock().expect("lock poisoned");
+            let mut shard = shard.write().expect("lock poisoned");
             shard.written.fill(batch);
             shard.rows.clear();
         }
@@ -130,35 +136,35 @@ impl RowCache {
 
     /// Returns a buffer of the cached values as of `batch`, and each key's place in it.
     ///
-    /// Each shard is locked once and read in short loops, so that the memory stalls overlap.
+    /// The lookups run in short loops with no lock between them, so that their memory stalls overlap.
     pub(super) fn get_cached(
         &self,
         batch: u64,
         keys: &[&[u8]],
     ) -> (Vec<u8>, Vec<Option<Range<usize>>>) {
-        let mut wanted: Vec<(u64, usize)> = keys.iter().map(|key| xxh3_64(key)).zip(0..).collect();
-        wanted.sort_unstable_by_key(|(hash, _)| shard_of(*hash));
-        let (mut values, mut places) = (Vec::new(), vec![None; keys.len()]);
-        for group in wanted.chunk_by(|a, b| shard_of(a.0) == shard_of(b.0)) {
-            let (shard, _) = self.place(group[0].0);
+        let (mut values, mut places) = (Vec::new(), Vec::with_capacity(keys.len()));
+        for group in keys.chunks(READ_TOGETHER) {
+            let hashes: Vec<u64> = group.iter().map(|key| xxh3_64(key)).collect();
+            let used = hashes.iter().fold(0_u32, |used, hash| used | (1 << shard_of(*hash)));
+            // The order of the locks ascends, and a writer holds only one.
+            let shards: [_; SHARDS] =
+                std::array::from_fn(|at| (used & (1 << at) != 0).then(|| self.shard(at)));
+            let rows_of = |hash: &u64| Some(&shards[shard_of(*hash)].as_ref()?.rows);
             // Unlike `get`, `peek` has no atomic write that would wait for earlier loads.
-            let rows: Vec<_> = group.iter().map(|(hash, _)| shard.rows.peek(hash)).collect();
+            let rows: Vec<_> = hashes.iter().map(|hash| rows_of(hash)?.peek(hash)).collect();
             let lines = rows.iter().flatten().flat_map(|row| row.bytes.iter().step_by(CACHE_LINE));
             std::hint::black_box(lines.fold(0, |all: u8, byte| all ^ byte));
-            for (hash, at) in group {
-                if let Some(row) = shard.rows.get(hash)
-                    && let (known, value) = row.bytes.split_at(row.key_len.into())
-                    && row.since <= batch
-                    && row.has_value
-                    && known == keys[*at]
-                {
+            places.extend(group.iter().zip(&hashes).map(|(key, hash)| {
+                let row = rows_of(hash)?.get(hash)?;
+                let (known, value) = row.bytes.split_at(row.key_len.into());
+                (row.since <= batch && row.has_value && known == *key).then(|| {
                     if values.is_empty() {
                         values.reserve(keys.len() * row.bytes.len());
                     }
-                    places[*at] = Some(values.len()..values.len() + value.len());
                     values.extend_from_slice(value);
-                }
-            }
+                    values.len() - value.len()..values.len()
+                })
+            }));
         }
         (values, places)
     }
@@ -174,7 +180,7 @@ impl RowCache {
             return read();
         }
         let hash = xxh3_64(key);
-        if let Some(row) = self.place(hash).0.rows.get(&hash)
+        if let Some(row) = self.shard(shard_of(hash)).rows.get(&hash)
             && let (known, value) = row.bytes.split_at(row.key_len.into())
             && row.since <= batch
             && known == key
@@ -182,13 +188,41 @@ impl RowCache {
             return Ok(row.has_value.then(|| Bytes::copy_from_slice(value)));
         }
         let value = read()?;
-        let (mut shard, stripe) = self.place(hash);
-        if shard.written[stripe] <= batch
-            && let Some(row) = Row::new(shard.written[stripe], key, value.as_deref())
-        {
-            shard.rows.insert(hash, row);
-        }
+        self.place(hash).0.fill(batch, hash, key, value.as_deref());
         Ok(value)
+    }
+
+    /// True if the rows that follow a missed one should be cached too. They never evict any.
+    pub(super) fn wants_neighbours(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
+        let hash = xxh3_64(key);
+        let shard = self.shard(shard_of(hash));
+        key[0] == Space::Data as u8
+            && key.len() + value.len() <= ROW_BYTES_MAX
+            && shard.has_room()
+            // An old snapshot cannot fill the cache (K3), and would try again at each read.
+            && shard.written[stripe_of(hash)] <= batch
+    }
+
+    /// Caches a row as of `batch` that nobody has asked for. Returns false if it was not added.
+    pub(super) fn add_neighbour(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
+        let hash = xxh3_64(key);
+        let (mut shard, _) = self.place(hash);
+        shard.has_room()
+            && shard.rows.peek(&hash).is_none()
+            && shard.fill(batch, hash, key, Some(value))
+    }
+}
+
+impl Shard {
+    fn has_room(&self) -> bool {
+        self.rows.weight() < self.rows.capacity() / 8 * 7
+    }
+
+    /// Caches what a read has found as of `batch` (K3). Returns false if that is not possible.
+    fn fill(&mut self, batch: u64, hash: u64, key: &[u8], value: Option<&[u8]>) -> bool {
+        let written = self.written[stripe_of(hash)];
+        let row = (written <= batch).then(|| Row::new(written, key, value)).flatten();
+        row.map(|row| self.rows.insert(hash, row)).is_some()
     }
 }
 
@@ -308,6 +342,6 @@ mod tests {
         }
         assert!(batched_hits > 5_000, "{batched_hits}");
         assert!(misses < 12_000, "{misses}");
-        assert!(cache.0.iter().map(|of| of.lock().unwrap().rows.weight()).sum::<u64>() <= BYTES);
+        assert!(cache.0.iter().map(|of| of.read().unwrap().rows.weight()).sum::<u64>() <= BYTES);
     }
 }

@@ -68,6 +68,19 @@ impl Sources {
         failed: impl Fn(Error) -> EngineError,
         visit: &mut Visit<'_>,
     ) -> Result<ControlFlow<()>, EngineError> {
+        self.visit_first(span, usize::MAX, pool, failed, visit)
+    }
+
+    /// Like [`Sources::visit`], but also breaks after `steps` stored entries, which include
+    /// tombstones and replaced values.
+    pub(super) fn visit_first(
+        &self,
+        span: &Range<Bytes>,
+        mut steps: usize,
+        pool: Option<&dyn ReadPool>,
+        failed: impl Fn(Error) -> EngineError,
+        visit: &mut Visit<'_>,
+    ) -> Result<ControlFlow<()>, EngineError> {
         let mut cursors = pooled(pool, || self.seek(span)).map_err(&failed)?;
         // No key is empty.
         let mut passed = Vec::new();
@@ -76,6 +89,10 @@ impl Sources {
                 && let Some(value) = head.value()
                 && visit(&head.key, value)?.is_break()
             {
+                return Ok(ControlFlow::Break(()));
+            }
+            steps -= 1;
+            if steps == 0 {
                 return Ok(ControlFlow::Break(()));
             }
             std::mem::swap(&mut passed, &mut head.key);

@@ -135,6 +135,26 @@ async fn an_execution_allocates_little_and_sends_no_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_statements_of_a_function_do_not_refresh_earlier_locks() {
+    let (cluster, engine) = node().await;
+    let client = &mut session(&engine);
+    let function = "create function bump(last int) returns void language plpgsql as $$ begin
+        for n in 1..last loop update t set g = g + 10 where id = n; end loop; end $$;
+        set default_transaction_isolation = 'read committed'";
+    ok(client, function).await;
+    client.parse("bump", "select bump($1)", &[]).await.unwrap();
+    let mut requests = Vec::new();
+    for last in [1, 1, 1, 9] {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let sent = cluster.sent().len();
+        execute(client, "bump", last).await;
+        requests.push(cluster.sent().len() - sent);
+    }
+    assert_eq!(requests[2..], [1, 1], "only the commit");
+    assert_eq!(rows(client, "select sum(g / 10) from t").await, ["12"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn programs_give_the_rows_of_batches_in_the_same_order() {
     let (_cluster, engine) = node().await;
     let (compiled, batches) = (&mut session(&engine), &mut session(&engine));

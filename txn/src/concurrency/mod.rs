@@ -44,8 +44,8 @@ pub struct CacheConfig {
     pub read_spans: usize,
     /// Minimum run of deleted keys that is recorded as a dead span.
     pub dead_keys: usize,
-    /// Number of reads after which a range is checked for intents. If it has none, later reads skip
-    /// the intent lookup.
+    /// Number of reads after which a range is checked for intents again. If it has none, later reads
+    /// skip the intent lookup.
     pub reads_unlooked: u64,
     /// Capacity of the column cache.
     pub column_bytes: usize,

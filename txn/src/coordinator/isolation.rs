@@ -94,7 +94,14 @@ impl Txn {
         (self.locks.are_protected, self.replicates) = (protect, false);
     }
 
-    /// Sets whether such locks are replicated before they are granted. Otherwise a node failure can
+    /// Protects new locks if that takes no round of consensus. Each later statement would otherwise
+    /// refresh their rows (V2).
+    pub fn expect_more_statements(&mut self) {
+        self.locks.are_protected |=
+            !self.locks.are_synchronous && self.version().is_active(Gate::AsyncLocks);
+    }
+
+    /// Sets whether protected locks are replicated before they are granted. Otherwise a node failure can
     /// lose one, which fails the transaction if another has changed or locked the row since.
     pub fn set_synchronous_locks(&mut self, is_synchronous: bool) {
         self.locks.are_synchronous = is_synchronous;

@@ -135,15 +135,15 @@ impl Txn {
         Some(read.value)
     }
 
-    /// Like [`Txn::fast_read`] for those of the ascending keys that the first one's range has. A
+    /// Like [`Txn::fast_read`] for as many of the ascending keys as possible, from the first on. A
     /// transaction with intents needs a request, because only a response identifies its own writes.
     fn fast_read_many(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
         if self.flushed || self.state.is_historical || self.must_end_uncertainty() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
-        let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys)?;
-        let keys = &keys[..values.len()];
+        let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys);
+        let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         // Such reads enter only the read set, which sorts them if it is refreshed.
         let is_unrecorded = !self.relies && (self.snapshots.is_used || !self.allows_snapshots());
         if (self.isolation == Isolation::Serializable || is_unrecorded) && keys.len() > 1 {
@@ -155,10 +155,7 @@ impl Txn {
             }
         }
         if let Some(log) = &mut self.read_log {
-            log.note_fast_read(&self.sender, &keys[0], None);
-            for (key, value) in keys.iter().zip(&values) {
-                value.iter().for_each(|value| log.note_row(key, value));
-            }
+            log.note_fast_reads(&self.sender, keys.iter().zip(values.iter().map(Option::as_ref)));
         }
         Some(values)
     }

@@ -52,15 +52,24 @@ impl ReadLog {
         }
     }
 
-    /// The fast path bypasses routing, so its range is counted only if the route is cached.
     pub(super) fn note_fast_read(&mut self, sender: &Sender, key: &Bytes, value: Option<&Bytes>) {
-        let deadline = sender.deadline_in(sender.config.op_timeout);
-        if let Some(Ok(range)) = sender.lookup(key, deadline).now_or_never() {
-            self.ranges.insert(range.range_id);
-        }
-        self.requests += 1;
-        if let Some(value) = value {
-            self.note_row(key, value);
+        self.note_fast_reads(sender, [(key, value)].into_iter());
+    }
+
+    /// Counts one request for each range of the ascending keys. The fast path bypasses routing, so a
+    /// range is known only if its route is cached.
+    pub(super) fn note_fast_reads<'r>(
+        &mut self,
+        sender: &Sender,
+        rows: impl Iterator<Item = (&'r Bytes, Option<&'r Bytes>)>,
+    ) {
+        let (deadline, mut last) = (sender.deadline_in(sender.config.op_timeout), None);
+        for (key, value) in rows {
+            let range = sender.lookup(key, deadline).now_or_never().and_then(Result::ok);
+            let range = range.map(|range| range.range_id);
+            self.ranges.extend(range);
+            self.requests += u64::from(last.replace(range) != Some(range));
+            value.iter().for_each(|value| self.note_row(key, value));
         }
     }
 

@@ -114,15 +114,15 @@ impl Version {
 
 /// A zero-copy view of an encoded [`Version`].
 #[derive(Clone, Copy, Debug)]
-pub(super) struct VersionRef<'a> {
-    pub(super) ts: Timestamp,
+pub(crate) struct VersionRef<'a> {
+    pub(crate) ts: Timestamp,
     pub(super) local_ts: Timestamp,
     pub(super) changed: Timestamp,
-    pub(super) value: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
 }
 
 impl<'a> VersionRef<'a> {
-    pub(super) fn of(mut stored: &'a [u8]) -> Result<Self, EngineError> {
+    pub(crate) fn of(mut stored: &'a [u8]) -> Result<Self, EngineError> {
         let damaged = || EngineError::Corrupt("undecodable version".into());
         if stored.len() < VERSION_HEADER_BYTES || stored.get_u8() != FORMAT {
             return Err(damaged());

@@ -14,14 +14,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv::api::Access;
+use kv::api::{Access, Eval, RangeSnapshot};
 use kv::clock::Timestamp;
-use kv::keys;
+use kv::keys::{self, Space};
 use kv::mutant::Mutant;
 
 use super::ServerState;
 use crate::api::{ContendedLock, FastRead, FastScan, LocalServer, LockMode, Scan, TxnMeta};
-use crate::mvcc::{Owners, Reader};
+use crate::mvcc::{Owners, Reader, Uncertainty, VersionRef};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 
@@ -37,10 +37,10 @@ impl LocalServer for ServerState {
         key: &Bytes,
         to_write: bool,
     ) -> Option<FastRead> {
-        let mut read = None;
-        let found = &mut |value| read = Some(FastRead { value });
-        read_keys(self, txn, observed, std::slice::from_ref(key), to_write, found)?;
-        read
+        let view = enter(self, txn, observed, std::slice::from_ref(key), to_write)?;
+        let value = view.value(txn, key)?;
+        note_served(self, txn, key, &value);
+        Some(FastRead { value })
     }
 
     fn fast_read_many(
@@ -48,13 +48,19 @@ impl LocalServer for ServerState {
         txn: &TxnMeta,
         observed: Option<Timestamp>,
         keys: &[Bytes],
-    ) -> Option<Vec<Option<Bytes>>> {
-        let range = self.ranges.local_range(keys.first()?);
-        let count = range.map(|range| keys.partition_point(|key| range.contains_key(key)));
-        let keys = &keys[..count.unwrap_or(keys.len())];
-        let mut values = Vec::with_capacity(keys.len());
-        read_keys(self, txn, observed, keys, false, &mut |value| values.push(value))?;
-        Some(values)
+    ) -> Vec<Option<Bytes>> {
+        let (mut parts, mut rest) = (Vec::with_capacity(keys.len().min(8)), keys);
+        while let Some(first) = rest.first() {
+            let range = self.ranges.local_range(first);
+            let count = range.map(|range| rest.partition_point(|key| range.contains_key(key)));
+            let (here, later) = rest.split_at(count.unwrap_or(rest.len()));
+            let Some(view) = enter(self, txn, observed, here, false) else { break };
+            parts.push((view, here));
+            rest = later;
+        }
+        let values = read_parts(txn, &parts).unwrap_or_default();
+        keys.iter().zip(&values).for_each(|(key, value)| note_served(self, txn, key, value));
+        values
     }
 
     fn fast_read_rows(
@@ -78,8 +84,8 @@ impl LocalServer for ServerState {
         {
             return None;
         }
-        let read = |reader: &Reader<'_>| reader.rows(span, keys).ok().flatten();
-        let rows = with_reader(self, txn, observed, span, (keys.len(), false), read)?;
+        let view = View::of(self, txn, observed, span, (keys.len(), false))?;
+        let rows = view.read(txn, |reader| reader.rows(span, keys).ok().flatten())?;
         let mut found = rows.iter().peekable();
         for key in keys {
             observer::report(&self.env, || TxnEvent::Glanced {
@@ -109,15 +115,14 @@ impl LocalServer for ServerState {
     }
 }
 
-/// Passes the value of each ascending key to `found`. Returns `None` if a batch is needed.
-fn read_keys(
+/// Begins a read of one range's ascending keys (I1). Returns `None` if a batch is needed.
+fn enter(
     server: &ServerState,
     txn: &TxnMeta,
     observed: Option<Timestamp>,
     wanted: &[Bytes],
     to_write: bool,
-    found: &mut dyn FnMut(Option<Bytes>),
-) -> Option<()> {
+) -> Option<View> {
     // This mutant needs the batch path, where other tasks can interleave.
     let is_slow = server.env.mutation(Mutant::LatchesOffBeforeReads);
     if is_slow || !server.env.tasks.is_running() {
@@ -125,8 +130,7 @@ fn read_keys(
     }
     let read_ts = Timestamp::from_raw(txn.read_ts);
     let (start, end) = (wanted.first()?, keys::successor(wanted.last()?));
-    let is_late = server.env.mutation(Mutant::GlanceRememberedLate);
-    if !is_late {
+    if !server.env.mutation(Mutant::GlanceRememberedLate) {
         wanted.iter().for_each(|key| server.reads.add_key(key, read_ts, Some(&txn.id)));
     }
     if wanted.iter().any(|key| server.latches.is_written(key))
@@ -134,60 +138,102 @@ fn read_keys(
     {
         return None;
     }
-    with_reader(server, txn, observed, (start, &end), (wanted.len(), to_write), |reader| {
-        for key in wanted {
-            // The fallback batch meets the same error and stops the store.
-            let (value, outcome) = reader.value(key).ok()?;
-            if is_late {
-                server.reads.add_key(key, read_ts, Some(&txn.id));
-            }
-            if !outcome.conflicts.is_empty() || outcome.uncertain.is_some() {
-                return None;
-            }
-            observer::report(&server.env, || TxnEvent::Glanced {
-                txn: txn.clone(),
-                key: key.clone(),
-                value: value.clone(),
-            });
-            found(value);
-        }
-        Some(())
-    })
+    View::of(server, txn, observed, (start, &end), (wanted.len(), to_write))
 }
 
-/// Takes a snapshot for `count` keys that have passed the check of I1.
-fn with_reader<T>(
-    server: &ServerState,
-    txn: &TxnMeta,
-    observed: Option<Timestamp>,
-    (start, end): (&Bytes, &Bytes),
-    (count, to_write): (usize, bool),
-    read: impl FnOnce(&Reader<'_>) -> Option<T>,
-) -> Option<T> {
-    let read_ts = Timestamp::from_raw(txn.read_ts);
-    let findings = server.intents.findings();
-    let eval = server.ranges.begin_here(&Access::read((start, end), read_ts))?;
-    if server.unread.has(&eval.descriptor) {
-        return None;
+/// Reads the keys of several ranges with one batch of lookups, whose memory stalls overlap. Stops
+/// before a key that needs a request.
+fn read_parts(txn: &TxnMeta, parts: &[(View, &[Bytes])]) -> Option<Vec<Option<Bytes>>> {
+    let all = || parts.iter().flat_map(|(view, keys)| keys.iter().map(move |key| (view, key)));
+    let count = parts.iter().map(|(_, keys)| keys.len()).sum();
+    let mut plain = Vec::with_capacity(count);
+    let wanted = all().filter(|(view, _)| view.has_only_versions);
+    plain.extend(wanted.map(|(view, key)| (&view.eval.snapshot, &key[..])));
+    // A key's result, unless its newest version is above the read.
+    let mut known = vec![Some(None); plain.len()];
+    let read = RangeSnapshot::get_each(Space::Data, &plain, &mut |at, stored| {
+        let VersionRef { ts, value, .. } = VersionRef::of(stored)?;
+        known[at] = (ts.raw() <= txn.read_ts).then(|| value.map(Bytes::copy_from_slice));
+        Ok(())
+    });
+    // The fallback batch meets the same error and stops the store.
+    read.ok()?;
+    let (mut known, mut values) = (known.into_iter(), Vec::with_capacity(count));
+    values.extend(all().map_while(|(view, key)| {
+        let known = if view.has_only_versions { known.next()? } else { None };
+        known.or_else(|| view.value(txn, key))
+    }));
+    Some(values)
+}
+
+fn note_served(server: &ServerState, txn: &TxnMeta, key: &Bytes, value: &Option<Bytes>) {
+    if server.env.mutation(Mutant::GlanceRememberedLate) {
+        server.reads.add_key(key, Timestamp::from_raw(txn.read_ts), Some(&txn.id));
     }
-    if count > 1 {
-        server.intents.count_reads(eval.descriptor.id(), count - 1);
-    }
-    let reader = Reader {
-        snapshot: &eval.snapshot,
-        has_intents: server.may_have_intents(&eval.descriptor)
+    observer::report(&server.env, || TxnEvent::Glanced {
+        txn: txn.clone(),
+        key: key.clone(),
+        value: value.clone(),
+    });
+}
+
+/// A snapshot of keys of one range.
+struct View {
+    eval: Eval,
+    has_intents: bool,
+    /// The keys have neither intents nor range tombstones.
+    has_only_versions: bool,
+    uncertainty: Uncertainty,
+    to_write: bool,
+}
+
+impl View {
+    /// Takes a snapshot for `count` keys that have passed the check of I1.
+    fn of(
+        server: &ServerState,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        (start, end): (&Bytes, &Bytes),
+        (count, to_write): (usize, bool),
+    ) -> Option<View> {
+        let read_ts = Timestamp::from_raw(txn.read_ts);
+        let findings = server.intents.findings();
+        let eval = server.ranges.begin_here(&Access::read((start, end), read_ts))?;
+        if server.unread.has(&eval.descriptor) {
+            return None;
+        }
+        let has_intents = server.may_have_intents(&eval.descriptor)
             || server.intents.findings() != findings
-                && !server.env.mutation(Mutant::GlanceOverIntents),
-        overlay: &BTreeMap::new(),
-        txn_id: &txn.id,
-        sequence: txn.sequence,
-        ignored: &txn.ignored,
-        owners: &Owners::default(),
-        read_ts,
-        uncertainty: server.uncertainty(txn, observed, &eval.lease),
-        dead: &[],
-        dead_min: usize::MAX,
-        locking: to_write,
-    };
-    read(&reader)
+                && !server.env.mutation(Mutant::GlanceOverIntents);
+        if has_intents && count > 1 {
+            server.intents.count_reads(eval.descriptor.id(), count - 1);
+        }
+        let has_only_versions = !has_intents && eval.snapshot.spans(start, end).next().is_none();
+        let uncertainty = server.uncertainty(txn, observed, &eval.lease);
+        Some(View { eval, has_intents, has_only_versions, uncertainty, to_write })
+    }
+
+    fn read<T>(&self, txn: &TxnMeta, read: impl FnOnce(&Reader<'_>) -> T) -> T {
+        read(&Reader {
+            snapshot: &self.eval.snapshot,
+            has_intents: self.has_intents,
+            overlay: &BTreeMap::new(),
+            txn_id: &txn.id,
+            sequence: txn.sequence,
+            ignored: &txn.ignored,
+            owners: &Owners::default(),
+            read_ts: Timestamp::from_raw(txn.read_ts),
+            uncertainty: self.uncertainty,
+            dead: &[],
+            dead_min: usize::MAX,
+            locking: self.to_write,
+        })
+    }
+
+    /// Reads a key. Returns `None` if a batch is needed.
+    fn value(&self, txn: &TxnMeta, key: &Bytes) -> Option<Option<Bytes>> {
+        // The fallback batch meets the same error and stops the store.
+        let (value, outcome) = self.read(txn, |reader| reader.value(key)).ok()?;
+        (outcome.conflicts.is_empty() && outcome.uncertain.is_none()).then_some(value)
+    }
 }

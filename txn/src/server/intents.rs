@@ -10,8 +10,8 @@
 //! - N3. A scan proves nothing about other bounds, so its result holds only for evaluations with
 //!   the descriptor generation that it scanned.
 //!
-//! The scan passes over the engine's tombstones of old intents, so it runs only after many reads,
-//! with exponential backoff.
+//! The scan passes over the engine's tombstones of old intents, so it is repeated only after many
+//! reads, with exponential backoff.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,10 +27,12 @@ use crate::sync::{Mutex, MutexGuard};
 
 /// Maximum backoff factor for the number of reads between scans.
 const MAX_BACKOFF_FACTOR: u64 = 1 << 10;
+/// The first scan comes this many times sooner, because most ranges have never had an intent.
+const FIRST_SCAN_FACTOR: u64 = 32;
 
 /// The intent status of this node's ranges.
 pub(super) struct Intents {
-    /// Reads of a range before its first scan.
+    /// The interval between scans from which the backoff starts, in reads.
     reads_min: u64,
     state: Mutex<State>,
     /// See [`Intents::findings`]. Grows under the lock.
@@ -57,7 +59,7 @@ struct Known {
 }
 
 impl Intents {
-    /// Creates a tracker that first scans a range after `reads_min` reads.
+    /// Creates a tracker whose backoff starts from `reads_min` reads.
     pub(super) fn new(reads_min: u64) -> Self {
         Intents { reads_min, state: Mutex::default(), findings: AtomicU64::new(0) }
     }
@@ -129,7 +131,8 @@ impl Intents {
 
 impl Known {
     fn new(number: u64, pause: u64) -> Known {
-        Known { number, free_generation: None, is_lost: false, left: pause, pause }
+        let left = pause / FIRST_SCAN_FACTOR;
+        Known { number, free_generation: None, is_lost: false, left, pause }
     }
 }
 
@@ -179,7 +182,7 @@ mod tests {
     fn intents_in_flight_during_a_scan_count_once_applied() {
         let intents = Intents::new(READS_MIN);
         let (reads, number) = wait(&intents);
-        assert_eq!(reads, READS_MIN);
+        assert_eq!(reads, READS_MIN / FIRST_SCAN_FACTOR);
         intents.note(RANGE, false);
         intents.learn(RANGE, 1, number);
         assert!(!intents.is_free(RANGE, 1).0, "one was proposed meanwhile");

@@ -252,6 +252,7 @@ pub(crate) async fn run_allowed(
         let is_contended = cx.open.txn.failed_attempts() >= MAX_UNCERTAIN_ATTEMPTS;
         cx.calls.snapshot =
             if is_contended { SnapshotSource::Certain } else { SnapshotSource::Latest };
+        cx.open.txn.expect_more_statements();
         // The catalog and large objects are read at the transaction's timestamp.
         if cx.open.txn.is_cheap_to_refresh() {
             outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);

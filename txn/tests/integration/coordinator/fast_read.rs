@@ -189,3 +189,34 @@ async fn fast_read_of_several_ranges_sends_a_request_only_to_one_with_a_writer()
         assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn fast_read_of_ranges_without_intents_agrees_with_requests_at_every_timestamp() {
+    let keys = ["z", "a", "n", "b", "p", "y", "c"].map(Bytes::from);
+    let cluster = LocalCluster::with_splits(&["m", "x"]);
+    let (local, remote) = (beside(&cluster), db(&cluster));
+    let mut readers = Vec::new();
+    // The last key is never written, and every fourth write is a deletion.
+    for (key, value) in keys[..6].iter().cycle().zip(1..20) {
+        let mut writer = local.begin(TxnOptions::default());
+        let written = match value % 4 {
+            0 => writer.delete(key.clone()),
+            _ => writer.put(key.clone(), bytes(value)),
+        };
+        written.expect("there is room");
+        writer.commit().await.expect("committed");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let expected = remote.begin(TxnOptions::default()).get_many(&keys).await;
+        readers.push((local.begin(TxnOptions::default()), expected.expect("read")));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    // The first pass makes the server find out that the ranges have no intents.
+    for _ in 0..2 {
+        for (reader, expected) in &mut readers {
+            let sent = cluster.sent().len();
+            assert_eq!(reader.get_many(&keys).await.as_ref(), Ok(&*expected));
+            assert_eq!(cluster.sent().len(), sent);
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
