@@ -8,20 +8,59 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
+
+use nix::errno::Errno;
+use nix::unistd::{Whence, lseek};
+
+/// A child that another thread is spawning shares the locks of a closed store for a moment.
+const LOCK_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A locked file.
+pub(crate) struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing alone would leave the lock with such a child.
+        let _ = self.0.unlock();
+    }
+}
 
 /// Locks a store's lock file, if it exists, so that active writes are not mistaken for a torn tail.
-pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
-    match OpenOptions::new().read(true).write(true).open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-        Ok(file) => match file.try_lock() {
-            Ok(()) => Ok(Some(file)),
-            Err(error) => {
-                Err(io::Error::other(format!("the store of {} is in use: {error}", path.display())))
-            }
-        },
+pub(crate) fn lock(path: &Path) -> io::Result<Option<Lock>> {
+    let file = match OpenOptions::new().read(true).write(true).open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let begun = Instant::now();
+    while let Err(error) = file.try_lock() {
+        if begun.elapsed() > LOCK_PATIENCE {
+            let path = path.display();
+            return Err(io::Error::other(format!("the store of {path} is in use: {error}")));
+        }
+        std::thread::sleep(LOCK_PATIENCE / 100);
     }
+    Ok(Some(Lock(file)))
+}
+
+/// Reads a file that nothing writes, without the hole at its end. A new journal is a hole of 64 MiB.
+pub(crate) fn read_sparse(path: &Path) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let mut end = 0;
+    loop {
+        let data = lseek(&file, end, Whence::SeekData);
+        match data.and_then(|data| lseek(&file, data, Whence::SeekHole)) {
+            Ok(hole) if hole > end => end = hole,
+            Err(Errno::ENXIO) => break,
+            // The file system does not report holes.
+            _ => return std::fs::read(path),
+        }
+    }
+    let mut bytes = vec![0; end as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    Ok(bytes)
 }
 
 /// Durably truncates a file containing `bytes` to length `valid`. First syncs the tail to a `.torn`
@@ -49,10 +88,11 @@ pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
 }
 
 /// Rewrites and syncs a file whose contents may be only in the page cache. After a failed sync,
-/// Linux marks such pages clean, so another sync alone would not write them.
-pub(crate) fn rewrite_and_sync(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).open(path)?;
-    file.write_all(&bytes[..end_of_data(bytes)])?;
+/// Linux marks such pages clean, so another sync alone would not write them. The first `synced`
+/// bytes are known to be durable.
+pub(crate) fn rewrite_and_sync(path: &Path, bytes: &[u8], synced: usize) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    file.write_all_at(bytes.get(synced..end_of_data(bytes)).unwrap_or_default(), synced as u64)?;
     file.sync_all()?;
     match path.parent() {
         Some(dir) => File::open(dir)?.sync_all(),

@@ -35,7 +35,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -62,7 +62,7 @@ use super::fjall_suspects::Suspects;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
 use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, EngineStats,
-    FileCheck, FileChoice, FoundValue, RecordLoss, Visit, fjall_ingest,
+    FileCheck, FileChoice, FoundValue, RecordLoss, Visit, fjall_checkpoint, fjall_ingest,
 };
 use crate::keys::{Space, successor};
 
@@ -98,6 +98,8 @@ pub struct FjallOptions {
     pub block_bytes: u32,
     /// Whether data blocks are compressed with LZ4. Also fixed when a store is created.
     pub is_compressed: bool,
+    /// lsm-tree may have been built with debug assertions (`fjall_compactor`).
+    pub has_assertions: bool,
 }
 
 impl Default for FjallOptions {
@@ -113,6 +115,7 @@ impl Default for FjallOptions {
             ingest_bytes_min: 2 << 20,
             block_bytes: 8 << 10,
             is_compressed: true,
+            has_assertions: false,
         }
     }
 }
@@ -137,6 +140,7 @@ pub struct FjallEngine {
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
     visible: Mutex<VisibleState>,
+    checkpoints: AtomicBool,
     pool: Option<Arc<dyn ReadPool>>,
 }
 
@@ -170,7 +174,8 @@ impl FjallEngine {
         let (hot, ages, suspects) =
             (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
         let threads = options.compaction_threads;
-        let compactor = Compactor::start(&db, &space, &ages, &suspects, threads)?;
+        let compactor =
+            Compactor::start(&db, &space, &ages, &suspects, threads, options.has_assertions)?;
         let (applying, visible) = (Mutex::new(LastBatch::recovered(sequence)), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes / 4 * 3));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
@@ -192,6 +197,7 @@ impl FjallEngine {
             rows,
             spans: Arc::new(SpanCache::new(options.row_cache_bytes / 4)),
             visible,
+            checkpoints: AtomicBool::new(false),
             pool: options.read_pool.clone(),
         };
         if engine.space.approximate_len() == 0 {
@@ -200,6 +206,11 @@ impl FjallEngine {
         }
         engine.correct_metadata()?;
         Ok(engine)
+    }
+
+    /// Makes the engine empty a large journal when it is dropped (`fjall_checkpoint`).
+    pub fn checkpoint_on_close(&self) {
+        self.checkpoints.store(true, Ordering::Relaxed);
     }
 
     fn applying(&self) -> MutexGuard<'_, LastBatch> {
@@ -376,6 +387,22 @@ impl FjallEngine {
     }
 }
 
+impl Drop for FjallEngine {
+    fn drop(&mut self) {
+        if !*self.checkpoints.get_mut() || !fjall_checkpoint::is_due(&self.path) {
+            return;
+        }
+        let Ok(mut last) = self.applying.lock() else { return };
+        // fjall would not flush an empty memtable, and so would keep its sealed journals.
+        let written = self.commit_empty(&mut last);
+        if let Err(error) =
+            written.and_then(|_| fjall_checkpoint::write(&self.path, &self.db, &self.space))
+        {
+            tracing::warn!(%error, "cannot empty the journal: the next start replays it");
+        }
+    }
+}
+
 impl Engine for FjallEngine {
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         batch.check()?;
@@ -445,7 +472,8 @@ impl Engine for FjallEngine {
         let free = self.space().map_or(u64::MAX, |space| space.free);
         let is_busy = || self.compactor.is_busy();
         let _turn = self.compactor.share_turn();
-        let done = fjall_reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
+        let step = || fjall_reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
+        let done = self.compactor.leveled(step);
         let explain = |error| match error {
             fjall::Error::Poisoned => self.explain(error),
             error => self.suspects.compaction_failed(error),

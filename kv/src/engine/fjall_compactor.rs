@@ -7,6 +7,10 @@
 //! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
 //! therefore wait for three times as many tables, and merge them into a level of their own if they
 //! can (`fjall_tiers`).
+//!
+//! HAZARD: with debug assertions, lsm-tree 3.1.10 panics if its leveled strategy picks a level above
+//! an empty one. This workspace turns them off, but a program that embeds a store has its own
+//! profiles. There, such compactions run one at a time, after the levels have been moved together.
 
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
@@ -17,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace};
+use lsm_tree::compaction::MoveDown;
 
 use super::EngineError;
 use super::fjall_manifest::IDLE;
@@ -62,6 +67,8 @@ struct Shared {
     load_end: AtomicU64,
     /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `fjall_tiers`).
     turn: RwLock<()>,
+    /// Held by a leveled compaction, if lsm-tree has debug assertions.
+    serial: Option<Mutex<()>>,
     running: AtomicUsize,
     is_stopped: AtomicBool,
     failure: OnceLock<EngineError>,
@@ -74,6 +81,7 @@ impl Compactor {
         epochs: &Arc<SnapshotEpochs>,
         suspects: &Arc<Suspects>,
         threads: usize,
+        has_assertions: bool,
     ) -> Result<Compactor, EngineError> {
         let shared = Arc::new(Shared {
             space: space.clone(),
@@ -83,6 +91,7 @@ impl Compactor {
             last_ingestion: Mutex::default(),
             load_end: AtomicU64::new(0),
             turn: RwLock::default(),
+            serial: has_assertions.then(Mutex::default),
             running: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
@@ -109,6 +118,11 @@ impl Compactor {
     /// Lets the caller run compactions of its own while it holds the guard.
     pub(super) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
         self.shared.turn.read().expect("lock poisoned")
+    }
+
+    /// Runs at most one leveled compaction of the caller, which shares the turn.
+    pub(super) fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
+        self.shared.leveled(run)
     }
 
     /// Returns true while one of the threads, or fjall's worker, compacts.
@@ -176,10 +190,18 @@ impl Shared {
             && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
         // If the turn is taken, another thread works on the tiers, and compacts afterwards.
         if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
-            tree.compact(strategy(tables), self.epochs.turn(self.db.visible_seqno()))?;
+            let oldest = self.epochs.turn(self.db.visible_seqno());
+            self.leveled(|| Ok(tree.compact(strategy(tables), oldest)?))?;
         }
         delete_obsolete(&self.db, &self.space, &self.epochs)?;
         Ok(tree.current_version().id() != before)
+    }
+
+    fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
+        let Some(serial) = &self.serial else { return run() };
+        let _alone = serial.lock().expect("lock poisoned");
+        close_gaps(&self.space)?;
+        run()
     }
 
     fn shape(&self) -> Shape {
@@ -194,5 +216,40 @@ impl Shared {
             self.space.tree.compact(Arc::new(step), self.epochs.turn(self.db.visible_seqno()))?;
         }
         Ok(true)
+    }
+}
+
+/// Moves levels down, in their order, until none but level 0 lies above an empty one.
+fn close_gaps(space: &Keyspace) -> fjall::Result<()> {
+    let version = space.tree.current_version();
+    let levels = (1..version.level_count() as u8).rev();
+    let is_used = |level: &u8| version.level((*level).into()).is_some_and(|it| !it.is_empty());
+    for (from, to) in levels.clone().filter(is_used).zip(levels).filter(|(from, to)| from != to) {
+        space.tree.compact(Arc::new(MoveDown(from, to)), 0)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use fjall::KeyspaceCreateOptions;
+
+    use super::*;
+
+    #[test]
+    fn closing_gaps_keeps_newer_levels_above_older_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Database::builder(dir.path()).open().unwrap();
+        let options = || KeyspaceCreateOptions::default().compaction_strategy(idle_strategy());
+        let space = db.keyspace("test", options).unwrap();
+        for level in [6, 3, 1] {
+            space.insert("key", [level]).unwrap();
+            space.tree.flush_active_memtable(0).unwrap();
+            space.tree.compact(Arc::new(MoveDown(0, level)), 0).unwrap();
+        }
+        close_gaps(&space).unwrap();
+        let tables: Vec<_> = (0..7).filter_map(|at| space.tree.level_table_count(at)).collect();
+        assert_eq!(tables, [0, 0, 0, 0, 1, 1, 1]);
+        assert_eq!(space.get("key").unwrap().unwrap()[0], 1);
     }
 }

@@ -49,7 +49,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{EngineError, fjall_manifest, fjall_table};
 use crate::keys::Space;
-use crate::torn::{cut, end_of_data, lock, rewrite_and_sync};
+use crate::torn::{cut, end_of_data, lock, read_sparse, rewrite_and_sync};
 
 const TRAILER: &[u8] = b"FJL\x03";
 /// See R5. The value is empty in a store's first batch.
@@ -94,12 +94,12 @@ pub(super) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
     while newest.is_none()
         && let Some((number, path)) = journals.pop()
     {
-        let bytes = fs::read(&path)?;
+        let bytes = read_sparse(&path)?;
         newest = (end_of_data(&bytes) > 0).then_some((number, path, bytes));
     }
     let mut chain = Chain::default();
     for (number, path) in journals {
-        let bytes = fs::read(&path)?;
+        let bytes = read_sparse(&path)?;
         let examined = chain.examine(number, &path, &bytes)?;
         if examined.torn {
             return Err(damaged(&path, examined.valid));
@@ -110,7 +110,7 @@ pub(super) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
         if examined.torn {
             cut(&path, &bytes, examined.valid)?;
         }
-        rewrite_and_sync(&path, &bytes[..examined.valid])?;
+        rewrite_and_sync(&path, &bytes[..examined.valid], 0)?;
     }
     for keyspace in fjall_manifest::keyspaces(dir)? {
         fjall_table::rewrite_damaged(&keyspace, false)?;

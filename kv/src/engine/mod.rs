@@ -19,6 +19,7 @@ mod change_run;
 mod copy;
 pub mod fjall;
 mod fjall_block;
+mod fjall_checkpoint;
 mod fjall_compactor;
 mod fjall_hot;
 mod fjall_ingest;

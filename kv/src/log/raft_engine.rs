@@ -51,7 +51,7 @@ use super::group::{self, initial};
 use super::raft_engine_files::Files;
 use super::raft_engine_repair::repair;
 use super::raft_engine_shrink::ShrinkPolicy;
-use super::raft_engine_synced::Synced;
+use super::raft_engine_synced::{Queue, Synced};
 use super::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
 use crate::ids::RangeId;
 
@@ -74,6 +74,9 @@ thread_local! {
     /// The log of which this thread read entries last.
     static LAST_READ: Cell<u64> = const { Cell::new(0) };
 }
+
+/// A smaller active file is verified within milliseconds.
+const CHECKPOINT_BYTES: u64 = 4 << 20;
 
 /// Maximum attempts to read entries that a purge may be moving.
 const LOOKS: u32 = 3;
@@ -208,17 +211,35 @@ impl RaftEngineLog {
         Ok(())
     }
 
+    /// Starts a new file if the active one is large, because opening the log verifies all of it.
+    /// For a node that has stopped.
+    pub fn checkpoint(&self) -> Result<(), LogError> {
+        let mut writer = self.writer();
+        let dir = Path::new(self.engine.path());
+        let bytes = Synced::read(dir, Queue::Append).map_or(0, |synced| synced.offset);
+        // raft-engine panics if it has no space for the new file.
+        let has_room = fs2::available_space(dir).is_ok_and(|free| free > 4 * CHECKPOINT_BYTES);
+        if bytes > CHECKPOINT_BYTES && has_room { self.seal(&mut writer) } else { Ok(()) }
+    }
+
+    /// Seals the active file, and keeps its successor from being deleted.
+    fn seal(&self, writer: &mut Writer) -> Result<(), LogError> {
+        // Step 1 only seals the active file and copies the `Clean` records.
+        self.engine.purge_manager().must_rewrite_append_queue(None, Some(1));
+        let mut records = marker()?;
+        records.put(MARKER_GROUP, PIN.to_vec(), Vec::new())?;
+        self.engine.write(&mut records, true)?;
+        writer.is_unsynced = false;
+        Ok(())
+    }
+
     /// Copies all live records to the rewrite queue and deletes the files that held them.
     fn shrink(&self) -> Result<(), LogError> {
         let purger = self.engine.purge_manager();
         let mut writer = self.writer();
         let sealed = self.engine.file_span(LogQueue::Append).1;
-        // Step 1 only seals the active file and copies the `Clean` records.
-        purger.must_rewrite_append_queue(None, Some(1));
-        let mut records = marker()?;
-        records.put(MARKER_GROUP, PIN.to_vec(), Vec::new())?;
-        self.engine.write(&mut records, true)?;
-        (writer.is_unsynced, writer.is_purging) = (false, true);
+        self.seal(&mut writer)?;
+        writer.is_purging = true;
         drop(writer);
         self.claim_cache()?;
         purger.must_rewrite_append_queue(Some(sealed), None);

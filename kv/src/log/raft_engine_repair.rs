@@ -66,9 +66,10 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
                 synced.offset
             )));
         }
-        files.push((path, bytes, valid, is_torn));
+        let durable = if file == synced.file { synced.offset as usize } else { 0 };
+        files.push((path, bytes, valid, is_torn, durable));
     }
-    for (path, bytes, valid, is_torn) in files {
+    for (path, bytes, valid, is_torn, durable) in files {
         // raft-engine itself resets a file without a valid header.
         let valid = if valid == 0 { bytes.len() } else { valid };
         if is_torn {
@@ -76,7 +77,7 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
         } else if valid < bytes.len() {
             fs::File::options().write(true).open(&path)?.set_len(valid as u64)?;
         }
-        rewrite_and_sync(&path, &bytes[..valid])?;
+        rewrite_and_sync(&path, &bytes[..valid], durable)?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Tests of the storage engines and the Raft log, real and simulated.
 
 mod bulk;
+mod checkpoint;
 mod engines;
 mod fjall_model;
 mod logs;
