@@ -397,6 +397,9 @@ mutants! {
     MergedReadsForgotten "merged-reads-forgotten" Keys 10;
     /// A restarted store ignores its durable clock bound (breaks B2 of `store::clock_bound`).
     ClockBoundIgnored "clock-bound-ignored" Keys 10;
+    /// A single node replaces its leases with a clock below its watermark
+    /// (breaks W2 of `clock::watermark`).
+    WatermarkIgnored "watermark-ignored" SingleNode 30;
     /// A node reports its clock instead of its latest write (breaks H1 of `store::horizon`).
     HorizonFromClocks "horizon-from-clocks" Keys 10;
     /// A gathered report omits the writes of its branch (breaks H4 of `store::horizon`).

@@ -60,6 +60,7 @@ gates! {
     SystemSplits = 3, "load-based splits of the system range, and sequences apart from the catalog";
     LoadPlacement = 3, "placement by CPU load and by table";
     ScopedLocks = 3, "separate locks for roles and databases";
+    QuickRestarts = 3, "restarts of a single node that do not wait for its leases";
     DamageRepair = 3, "store checks and the repair of damaged replicas";
     BackupSettings = 3, "cluster settings and schedules in backups";
     ScanReduction = 3, "top-N, DISTINCT and joins at the leaseholder";

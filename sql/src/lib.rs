@@ -45,7 +45,7 @@ pub mod catalog {
     pub use sql_catalog::descriptor;
     pub use sql_schema::keys::roles as roles_key;
     pub use sql_schema::store::{descriptors_of, roles_now};
-    pub use sql_schema::{decode_table, is_readable, salvage};
+    pub use sql_schema::{decode_table, is_readable, restart, salvage};
 }
 
 /// The interface to backup locations, and its simulated implementation.

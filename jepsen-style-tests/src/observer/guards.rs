@@ -97,6 +97,9 @@ fn lease_changes(state: &RangeState, old: &Lease) -> Vec<LeaseChange> {
         change(shorter.clone(), None),
         LeaseChange { previous: Some(shorter), ..change(next(old.expiration), None) },
     ];
+    if state.descriptor.replicas.len() > 1 {
+        all.push(LeaseChange { follows_restart: true, ..change(next(old.expiration - 1), None) });
+    }
     for &Replica { replica_id, node_id, .. } in &state.descriptor.replicas {
         all.push(change(Lease { replica_id, node_id, ..next(old.expiration) }, None));
     }

@@ -45,6 +45,8 @@ pub(super) fn admitted(model: &mut Model, node: NodeId, admission: &Admission<'_
     );
 
     range.last_admitted = range.last_admitted.max((lease.sequence, now.raw()));
+    let served = model.served.entry(incarnation).or_default();
+    *served = ts.raw().max(*served);
     claimed(model, node, id, index, lease.expiration)
 }
 
@@ -145,8 +147,16 @@ pub(super) fn changed(
     // The last maximum offset of a lease serves no timestamp. Only a running holder needs it.
     let is_gone = model.process(NodeId(old.node_id)).incarnation != old.incarnation;
     let earliest = if is_gone { relied.saturating_sub(model.max_offset) } else { relied };
+    // Only a range's sole replica may replace its lease early, and only above all that it served.
+    let is_alone = is_restart && shape.descriptor.replicas.len() == 1 && start < earliest;
+    let served = time(model.served.get(&old.incarnation).copied().unwrap_or(0));
     require!(
-        start >= earliest,
+        !is_alone || start > served,
+        "W2 of clock::watermark",
+        "a lease on {id} starts at {start}, but an earlier process served {served}"
+    );
+    require!(
+        is_alone || start >= earliest,
         "Q2 of store::store_liveness",
         "a lease on {id} starts at {start}, but its predecessor lasts until {relied}"
     );

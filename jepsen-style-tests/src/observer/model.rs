@@ -44,6 +44,8 @@ pub(super) struct Model {
     pub(super) now: Duration,
     pub(super) calm_since: Option<Duration>,
     pub(super) last_takeover: Duration,
+    /// The highest timestamp that each incarnation has served.
+    pub(super) served: BTreeMap<u64, u64>,
 
     pub(super) clocks: BTreeMap<NodeId, SimTime>,
     /// The latest process of each node.

@@ -149,6 +149,9 @@ fn check_lease(before: &Position, change: &LeaseChange) -> Check {
                 == (old.replica_id, old.incarnation, old.start)
         }
         Some(giver) => is_successor && giver == old.incarnation && next.start >= old.start,
+        None if change.follows_restart && before.shape.descriptor.replicas.len() == 1 => {
+            is_successor && next.start >= old.start
+        }
         None => is_successor && next.start >= old.expiration,
     };
     require!(

@@ -21,6 +21,7 @@ use kv::version::{ClusterVersion, NodeVersion, UnsupportedVersion, VersionRange}
 use kv_sim::disk::{SimDisk, SyncLatency};
 use kv_sim::engine::SimEngine;
 use kv_sim::log::SimLog;
+use kv_sim::watermark::SimWatermark;
 use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
@@ -57,6 +58,8 @@ struct SimHost {
     id: NodeId,
     disk: Arc<SimDisk>,
     time: SimTime,
+    /// See [`Growth::starts_alone`].
+    watermark: Option<Arc<SimWatermark>>,
     lives: u64,
     life: Option<Incarnation>,
     /// A store failure is expected because of an injected fault.
@@ -151,6 +154,7 @@ impl Cluster {
         }
         let start = Instant::now();
         let founders = growth.as_ref().map_or(&NODES[..], |growth| growth.founders);
+        let is_alone = growth.as_ref().is_some_and(|growth| growth.starts_alone);
         let mut hosts = Vec::new();
         let size = growth.as_ref().and_then(|growth| growth.size).unwrap_or(ALL.len() as u64);
         for id in (1..=size).map(NodeId) {
@@ -173,6 +177,7 @@ impl Cluster {
                 id,
                 disk,
                 time,
+                watermark: is_alone.then(Arc::default),
                 lives: 0,
                 life: None,
                 failing: false,
@@ -204,7 +209,7 @@ impl Cluster {
             injected: RefCell::default(),
             row_ids: RefCell::default(),
         };
-        for id in cluster.ids() {
+        for id in cluster.ids().into_iter().filter(|id| !is_alone || founders.contains(id)) {
             cluster.restart(id);
         }
         cluster
@@ -372,6 +377,14 @@ impl Cluster {
         drop(life);
         scope.gone().await;
         disk.crash(&*self.chaos);
+    }
+
+    /// Like [`Cluster::crash`], and the node also loses its watermark.
+    pub async fn reboot(&self, id: NodeId) {
+        self.crash(id).await;
+        let hosts = self.hosts.borrow();
+        let host = hosts.iter().find(|host| host.id == id).expect("one of ALL");
+        host.watermark.iter().for_each(|watermark| watermark.reboot());
     }
 
     fn take_incarnation(&self, id: NodeId) -> Option<(Incarnation, Arc<SimDisk>)> {
@@ -551,6 +564,9 @@ fn live(
     let rng = SeedRng::stream(seed, &format!("preemptions {}", host.id), host.lives);
     let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
     let clock = Clock::new(Arc::new(host.time.clone()), MAX_OFFSET);
+    if let Some(watermark) = host.watermark.clone().filter(|kept| !kept.is_retired()) {
+        clock.keep_watermark_in(watermark);
+    }
     let transport = SimTransport::connect(network, host.id, clock.clone(), Arc::new(scope.clone()));
     let mut env = Env {
         node_id: host.id,

@@ -276,6 +276,8 @@ pub struct Growth {
     pub(super) has_zones: bool,
     /// The nodes that found the cluster.
     pub founders: &'static [NodeId],
+    /// Only the founder runs at first, and it keeps a watermark as a real single node does.
+    pub starts_alone: bool,
     /// When a node is lost for good, from the beginning on.
     pub(super) lost_at: Option<Duration>,
     /// Snapshots are sent at a thousand bytes a second.
@@ -302,6 +304,7 @@ pub fn growth_of(seed: u64) -> Growth {
         policy,
         has_zones,
         founders,
+        starts_alone: false,
         lost_at,
         has_slow_snapshots: false,
         size: None,
@@ -317,6 +320,7 @@ impl Growth {
             policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
             has_zones: false,
             founders: if size < 3 { &NODES[..1] } else { &NODES[..] },
+            starts_alone: false,
             lost_at: None,
             has_slow_snapshots: false,
             size: Some(size),

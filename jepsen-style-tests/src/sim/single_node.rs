@@ -47,6 +47,7 @@ pub(super) fn cluster_seed(seed: u64) -> u64 {
 pub(super) fn growth() -> Growth {
     let mut growth = Growth::of_size(ALL.len() as u64, true);
     growth.founders = &NODES[..1];
+    growth.starts_alone = true;
     growth
 }
 
@@ -78,7 +79,10 @@ async fn strike(cluster: &Rc<Cluster>, fault: Fault, rng: &SeedRng) {
     if let Fault::ClockStep { step_ms } = fault {
         // The nemesis would start the other nodes too.
         cluster.observer.borrow().iter().for_each(|observer| observer.set_calm(false));
-        cluster.crash(ALONE).await;
+        match rng.percent(30) {
+            true => cluster.reboot(ALONE).await,
+            false => cluster.crash(ALONE).await,
+        }
         cluster.clock_steps_ms.set(cluster.clock_steps_ms.get() + step_ms);
         for time in ALL.map(|node| cluster.time(node)) {
             time.set_offset_ms(time.offset_ms() + step_ms);
@@ -165,9 +169,6 @@ async fn commit_pushed(db: Db, keys: [Bytes; 2]) -> Result<(), TxnError> {
 /// Runs the scenario on a cluster of [`growth`]. An error describes a violation.
 pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<()> {
     let (seed, start) = (cluster.seed, Instant::now());
-    for node in &ALL[1..] {
-        cluster.crash(*node).await;
-    }
     let rows: Vec<_> = WORKLOADS.into_iter().flat_map(generator::initial_rows).collect();
     let (first, _) = cluster.node(ALONE).context("a fresh node is down")?;
     timeout(PATIENCE, kv_client::load(&first, &rows)).await??;

@@ -21,3 +21,4 @@ pub mod log;
 
 pub mod placement;
 pub mod store;
+pub mod watermark;

@@ -23,9 +23,11 @@
 mod peers;
 mod source;
 mod timestamp;
+mod watermark;
 
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -36,9 +38,11 @@ use hlc_gen::{HlcGenerator, HlcTimestamp};
 pub use peers::ClockReading;
 pub use source::TimeSource;
 pub use timestamp::Timestamp;
+pub use watermark::WatermarkStore;
 
 use crate::ids::NodeId;
 use peers::{Peers, difference};
+use watermark::Watermark;
 
 /// How long a wall clock jump must persist before a single node follows it.
 const SINGLE_NODE_JUMP_DELAY: Duration = Duration::from_secs(60);
@@ -69,6 +73,7 @@ struct Inner {
     forwarded: AtomicU64,
     /// See [`Clock::note_write`].
     latest_write: AtomicU64,
+    watermark: OnceLock<Watermark>,
     /// The generator's three steps (set physical time, update, read) must not interleave.
     hlc: Mutex<HlcGenerator<ManualClock>>,
 }
@@ -121,6 +126,7 @@ impl Clock {
             restart_bound: AtomicU64::new(0),
             forwarded: AtomicU64::new(0),
             latest_write: AtomicU64::new(0),
+            watermark: OnceLock::new(),
             hlc,
         }))
     }
@@ -172,6 +178,39 @@ impl Clock {
 
     pub(crate) fn set_restart_bound(&self, bound: Timestamp) {
         self.0.restart_bound.store(bound.raw(), Ordering::SeqCst);
+    }
+
+    /// Lets a store without peers restart at once ([`watermark`]). Call this before the store opens.
+    pub fn keep_watermark_in(&self, store: Arc<dyn WatermarkStore>) {
+        self.0.watermark.get_or_init(|| Watermark::new(store));
+    }
+
+    /// Returns the watermark, unless the store has had a peer.
+    pub(crate) fn watermark(&self) -> Option<&Watermark> {
+        self.0.watermark.get().filter(|watermark| !watermark.is_retired())
+    }
+
+    /// Raises the watermark, if there is one. After an error, the node must not use `ts`.
+    pub(crate) fn cover(&self, ts: Timestamp) -> io::Result<()> {
+        self.0.watermark.get().map_or(Ok(()), |watermark| watermark.cover(ts, || self.steady_ms()))
+    }
+
+    /// Records that the store has a peer (W5 of `clock::watermark`).
+    pub(crate) fn retire_watermark(&self) -> io::Result<()> {
+        self.0.watermark.get().map_or(Ok(()), Watermark::retire)
+    }
+
+    /// Sets [`Clock::alone_since`] to the present.
+    pub(crate) fn note_start(&self) {
+        if let Some(watermark) = self.watermark() {
+            watermark.started.get_or_init(|| self.now());
+        }
+    }
+
+    /// Returns when this process opened its store, if that has never had a peer. Whatever began
+    /// earlier belongs to a process that has ended.
+    pub fn alone_since(&self) -> Option<Timestamp> {
+        self.watermark()?.started.get().copied()
     }
 
     /// Records that this node is about to propose a write at `ts`, which may be ahead of every

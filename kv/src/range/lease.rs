@@ -14,7 +14,8 @@
 //!   serves only timestamps before *stasis*, the final maximum clock offset of its lease, so no
 //!   clock within the offset sees two leaseholders. In a lease transfer, the old leaseholder stops
 //!   serving first. The new one receives a [`ReadSummary`] and serves once its clock reaches the
-//!   transfer time. Its lease expires no earlier than the old one.
+//!   transfer time. Its lease expires no earlier than the old one. The same holds when a store
+//!   without peers restarts above its watermark (W2 of `clock::watermark`).
 //! - I2. Only the process incarnation that acquired a lease serves under it, because a restart
 //!   loses the timestamp cache.
 //! - I3. A leaseholder does not serve while its clock is suspect, because leases depend on clocks.

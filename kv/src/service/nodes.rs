@@ -361,7 +361,13 @@ impl<P: Protocol> Service<P> {
         }
         // A single node whose clock went back has written ahead of its clock. The newcomer's
         // uncertainty interval would not cover those writes, so it must ask again later.
-        let lead = self.store.clock().forwarded_lead();
+        let clock = self.store.clock();
+        // A quick restart leaves a lead of some milliseconds, which is not worth a refusal.
+        let lead = clock.forwarded_lead();
+        if !lead.is_zero() && lead < clock.max_offset() {
+            clock.sleep(lead + Duration::from_millis(1)).await;
+        }
+        let lead = clock.forwarded_lead();
         if !lead.is_zero() {
             tracing::warn!(?lead, "the clock went back: nodes can join when it has caught up");
             return Err(self.store.not_holder(META_RANGE));

@@ -10,7 +10,8 @@
 //! - B3. The bound advances only while a peer corroborates the clock. Otherwise one start with a
 //!   clock in the future would keep the node from starting after the clock is corrected.
 //!
-//! The wait for the bound overlaps the wait for earlier support, which every restart has.
+//! The wait for the bound overlaps the wait for earlier support, which every restart in a cluster
+//! has. A store that has never had a peer needs the bound only without a `clock::watermark`.
 
 use std::time::Duration;
 
@@ -18,7 +19,9 @@ use bytes::Bytes;
 
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineSnapshot};
+use crate::env::Env;
 use crate::keys;
+use crate::mutant::Mutant;
 use crate::range::bootstrap::META_RANGE;
 use crate::range::nodes::MembershipStatus;
 use crate::store::StoreConfig;
@@ -62,14 +65,34 @@ impl ClockBound {
         Ok(ClockBound { clock: clock.clone(), lead, bound: read(&*engine.snapshot())? })
     }
 
-    /// Makes leases and reads respect the stored bound (B2). The store's ranges must be open.
-    pub(super) fn restore(&self, shared: &Shared) -> Result<(), ClockBehind> {
+    /// Makes leases and reads respect the watermark, or else the stored bound (B2). The store's
+    /// ranges must be open.
+    pub(super) fn restore(&self, env: &Env, shared: &Shared) -> Result<(), ClockBehind> {
+        if let Some(watermark) = self.clock.watermark().and_then(|found| found.inherited) {
+            // In a copy of a running store, the watermark can be older than the other files.
+            let used = watermark.max(self.bound.saturating_sub(self.lead));
+            if !env.mutation(Mutant::WatermarkIgnored) {
+                self.clock.forward(used);
+            }
+            // A node that joins now must find the earlier writes below the commit horizon.
+            self.clock.note_write(used);
+            let behind = self.clock.forwarded_lead();
+            if behind > self.clock.max_offset() {
+                tracing::warn!(
+                    ?behind,
+                    "the clock went back: timestamps continue from the last one"
+                );
+            }
+            return Ok(());
+        }
         if self.bound == Timestamp::ZERO {
             return Ok(());
         }
         // A write can have been one offset ahead of the clock. See `store::horizon` for the second.
         let margin = self.clock.now().saturating_add(2 * self.clock.max_offset());
-        self.clock.set_restart_bound(self.bound.max(margin));
+        // Without peers, the bound has always advanced (B3), and no other clock has led a write.
+        let is_alone = self.clock.watermark().is_some();
+        self.clock.set_restart_bound(if is_alone { self.bound } else { self.bound.max(margin) });
         let behind = remaining_wait(&self.clock);
         if behind <= self.lead + self.clock.max_offset() {
             return Ok(());
@@ -138,6 +161,11 @@ pub(super) fn unavailable_reason(clock: &Clock) -> Option<String> {
 
 fn remaining_wait(clock: &Clock) -> Duration {
     Duration::from_millis(clock.restart_bound().wall_ms().saturating_sub(clock.now().wall_ms()))
+}
+
+/// Returns whether the store knows of another node, present or removed.
+pub(super) fn has_had_peer(shared: &Shared) -> bool {
+    shared.nodes().iter().count() > 1 || !is_only_node(shared)
 }
 
 fn is_only_node(shared: &Shared) -> bool {

@@ -9,7 +9,7 @@
 //! - I2. The lease of another replica or an earlier incarnation is replaced only after it expires
 //!   by the local clock, or by a transfer ([`super::lease_transfer`]). A leaseholder never serves
 //!   the last maximum offset of its lease, so no clock within the offset sees two holders of a
-//!   timestamp.
+//!   timestamp. A store without peers need not wait ([`alone`]).
 //! - I3. A lease is extended when [`StoreConfig::lease_renewal`] remains, unless fortification
 //!   ([`fortification`]) sustains it. A group has at most one lease proposal in flight.
 //! - I4. Leadership follows the lease, since only the leaseholder serves and only the leader
@@ -29,6 +29,7 @@
 //! HAZARD: raft-rs drops proposals during a leadership transfer and aborts it only after an
 //! election timeout. The core therefore starts none that could overlap the lease's expiration.
 
+mod alone;
 mod certain;
 mod closed_ts;
 mod fortification;
@@ -585,6 +586,7 @@ impl Core {
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
         self.release_unsupported_followers(now);
+        self.maintain_watermark(now);
         let outlook = self.outlook(now);
         self.maintain_quiesced(&outlook);
         let (mut due, mut idle) = (Vec::new(), Vec::new());

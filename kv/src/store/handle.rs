@@ -695,6 +695,7 @@ impl StoreHandle {
         }
         let not_holder = || self.refuse(range, Some(&published), RangeErrorReason::NotLeaseHolder);
         let lease = self.usable_lease(&published, access.ts).ok_or_else(not_holder)?;
+        self.env.clock.cover(access.ts).map_err(|_| not_holder())?;
         // Take the slot before the snapshot, because lease revocation waits for slots.
         let slot = published.tracker.enter(lease.sequence, access.min_write_ts);
         let slot = slot.ok_or_else(not_holder)?;
@@ -785,7 +786,8 @@ fn batch_command(
     });
     // The next lease may have served reads from the expiration on, and followers may have
     // served them below the minimum write timestamp. A write must invalidate neither.
-    let too_late = write_ts >= eval.lease.expiration_ts();
+    let too_late = write_ts >= eval.lease.expiration_ts()
+        || env.clock.cover(write_ts.max(env.clock.latest_write())).is_err();
     let too_early = write_ts < eval.min_write_ts();
     // An evaluation that declared no write does not hold back the closed timestamp.
     let is_read = eval.min_write_ts() == Timestamp::ZERO;

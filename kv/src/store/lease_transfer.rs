@@ -206,6 +206,7 @@ impl StoreHandle {
                 next,
                 summary: summary.0.clone(),
                 starts_write_bound: self.env.version.is_active(Gate::WriteBounds),
+                follows_restart: false,
             };
             let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
             let (waiter, result) = Waiter::new(None);

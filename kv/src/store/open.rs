@@ -17,7 +17,7 @@ use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::store::apply::Applier;
 use crate::store::backpressure::{APPLY_TASKS_MAX, ORDERS_MAX};
-use crate::store::clock_bound::{ClockBehind, ClockBound};
+use crate::store::clock_bound::{ClockBehind, ClockBound, has_had_peer};
 use crate::store::closed_ts::closed_ts_loop;
 use crate::store::core::{Core, Input};
 use crate::store::disk_reserve::disk_reserve_loop;
@@ -192,9 +192,14 @@ impl Store {
         core.end_logs(gone);
         core.count_peers();
         let clock_bound = ClockBound::load(&*engine, &env.clock, &config)?;
-        if !env.mutation(Mutant::ClockBoundIgnored) {
-            clock_bound.restore(&shared)?;
+        if has_had_peer(&shared) {
+            env.clock.retire_watermark().map_err(EngineError::from)?;
         }
+        if !env.mutation(Mutant::ClockBoundIgnored) {
+            clock_bound.restore(&env, &shared)?;
+        }
+        env.clock.note_start();
+        core.campaign_if_alone();
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
         let durations = (config.lease_duration, config.support_duration);
         let (parts, stages) = mpsc::channel(STAGES_MAX);

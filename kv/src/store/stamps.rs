@@ -3,6 +3,7 @@
 use std::sync::MutexGuard;
 
 use crate::engine::{Engine, EngineError};
+use crate::failure::Failure;
 use crate::ids::NodeId;
 use crate::lineage::{Handshake, Lineage, Mismatch, Stamp};
 use crate::store::handle::StoreHandle;
@@ -50,6 +51,11 @@ impl StoreHandle {
         let (own, theirs) = (self.versions(), handshake.versions.unwrap_or_default());
         own.check_peer(&theirs).map_err(|error| Mismatch::Version(self.node(), error))?;
         theirs.check_peer(&own).map_err(|error| Mismatch::Version(peer, error))?;
+        if let Err(error) = self.env.clock.retire_watermark() {
+            let failure = Failure::from(&EngineError::from(error));
+            self.shared.fail(failure.clone());
+            return Err(Mismatch::Own(failure));
+        }
         let result = self.shared.lineage().admit(peer, handshake);
         match &result {
             // The first stamp of a run outdates every copy taken while the node was stopped.

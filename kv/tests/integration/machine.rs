@@ -155,8 +155,14 @@ impl goldenscript::Runner for World {
                 let summary = args.take_key("summary").unwrap_or_default().to_owned().into();
                 let next = lease(first)?;
                 let starts_write_bound = args.take_key("bound").is_some();
-                let change =
-                    LeaseChange { previous, next, handed_over_by, summary, starts_write_bound };
+                let change = LeaseChange {
+                    previous,
+                    next,
+                    handed_over_by,
+                    summary,
+                    starts_write_bound,
+                    follows_restart: args.take_key("restart").is_some(),
+                };
                 CommandKind::Lease(change)
             }
             // Write a span entry. Arguments: start and end.

@@ -331,6 +331,11 @@ pub(crate) fn schema_locks() -> (Bytes, Bytes) {
     (key(b'g', &[]), key(b'h', &[]))
 }
 
+/// Returns the spans of all schema leases and of all presence records.
+pub(crate) fn node_claims() -> [(Bytes, Bytes); 2] {
+    [b'l', b'p'].map(|kind| (key(kind, &[]), key(kind + 1, &[])))
+}
+
 /// Returns the span of schema lock heartbeats.
 pub(crate) fn heartbeats() -> (Bytes, Bytes) {
     (key(b'h', &[]), key(b'i', &[]))

@@ -73,6 +73,7 @@ pub mod presence;
 
 pub mod slots;
 
+pub mod restart;
 pub mod salvage;
 
 pub mod schema_lock;

@@ -11,6 +11,7 @@ mod hot_rows;
 mod large_cluster;
 mod log_bytes;
 mod moves;
+mod quick_restarts;
 mod read_committed;
 mod read_only;
 mod restore;

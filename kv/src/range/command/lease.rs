@@ -1,8 +1,10 @@
 //! Acquires, extends or transfers a lease.
 //!
 //! A new sequence starts at or after the old expiration, unless the old leaseholder has stopped
-//! serving and transfers the lease with a [`ReadSummary`]. It also starts above the closed
-//! timestamp. An extension keeps the holder, incarnation and start. Expirations never decrease, and
+//! serving and transfers the lease with a [`ReadSummary`], or was the only replica and has
+//! restarted. It also starts above the closed timestamp.
+//!
+//! An extension keeps the holder, incarnation and start. Expirations never decrease, and
 //! the holder must be a voter that is not leaving. The command includes the entire previous lease,
 //! so stale proposals are rejected.
 
@@ -34,6 +36,10 @@ pub struct LeaseChange {
     /// `Gate::WriteBounds`.
     #[prost(bool, tag = "5")]
     pub starts_write_bound: bool,
+    /// The range's only replica has restarted, and has served nothing from the new lease's start
+    /// on (W2 of `clock::watermark`). Requires `Gate::QuickRestarts`.
+    #[prost(bool, tag = "6")]
+    pub follows_restart: bool,
 }
 
 impl Kind for LeaseChange {
@@ -62,6 +68,13 @@ impl Kind for LeaseChange {
             }
             Some(old) => {
                 let (sequence, start) = match handed_over_by {
+                    // The old holder's process has ended, and there is no other replica.
+                    None if change.follows_restart
+                        && next.replica_id == old.replica_id
+                        && state.descriptor.replicas.len() == 1 =>
+                    {
+                        (old.sequence + 1, old.start)
+                    }
                     // The old holder may serve until its expiration.
                     None => (old.sequence + 1, old.expiration),
                     // The old holder has stopped serving, so the new lease may start early.

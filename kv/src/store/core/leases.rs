@@ -15,6 +15,8 @@ use crate::version::Gate;
 impl Core {
     /// Acquires or extends the lease as leader, or transfers leadership to the leaseholder.
     pub(super) fn maintain_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
+        self.maintain_watermark(now);
+        let earlier_end = self.earlier_lease_end(state);
         let holder = self.holder;
         let duration = self.config.lease_duration;
         // Another holder's lease may rest on support that this node promised before it restarted
@@ -39,13 +41,15 @@ impl Core {
             .lease
             .as_ref()
             .filter(|lease| !lease.is_held_by(holder) && is_alone_with(state, lease, far))
+            && earlier_end.is_none_or(|end| now < end)
         {
             tracing::warn!(%range, "clock was ahead before the restart: continuing from the lease expiration");
             self.env.clock.forward(lease.expiration_ts());
             now = self.env.clock.now();
         }
         let expiration = now.saturating_add(duration).raw();
-        let end = replica.lease_end(state, holder).max(promised_before);
+        let end =
+            earlier_end.unwrap_or_else(|| replica.lease_end(state, holder).max(promised_before));
         let next = match &state.lease {
             Some(lease) if lease.is_held_by(holder) && now < end => {
                 if state.tracker.is_revoked(lease.sequence) {
@@ -95,12 +99,20 @@ impl Core {
                 node_id: holder.node.0,
                 incarnation: holder.incarnation,
                 start: now.raw(),
-                expiration,
+                expiration: old.as_ref().map_or(0, |lease| lease.expiration).max(expiration),
             },
         };
         let previous = state.lease.clone();
         let starts_write_bound = self.env.version.is_active(Gate::WriteBounds);
-        let change = LeaseChange { previous, next, starts_write_bound, ..LeaseChange::default() };
+        let follows_restart =
+            earlier_end.is_some() && last.is_some_and(|last| next.start < last.expiration);
+        let change = LeaseChange {
+            previous,
+            next,
+            starts_write_bound,
+            follows_restart,
+            ..LeaseChange::default()
+        };
         let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
         let (waiter, result) = Waiter::new(None);
         replica.lease_in_flight = Some(result);

@@ -172,7 +172,9 @@ impl Core {
         self.open_group(range, state)?;
         if let Some(replica) = self.replicas.get_mut(&range) {
             match leader {
-                _ if holds_lease => replica.group.campaign(),
+                _ if holds_lease || self.env.clock.watermark().is_some() => {
+                    replica.group.campaign()
+                }
                 // Prompt the leader to resend dropped appends (U8 of `core::uninitialised`).
                 Some(leader) => replica.group.acknowledge(leader),
                 None => {}

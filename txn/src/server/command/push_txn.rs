@@ -69,7 +69,10 @@ impl Command for PushTxn {
         // Before the first heartbeat, the lock or intent that the pusher met is the only sign of
         // life.
         let last_active = Timestamp::from_raw(record.heartbeat_ts.max(self.last_active));
-        let expired = evaluation.now > last_active.saturating_add(TXN_EXPIRY);
+        // On a node without peers, a transaction from before the start has lost its coordinator.
+        let started = evaluation.server.env.clock.alone_since();
+        let expired = evaluation.now > last_active.saturating_add(TXN_EXPIRY)
+            || started.is_some_and(|started| last_active.raw().max(pushee.min_ts) < started.raw());
         if !expired {
             // P2 and P3 of `server::pass`.
             let can_move = record.status() == TxnStatus::Pending && !record.is_committing;

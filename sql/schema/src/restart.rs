@@ -1,0 +1,54 @@
+//! Ends the claims of a single node's earlier processes, so that no statement waits for them.
+//!
+//! - E1. In a store that has never had a peer, every claim that precedes the first session belongs
+//!   to a process that has ended. Once the node holds its range leases, its clock is above all of
+//!   that process's commits (W2 and W3 of `kv::clock::watermark`). Ending the claim now therefore
+//!   keeps K3 of `claim`.
+
+use std::time::Duration;
+
+use txn::Clock;
+use txn::db::{Db, Txn, TxnError, TxnOptions};
+
+use crate::claim::{Heartbeat, Record};
+use crate::codec::{self, invalid};
+use crate::keys;
+
+/// Claims of one kind beyond this number expire as usual.
+const MAX_CLAIMS: usize = 10_000;
+/// A store that cannot write, such as one on a full disk, must still start.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Ends all schema leases, schema locks and presence records, unless the store has had a peer.
+/// Call this before the node's first session or job.
+#[txn::boxed]
+pub async fn end_earlier_claims(db: &Db, clock: &Clock) -> Result<(), TxnError> {
+    let deadline = Some(clock.monotonic() + TIMEOUT);
+    let options = TxnOptions { deadline, ..TxnOptions::default() };
+    db.run(options, |txn| Box::pin(end_claims(txn, clock.clone()))).await
+}
+
+async fn end_claims(txn: &mut Txn, clock: Clock) -> Result<(), TxnError> {
+    let mut held = Vec::new();
+    for (start, end) in keys::node_claims() {
+        held.extend(txn.scan(start, end, MAX_CLAIMS).await?);
+    }
+    let (start, end) = keys::heartbeats();
+    let heartbeats = txn.scan(start, end, MAX_CLAIMS).await?;
+    // Check after the scans, because a node that has just joined may own some of the rows.
+    if clock.alone_since().is_none() {
+        return Ok(());
+    }
+    for row in held {
+        txn.delete(row.key)?;
+    }
+    for row in heartbeats {
+        // A schema lock without its heartbeat would count as held (B5 of `schema_lock`).
+        let heartbeat: Heartbeat = codec::decode(&row.value).map_err(invalid)?;
+        let now = txn.read_ts();
+        if !heartbeat.has_expired(now) {
+            txn.put(row.key, codec::encode(&Heartbeat { until: now.raw(), ..heartbeat }))?;
+        }
+    }
+    Ok(())
+}
