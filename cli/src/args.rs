@@ -2,6 +2,7 @@
 
 mod backup;
 pub(crate) mod help;
+mod launch;
 mod migrate;
 mod observe;
 mod recover;
@@ -16,6 +17,7 @@ use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
 
 pub(crate) use self::backup::{Backup, Transfer};
+pub(crate) use self::launch::LaunchArgs;
 pub(crate) use self::migrate::Migrate;
 pub(crate) use self::observe::{Bundle, LogArgs, LogFormat};
 pub(crate) use self::recover::Recover;
@@ -452,6 +454,8 @@ pub(crate) struct Start {
     #[arg(long, value_name = "TIER=PLACE,...", default_value = "")]
     pub locality: Locality,
     #[command(flatten)]
+    pub launch: LaunchArgs,
+    #[command(flatten)]
     pub isolation: IsolationArgs,
     #[command(flatten)]
     pub sql_limits: SqlLimits,
@@ -468,8 +472,15 @@ pub(crate) struct Start {
 #[derive(Debug, ClapArgs)]
 pub(crate) struct StartSingleNode {
     /// The store directory. It is created if it does not exist.
-    #[arg(long, value_name = "DIR")]
-    pub store: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "in_memory")]
+    pub store: Option<PathBuf>,
+    /// Start with an empty store in shared memory, and delete it on exit.
+    #[arg(long, conflicts_with = "store")]
+    pub in_memory: bool,
+    /// Open no port, only a Unix socket, which other users cannot reach. Without --socket-dir, the
+    /// socket is in the store or in a temporary directory.
+    #[arg(long, requires = "insecure", conflicts_with_all = ["sql_addr", "rpc_addr", "http_addr", "rpc_addr_file"])]
+    pub no_tcp: bool,
     /// The address for SQL clients.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26257")]
     pub sql_addr: String,
@@ -483,6 +494,8 @@ pub(crate) struct StartSingleNode {
     /// can then lose commits or damage the store. Has no effect once another node has joined.
     #[arg(long)]
     pub unsafe_no_fsync: bool,
+    #[command(flatten)]
+    pub launch: LaunchArgs,
     #[command(flatten)]
     pub isolation: IsolationArgs,
     #[command(flatten)]
@@ -510,6 +523,10 @@ pub(crate) struct Init {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Sql {
+    /// Open this store without a server, creating it if necessary. If a node runs on it, connect to
+    /// that node. ":memory:" opens an empty store that is deleted on exit.
+    #[arg(conflicts_with = "url")]
+    pub directory: Option<PathBuf>,
     /// The server's connection URL. PGHOST, PGPORT, PGUSER, PGPASSWORD and the other PG* variables
     /// supply what it omits. [default: root on 127.0.0.1:26257, database defaultdb]
     #[arg(long)]

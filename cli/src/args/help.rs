@@ -14,6 +14,10 @@ const HEADINGS: &[(&str, &str)] = &[
         "insecure certs-dir cert-host cert-lifetime token token-file user root-password-file \
          no-print-secrets convert-to-secure audit-log",
     ),
+    (
+        "Programs and tests",
+        "url-file rpc-addr-file exit-with-parent parent-pid allow-fault-injection",
+    ),
     ("Resources", "sql-memory sql-temp-storage block-cache row-cache compaction-threads"),
     ("Ranges", "range-size-max range-requests-max gc-age replicas dead-after"),
     ("Configuration and logging", "config log log-format otlp-endpoint otlp-sample-ratio"),
@@ -30,11 +34,20 @@ const EXAMPLES: &[(&str, &[&str])] = &[
              --join 127.0.0.1:26357 --token-file n1/certs/join-token",
         ],
     ),
-    ("start-single-node", &["--store data --default-isolation read-committed"]),
+    (
+        "start-single-node",
+        &[
+            "--store data --default-isolation read-committed",
+            "--in-memory --insecure --no-tcp --url-file url",
+        ],
+    ),
     ("init", &["--rpc-addr db1:26357 --token-file secret"]),
     ("node", &["status --certs-dir n1/certs", "token --single-use --ttl 1h --certs-dir n1/certs"]),
     ("cert", &["create-client app --certs-dir n1/certs --out app-certs"]),
-    ("sql", &["--certs-dir n1/certs", "--url postgresql://app@db1:26257/shop -e 'SELECT 1'"]),
+    (
+        "sql",
+        &["app.db", "--certs-dir n1/certs", "--url postgresql://app@db1:26257/shop -e 'SELECT 1'"],
+    ),
     (
         "migrate",
         &[

@@ -10,10 +10,11 @@ use postgres_protocol::authentication::sasl::{
 };
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use super::config::{Binding, Config, Server};
 use super::password::{self, Password};
+use super::tls::Socket;
 use super::{Client, report, tls};
 
 const UNBOUND: &str = "channel_binding=require, but the server does not use channel binding";
@@ -31,10 +32,14 @@ pub(crate) async fn connect(config: Config) -> anyhow::Result<Client> {
     Err(failure)
 }
 
-async fn dial(config: &Config, server: &Server) -> anyhow::Result<TcpStream> {
+pub(super) async fn dial(config: &Config, server: &Server) -> anyhow::Result<Socket> {
     let Server { address, port, .. } = server;
-    ensure!(!address.starts_with('/'), "Unix-domain sockets are not supported: {address}");
-    let socket = async { Ok(TcpStream::connect((address.as_str(), *port)).await?) };
+    if address.starts_with('/') {
+        let path = format!("{address}/.s.PGSQL.{port}");
+        let socket = UnixStream::connect(&path).await.map(Socket::Right);
+        return socket.with_context(|| format!("cannot connect to {path}"));
+    }
+    let socket = async { Ok(Socket::Left(TcpStream::connect((address.as_str(), *port)).await?)) };
     in_time(config, socket).await.with_context(|| format!("cannot connect to {address}:{port}"))
 }
 
@@ -50,11 +55,7 @@ async fn in_time<T>(
     }
 }
 
-async fn log_in(
-    socket: TcpStream,
-    config: &Arc<Config>,
-    server: &Server,
-) -> anyhow::Result<Client> {
+async fn log_in(socket: Socket, config: &Arc<Config>, server: &Server) -> anyhow::Result<Client> {
     let attempt = start(socket, config, server, || password::find(config, server));
     if let Some(client) = in_time(config, Box::pin(attempt)).await? {
         return Ok(client);
@@ -72,13 +73,16 @@ async fn log_in(
 
 /// Runs the startup exchange. Returns `None` if the server asks for a password and there is none.
 async fn start(
-    socket: TcpStream,
+    socket: Socket,
     config: &Arc<Config>,
     server: &Server,
     password: impl FnOnce() -> Option<Password>,
 ) -> anyhow::Result<Option<Client>> {
     let mut client = Client {
-        address: socket.peer_addr()?,
+        address: match &socket {
+            Socket::Left(tcp) => Some(tcp.peer_addr()?),
+            Socket::Right(_) => None,
+        },
         stream: tls::negotiate(socket, &server.host, config).await?,
         server: server.clone(),
         password: None,
@@ -140,7 +144,8 @@ fn startup_message(config: &Config) -> anyhow::Result<BytesMut> {
 /// Sends a JSON Web Token. Any other password stays secret, because an impostor could ask for it.
 async fn send_token(client: &mut Client, token: &[u8]) -> anyhow::Result<()> {
     ensure!(client.config.binding != Binding::Require, UNBOUND);
-    ensure!(client.encryption().is_some(), "the server asks for a password without TLS");
+    let is_private = client.encryption().is_some() || client.address.is_none();
+    ensure!(is_private, "the server asks for a password without TLS");
     // A token starts with the base64 form of a JSON object.
     let is_token =
         matches!(token, [b'e', b'y' | b'w', ..]) && token.split(|byte| *byte == b'.').count() == 3;

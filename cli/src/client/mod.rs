@@ -93,7 +93,8 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 pub(crate) struct Client {
     stream: tls::Stream,
     input: BytesMut,
-    address: SocketAddr,
+    /// `None` for a Unix socket.
+    address: Option<SocketAddr>,
     pub server: Server,
     pub config: Arc<Config>,
     /// The password of this login, for further connections.
@@ -107,9 +108,9 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Returns whether the server was reached through the loopback interface.
+    /// Returns whether the server was reached through the loopback interface or a Unix socket.
     pub(crate) fn is_local(&self) -> bool {
-        self.address.ip().is_loopback()
+        self.address.is_none_or(|address| address.ip().is_loopback())
     }
 
     /// Returns the settings for another connection to the same server. It never prompts.
@@ -132,7 +133,8 @@ impl Client {
     /// Makes the connection fail if the server's machine stops answering.
     pub(crate) fn enable_keepalive(&self) -> std::io::Result<()> {
         let socket = match &self.stream {
-            tls::Stream::Left(socket) => socket,
+            tls::Stream::Left(tls::Socket::Left(socket)) => socket,
+            tls::Stream::Left(tls::Socket::Right(_)) => return Ok(()),
             tls::Stream::Right(stream) => stream.get_ref().0,
         };
         let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
@@ -266,10 +268,13 @@ impl Client {
     /// Returns a future that cancels the running statement over a separate connection.
     pub(crate) fn canceller(&self) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let (address, key) = (self.address, self.key);
-        let (host, config) = (self.server.host.clone(), self.config.clone());
+        let (server, config) = (self.server.clone(), self.config.clone());
         async move {
-            let socket = TcpStream::connect(address).await?;
-            let mut stream = tls::negotiate(socket, &host, &config).await?;
+            let socket = match address {
+                Some(address) => tls::Socket::Left(TcpStream::connect(address).await?),
+                None => connect::dial(&config, &server).await?,
+            };
+            let mut stream = tls::negotiate(socket, &server.host, &config).await?;
             let mut out = BytesMut::new();
             frontend::cancel_request(key.0, key.1, &mut out);
             stream.write_all(&out).await?;

@@ -13,22 +13,26 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
 use super::config::{Binding, Config, SslMode};
 
+/// A connection before TLS.
+pub(super) type Socket = Either<TcpStream, UnixStream>;
 /// A connection, in plaintext or encrypted.
-pub(super) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub(super) type Stream = Either<Socket, Box<TlsStream<TcpStream>>>;
 
 /// Encrypts a new connection to `host` if both sides allow it.
 pub(super) async fn negotiate(
-    mut socket: TcpStream,
+    socket: Socket,
     host: &str,
     config: &Config,
 ) -> anyhow::Result<Stream> {
+    // As in libpq, `sslmode` does not apply to a Unix socket.
+    let Either::Left(mut socket) = socket else { return Ok(Either::Left(socket)) };
     socket.set_nodelay(true)?;
     let is_wanted = config.ssl_mode != SslMode::Disable;
     if config.is_direct || is_wanted && request(&mut socket).await? {
@@ -42,7 +46,7 @@ pub(super) async fn negotiate(
         "sslmode={mode}, but the server does not offer TLS"
     );
     ensure!(config.binding != Binding::Require, "channel_binding=require needs TLS");
-    Ok(Either::Left(socket))
+    Ok(Either::Left(Either::Left(socket)))
 }
 
 /// Returns the connection's `tls-server-end-point` data.

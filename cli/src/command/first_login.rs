@@ -6,10 +6,10 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write, stderr, stdout};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
+use node::real::escape_path;
 use node::real::pki::{CertsDir, ROOT, read_secret};
 use node::real::process::Process;
 use node::real::setup::Security;
@@ -67,12 +67,7 @@ impl FirstLogin {
     /// A URL for root that verifies the server.
     pub(super) fn url(&self, port: u16) -> String {
         let ca = self.security.tls.options().directory.certificate(CertsDir::CA);
-        let ca = std::path::absolute(&ca).unwrap_or(ca);
-        let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
-            true => char::from(*byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
-        let ca: String = ca.as_os_str().as_bytes().iter().map(escape).collect();
+        let ca = escape_path(&std::path::absolute(&ca).unwrap_or(ca));
         format!("{}?sslmode=verify-full&sslrootcert={ca}", self.address(port))
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod demo;
 mod first_login;
 pub(crate) mod generate;
 pub(crate) mod init;
+mod launch;
 pub(crate) mod migrate_store;
 pub(crate) mod node;
 pub(crate) mod recover;

@@ -3,17 +3,52 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
+use node::real::URL_FILE;
+use node::real::embedded::{Embedded, EmbeddedError};
 use node::real::pki::CertsDir;
+use node::real::setup::StoreSecrets;
 use tokio::runtime::Runtime;
 
 use crate::args::Sql;
 use crate::client::{Config, connect};
 use crate::shell;
 
-/// Opens a shell on a server, or runs statements there.
-pub(crate) fn run(runtime: &Runtime, sql: Sql) -> anyhow::Result<ExitCode> {
-    let url = sql.url.as_deref().unwrap_or_default();
+/// Names an in-memory store, as in SQLite.
+const IN_MEMORY: &str = ":memory:";
+
+/// Opens a shell on a server or a store, or runs statements there.
+pub(crate) fn run(runtime: &Runtime, mut sql: Sql) -> anyhow::Result<ExitCode> {
+    let Some(store) = sql.directory.take() else {
+        return run_at(runtime, sql.url.as_deref().unwrap_or_default(), &sql);
+    };
+    // psql takes a connection string here, and a directory's name must not disclose its password.
+    let is_url =
+        ["://", "host=", "dbname=", "password="].map(|part| store.to_string_lossy().contains(part));
+    ensure!(
+        !is_url.contains(&true) || store.is_dir(),
+        "expected a directory: give a URL with --url"
+    );
+    let on_disk = Some(store.clone()).filter(|store| store.as_os_str() != IN_MEMORY);
+    match runtime.block_on(Embedded::open(on_disk, true)) {
+        Ok(node) => {
+            let outcome = run_at(runtime, node.url().context("the node has no socket")?, &sql);
+            runtime.block_on(node.close())?;
+            outcome
+        }
+        Err(in_use @ EmbeddedError::InUse(_)) => {
+            let url = std::fs::read_to_string(store.join(URL_FILE)).map_err(|_| in_use)?;
+            let own = StoreSecrets::of(&store).directory().clone();
+            if own.key(CertsDir::OPERATOR).exists() {
+                sql.certs_dir.get_or_insert(own.0);
+            }
+            run_at(runtime, url.trim_end(), &sql)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn run_at(runtime: &Runtime, url: &str, sql: &Sql) -> anyhow::Result<ExitCode> {
     let mut config = Config::new(url, |name| std::env::var(name).ok())?;
     if let Some(directory) = &sql.certs_dir {
         config = with_certificates(url, directory, config.user())?;

@@ -8,19 +8,18 @@ use anyhow::Context;
 use node::node::Node;
 use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
-use node::real::process::{Locality, Process, ProcessOptions};
+use node::real::process::{Locality, MAX_STOP, Ports, Process, ProcessOptions};
 use node::real::rpc::Address;
-use node::real::{isolation, object_stores, temp_files};
+use node::real::scratch::ScratchDir;
+use node::real::{URL_FILE, isolation, object_stores, temp_files};
 use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
+use super::launch::{AddressFile, parent_ended};
 use super::{credentials, isolation_line, resolve, shutdown_signal};
-use crate::args::{SqlLimits, Start, StartSingleNode};
+use crate::args::{LaunchArgs, SqlLimits, Start, StartSingleNode};
 
-/// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
-/// disk may never return. Abandoning it is safe because acknowledged writes are durable.
-const MAX_STOP: Duration = Duration::from_secs(15);
 /// How long a node delays reporting that it is ready while it sets root's first password.
 const PASSWORD_WAIT: Duration = Duration::from_secs(5);
 
@@ -59,8 +58,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             default_isolation,
             security,
             store: start.store,
-            sql_address: resolve(&start.sql_addr).await?,
-            rpc_address: resolve(&start.rpc_addr).await?,
+            ports: Some(ports(&start.sql_addr, &start.rpc_addr).await?),
             advertised,
             // Without --join, an empty store starts a new cluster.
             join: (!join.is_empty()).then_some(join),
@@ -68,25 +66,31 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             files: FileBudget::acquire(1)?,
             range_options: start.engine.with_ranges(start.range_options),
         };
-        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
+        let http = start.http_addr.as_deref();
+        Box::pin(serve(options, login, http, start.sql_limits, start.launch, false)).await
     })
 }
 
 /// Runs a cluster of one node until it is asked to end.
 pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Result<ExitCode> {
+    let scratch = start.in_memory.then(ScratchDir::in_memory).transpose()?;
+    let store = scratch.as_ref().map(ScratchDir::store).or(start.store);
+    let store = store.context("give --store or --in-memory")?;
     let addresses = [&start.sql_addr, &start.rpc_addr];
     let addresses = addresses.into_iter().chain(&start.http_addr);
-    let security = credentials::for_node(&start.security, &start.store, addresses.clone())?;
+    let security = credentials::for_node(&start.security, &store, addresses.clone())?;
     let login = FirstLogin::new(security.as_ref(), &start.security, addresses)?;
     runtime.block_on(async {
         let mut range_options = start.engine.with_ranges(start.range_options);
-        range_options.skips_fsync = start.unsafe_no_fsync;
+        range_options.skips_fsync = start.unsafe_no_fsync || start.in_memory;
         let options = ProcessOptions {
-            audit_log: start.audit.path(&start.store, start.security.insecure),
+            audit_log: start.audit.path(&store, start.security.insecure),
             security,
-            store: start.store,
-            sql_address: resolve(&start.sql_addr).await?,
-            rpc_address: resolve(&start.rpc_addr).await?,
+            store,
+            ports: match start.no_tcp {
+                true => None,
+                false => Some(ports(&start.sql_addr, &start.rpc_addr).await?),
+            },
             advertised: None,
             default_isolation: start.isolation.default_isolation,
             join: None,
@@ -94,8 +98,13 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             files: FileBudget::acquire(1)?,
             range_options,
         };
-        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
+        let http = start.http_addr.as_deref();
+        Box::pin(serve(options, login, http, start.sql_limits, start.launch, start.in_memory)).await
     })
+}
+
+async fn ports(sql: &str, rpc: &str) -> anyhow::Result<Ports> {
+    Ok(Ports { sql: resolve(sql).await?, rpc: resolve(rpc).await? })
 }
 
 async fn serve(
@@ -103,6 +112,8 @@ async fn serve(
     login: Option<FirstLogin>,
     http: Option<&str>,
     limits: SqlLimits,
+    launch: LaunchArgs,
+    is_in_memory: bool,
 ) -> anyhow::Result<ExitCode> {
     #[cfg(target_os = "linux")]
     if !cfg!(debug_assertions) {
@@ -134,16 +145,31 @@ async fn serve(
         let temp = temp_files::open(&store, limits.sql_temp_storage as u64);
         Sessions::new(node, Memory::with_temp(limits.sql_memory, temp))
             .with_object_stores(object_stores())
+            .with_fault_injection(launch.allow_fault_injection)
     };
     // Handle signals during startup too, so that a node waiting for its cluster exits cleanly.
-    let mut end = std::pin::pin!(shutdown_signal());
-    let process = tokio::select! {
+    let mut end = std::pin::pin!(async {
+        tokio::select! {
+            biased;
+            ended = shutdown_signal() => ended,
+            () = parent_ended(&launch) => Ok(()),
+        }
+    });
+    let (has_ports, skips_fsync) = (options.ports.is_some(), options.range_options.skips_fsync);
+    let mut process = tokio::select! {
         biased;
         ended = &mut end => {
             ended?;
             return Ok(ExitCode::SUCCESS);
         }
         process = Process::start(options, sessions) => process?,
+    };
+    if skips_fsync && !is_in_memory && !process.node().has_peers() {
+        tracing::warn!("fsync is off: a power loss can lose commits or damage the store");
+    }
+    let socket = match launch.socket_dir.as_deref() {
+        None if has_ports => None,
+        directory => Some(process.listen_on_socket(directory).await?),
     };
     if let Some(health) = &health {
         health.attach(process.monitor());
@@ -162,14 +188,23 @@ async fn serve(
         }
     };
     let env = process.node().node().env();
+    let (sql, rpc) = (process.sql_address(), process.rpc_address().to_string());
+    let tcp = login.as_ref().map_or_else(|| url(sql), |login| login.url(sql.port()));
+    // A secure node publishes the URL with which a client certificate works.
+    let published = socket.as_ref().filter(|_| login.is_none()).unwrap_or(&tcp);
+    // Only `meridian sql DIRECTORY` needs this file, so a full disk is no reason to stop.
+    let mut files = Vec::from_iter(AddressFile::write(&store.join(URL_FILE), published).ok());
+    for (path, line) in [(&launch.rpc_addr_file, &rpc), (&launch.url_file, published)] {
+        files.extend(path.as_deref().map(|path| AddressFile::write(path, line)).transpose()?);
+    }
     report!(INFO, "meridian node {} is ready", env.node_id);
-    let sql = process.sql_address();
-    report!(
-        INFO,
-        "  sql:   {}",
-        login.as_ref().map_or_else(|| url(sql), |login| login.url(sql.port()))
-    );
-    report!(INFO, "  rpc:   {}", process.rpc_address());
+    if has_ports {
+        report!(INFO, "  sql:   {tcp}");
+        report!(INFO, "  rpc:   {rpc}");
+    }
+    if let Some(socket) = &socket {
+        report!(INFO, "  socket: {socket}");
+    }
     report!(INFO, "  store: {}", store.display());
     if let Some(health) = &health {
         let scheme = if tls.is_some() { "https" } else { "http" };
@@ -209,6 +244,7 @@ async fn serve(
             ExitCode::FAILURE
         }
     };
+    drop(files);
     if tokio::time::timeout(MAX_STOP, process.stop()).await.is_err() {
         report!(ERROR, "meridian: shutdown timed out; exiting without waiting");
         std::process::exit(1);

@@ -81,6 +81,10 @@ fn configured_arguments(
         if path == ["sql"] && name == "certs-dir" {
             continue;
         }
+        // A store on the command line replaces the configured server.
+        if path == ["sql"] && name == "url" && matches.contains_id("directory") {
+            continue;
+        }
         let setting = match variable(name, env) {
             Some((origin, value)) => Some(Setting { origin, values: vec![value] }),
             None => file.get(&path, name).cloned(),

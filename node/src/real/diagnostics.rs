@@ -18,13 +18,20 @@ use crate::node::Node;
 type JsonReport = dyn Fn(&Node) -> Value + Send + Sync;
 
 /// Registers this node's reports, and announces its SQL address.
-pub(super) fn register(monitor: &Arc<Monitor>, cluster_id: u64, rpc: Address, sql: SocketAddr) {
+pub(super) fn register(
+    monitor: &Arc<Monitor>,
+    cluster_id: u64,
+    rpc: Address,
+    sql: Option<SocketAddr>,
+) {
     let reports = monitor.node.db().reports();
-    let sql = match sql.ip().is_unspecified() {
+    let sql = sql.map(|sql| match sql.ip().is_unspecified() {
         true => format!("{}:{}", rpc.host(), sql.port()),
         false => sql.to_string(),
-    };
-    crate::discovery::announce(reports, cluster_id, &sql);
+    });
+    if let Some(sql) = &sql {
+        crate::discovery::announce(reports, cluster_id, sql);
+    }
     reports.register(LOG, |_| Box::pin(ready(Ok(log::redacted_entries().into()))));
 
     // The node owns the handlers, so they must not own the node.

@@ -54,6 +54,15 @@ impl FileBudget {
         Ok(budget.with_memory(memory / nodes.max(1) as u64))
     }
 
+    /// Returns the budget of a node inside another program, whose limit it must not change. The
+    /// sessions of such a node need no files.
+    pub(super) fn of_guest() -> io::Result<FileBudget> {
+        let limit = usize::try_from(rlimit::Resource::NOFILE.get_soft()?).unwrap_or(WANTED);
+        let budget =
+            FileBudget { tables: FileBudget::within(limit).tables, ..FileBudget::default() };
+        Ok(budget.with_memory(machine::memory().unwrap_or(machine::FALLBACK_MEMORY)))
+    }
+
     /// Lowers the most sessions to what `memory` allows, but not below their default number.
     fn with_memory(self, memory: u64) -> FileBudget {
         let fitting = usize::try_from(memory / SESSIONS_PART / SESSION_BYTES).unwrap_or(usize::MAX);

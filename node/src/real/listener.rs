@@ -1,15 +1,16 @@
-//! The TCP listener for SQL clients.
+//! Accepts SQL clients over TCP, a Unix socket or in-memory streams.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kv::env::{Env, TaskScope};
 use sql::cluster_settings::{LOGIN_TIMEOUT, MAX_CONNECTIONS};
-use sql::session::Addresses;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use sql::session::{Addresses, Keepalive};
+use tokio::io::DuplexStream;
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio_util::either::Either;
 use txn::db::Db;
 
 use super::client_socket::ClientSocket;
@@ -17,6 +18,7 @@ use super::files::FileBudget;
 use super::pki::{NodeTls, Serial};
 use super::revocation::Revocations;
 use super::sql_tls::{self, ClientStream};
+use super::unix_socket::OwnerListener;
 use crate::auth::Authenticator;
 use crate::node::Node;
 use crate::pg::connection::Established;
@@ -30,27 +32,57 @@ const DEFAULT_LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// When a secure port has no socket left, handshakes older than this are closed to make room.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(3);
 /// Polling interval while shutdown waits for sessions.
-const STOP_POLL: Duration = Duration::from_millis(10);
+const STOP_POLL: Duration = Duration::from_millis(2);
+
+/// A connection that needs no TLS, because it does not use the network.
+type LocalStream = Either<UnixStream, DuplexStream>;
+type Accepted = Either<TcpStream, LocalStream>;
+/// All connections have one type, so that the protocol is compiled once.
+type Stream = Either<ClientStream, LocalStream>;
+
+/// Where clients come from.
+pub(super) enum Source {
+    Tcp(TcpListener),
+    Socket(OwnerListener),
+    Streams(mpsc::Receiver<DuplexStream>),
+}
+
+impl Source {
+    async fn next(&mut self) -> io::Result<Accepted> {
+        Ok(match self {
+            Source::Tcp(listener) => {
+                let (io, peer) = listener.accept().await?;
+                tracing::debug!(%peer, "client connected");
+                // A failure only costs latency.
+                let _ = io.set_nodelay(true);
+                Either::Left(io)
+            }
+            Source::Socket(listener) => Either::Right(Either::Left(listener.accept().await?)),
+            Source::Streams(streams) => match streams.recv().await {
+                Some(stream) => Either::Right(Either::Right(stream)),
+                None => std::future::pending().await,
+            },
+        })
+    }
+}
 
 /// A node's SQL port. Accepts and handshakes run on the process runtime; sessions and their sockets
 /// move to the work runtime. All tasks belong to the node's scope.
 pub struct SqlListener<F> {
     server: Arc<Server<F>>,
     env: Env,
-    address: SocketAddr,
+    acceptor: Arc<Acceptor<F>>,
 }
 
 impl<F: SessionFactory> SqlListener<F> {
-    /// Accepts clients from now on. Without `tls`, it neither encrypts nor authenticates.
-    pub fn start(
-        listener: TcpListener,
+    /// Creates a listener without a source. Without `tls`, it neither encrypts nor authenticates.
+    pub fn new(
         node: &Node,
         tasks: ScopeHandle,
         factory: F,
         files: FileBudget,
         tls: Option<Arc<NodeTls>>,
-    ) -> io::Result<SqlListener<F>> {
-        let address = listener.local_addr()?;
+    ) -> SqlListener<F> {
         let env = node.env().clone();
         let limits = Limits { sessions: files.sessions, ..Limits::recommended() };
         let server = Server::new(factory, env.clock.clone(), env.rng.clone(), limits);
@@ -63,19 +95,30 @@ impl<F: SessionFactory> SqlListener<F> {
         let (work, crowded) = (env.tasks.clone(), Arc::default());
         let db = node.db().clone();
         LOGIN_TIMEOUT.show_default(db.settings(), DEFAULT_LOGIN_TIMEOUT.as_millis());
-        let acceptor = Acceptor { server: server.clone(), tasks, work, sockets, tls, db, crowded };
-        acceptor.tasks.clone().spawn("sql.listen", Box::pin(acceptor.accept(listener, files)));
-        Ok(SqlListener { server, env, address })
+        let sizes =
+            Mutex::new(Sizes { setting: 0, slots: files.sessions, sockets: files.sessions });
+        let acceptor = Acceptor {
+            server: server.clone(),
+            tasks,
+            work,
+            sockets,
+            tls,
+            db,
+            crowded,
+            files,
+            sizes,
+        };
+        SqlListener { server, env, acceptor: Arc::new(acceptor) }
+    }
+
+    /// Accepts the clients of `source` from now on.
+    pub(super) fn accept(&self, source: Source) {
+        self.acceptor.tasks.spawn("sql.listen", Box::pin(self.acceptor.clone().accept(source)));
     }
 
     /// Returns the session factory.
     pub fn factory(&self) -> &F {
         self.server.factory()
-    }
-
-    /// Returns the listen address.
-    pub fn address(&self) -> SocketAddr {
-        self.address
     }
 
     /// How many sessions there are.
@@ -101,7 +144,7 @@ impl<F: SessionFactory> SqlListener<F> {
     }
 }
 
-/// State of the accept loop.
+/// State of the accept loops.
 struct Acceptor<F> {
     server: Arc<Server<F>>,
     /// Runs handshakes.
@@ -113,30 +156,40 @@ struct Acceptor<F> {
     db: Db,
     /// Signalled while all sockets are in use.
     crowded: Arc<Notify>,
+    files: FileBudget,
+    sizes: Mutex<Sizes>,
+}
+
+/// The last value of `max_connections`, and the sessions that each semaphore allows.
+struct Sizes {
+    setting: u64,
+    slots: usize,
+    sockets: usize,
 }
 
 impl<F: SessionFactory> Acceptor<F> {
-    async fn accept(self, listener: TcpListener, files: FileBudget) {
-        let (mut slots, mut sockets) = (files.sessions, files.sessions);
-        let mut known = 0;
-        let mut follow_setting = || {
-            let setting = MAX_CONNECTIONS.number(&self.db.settings().values()).unwrap_or(0);
-            if std::mem::replace(&mut known, setting) != setting
-                && setting > files.sessions_max as u64
-            {
-                tracing::warn!(
-                    setting,
-                    sessions = files.sessions_max,
-                    "this node's memory and open files allow fewer sessions than max_connections"
-                );
-            }
-            // A setting below the default does not limit superusers, so logins enforce it.
-            let wanted = (setting as usize).min(files.sessions_max).max(files.sessions);
-            resize(self.server.slots(), &mut slots, wanted);
-            resize(&self.sockets, &mut sockets, wanted);
-        };
+    /// Applies the cluster setting `max_connections`.
+    fn follow_setting(&self) {
+        let (files, mut sizes) = (self.files, self.sizes.lock().expect("lock poisoned"));
+        let setting = MAX_CONNECTIONS.number(&self.db.settings().values()).unwrap_or(0);
+        if std::mem::replace(&mut sizes.setting, setting) != setting
+            && setting > files.sessions_max as u64
+        {
+            tracing::warn!(
+                setting,
+                sessions = files.sessions_max,
+                "this node's memory and open files allow fewer sessions than max_connections"
+            );
+        }
+        // A setting below the default does not limit superusers, so logins enforce it.
+        let wanted = (setting as usize).min(files.sessions_max).max(files.sessions);
+        resize(self.server.slots(), &mut sizes.slots, wanted);
+        resize(&self.sockets, &mut sizes.sockets, wanted);
+    }
+
+    async fn accept(self: Arc<Self>, mut source: Source) {
         loop {
-            follow_setting();
+            self.follow_setting();
             let permit = tokio::time::timeout(ACCEPT_PAUSE, self.sockets.clone().acquire_owned());
             let Ok(permit) = permit.await else {
                 self.crowded.notify_waiters();
@@ -146,14 +199,11 @@ impl<F: SessionFactory> Acceptor<F> {
             let accepted = tokio::select! {
                 biased;
                 () = self.server.stopped() => return,
-                accepted = listener.accept() => accepted,
+                accepted = source.next() => accepted,
             };
             match accepted {
-                Ok((io, peer)) => {
-                    tracing::debug!(%peer, "client connected");
-                    // A failure only costs latency.
-                    let _ = io.set_nodelay(true);
-                    follow_setting();
+                Ok(io) => {
+                    self.follow_setting();
                     self.greet(io, permit);
                 }
                 Err(error) => {
@@ -164,7 +214,7 @@ impl<F: SessionFactory> Acceptor<F> {
         }
     }
 
-    fn greet(&self, io: TcpStream, permit: OwnedSemaphorePermit) {
+    fn greet(&self, io: Accepted, permit: OwnedSemaphorePermit) {
         let (server, work) = (self.server.clone(), self.work.clone());
         let (tls, db, crowded) = (self.tls.clone(), self.db.clone(), self.crowded.clone());
         let greet = async move {
@@ -188,11 +238,7 @@ impl<F: SessionFactory> Acceptor<F> {
             };
             let serve = async move {
                 let keepalive = greeted.take_keepalive();
-                let moved = greeted.map_io(|mut stream| {
-                    sql_tls::socket_of(&mut stream).begin_session(keepalive)?;
-                    Ok(stream)
-                });
-                match moved {
+                match greeted.map_io(|stream| begin_session(stream, keepalive)) {
                     Ok(greeted) => tokio::select! {
                         biased;
                         () = greeted.serve() => {}
@@ -208,6 +254,21 @@ impl<F: SessionFactory> Acceptor<F> {
     }
 }
 
+/// Moves a session's socket to the current runtime.
+fn begin_session(
+    mut stream: Stream,
+    keepalive: Option<watch::Receiver<Keepalive>>,
+) -> io::Result<Stream> {
+    match stream {
+        Either::Left(ref mut tcp) => sql_tls::socket_of(tcp).begin_session(keepalive)?,
+        Either::Right(Either::Left(socket)) => {
+            stream = Either::Right(Either::Left(UnixStream::from_std(socket.into_std()?)?));
+        }
+        Either::Right(Either::Right(_)) => {}
+    }
+    Ok(stream)
+}
+
 /// Moves a semaphore's `size` towards `wanted`. A later call removes permits that are now in use.
 fn resize(permits: &Semaphore, size: &mut usize, wanted: usize) {
     if wanted > *size {
@@ -219,15 +280,22 @@ fn resize(permits: &Semaphore, size: &mut usize, wanted: usize) {
 }
 
 /// A session, and the serial number of its client's certificate.
-type Greeted<S> = (Established<ClientStream, S>, Option<Serial>);
+type Greeted<S> = (Established<Stream, S>, Option<Serial>);
 
 /// Negotiates TLS and logs the client in, within one login timeout.
 async fn handshake<F: SessionFactory>(
     server: &Server<F>,
-    io: TcpStream,
+    io: Accepted,
     tls: Option<&NodeTls>,
     db: Db,
 ) -> Option<Greeted<F::Session>> {
+    let io = match io {
+        Either::Left(io) => io,
+        Either::Right(local) => {
+            let arrival = Arrival { is_local: true, ..Arrival::default() };
+            return Some((server.greet(Either::Right(local), arrival).await?, None));
+        }
+    };
     let ends = io.peer_addr().ok().zip(io.local_addr().ok());
     let addresses = ends.map(|(client, server)| Addresses { client, server });
     let (socket, begun) = (ClientSocket::new(io), Instant::now());
@@ -249,5 +317,5 @@ async fn handshake<F: SessionFactory>(
     }
     let time_left = tls.map(|_| limit.saturating_sub(begun.elapsed()));
     let arrival = Arrival { addresses, time_left, is_revoked, ..arrival };
-    Some((server.greet(stream, arrival).await?, certificate))
+    Some((server.greet(Either::Left(stream), arrival).await?, certificate))
 }

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv::clock::Clock;
-use kv::clock::TimeSource;
+use kv::clock::{Clock, TimeSource, WatermarkStore};
 use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{Engine, EngineError};
 use kv::env::Env;
@@ -31,6 +30,7 @@ use super::rpc::Address;
 use super::setup::{Access, Membership, verify_store};
 use super::transport::{ClusterId, RealTransport, TransportConfig};
 use super::unsynced_log::UnsyncedLog;
+use super::watermark_file::WatermarkFile;
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
 use crate::node::{Node, NodeConfig};
 use crate::scope::ScopeHandle;
@@ -115,7 +115,8 @@ pub(super) fn check_format(directory: &Path) -> Result<(), StartError> {
 /// A running node. Dropping it stops it without waiting.
 pub struct RealNode {
     node: Node,
-    pub(super) engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<FjallEngine>,
+    log: Arc<RaftEngineLog>,
     transport: Arc<RealTransport>,
     scope: RealScope,
     /// Where statements are run; stopped last.
@@ -123,17 +124,20 @@ pub struct RealNode {
 }
 
 impl RealNode {
-    /// Opens the node's store, bootstraps it if it is new, and listens. On the current runtime,
-    /// which must be multi-threaded.
+    /// Opens the node's store, bootstraps it if it is new, and listens for peers if there is a
+    /// listener. On the current runtime, which must be multi-threaded.
     #[kv::boxed]
-    pub async fn start(options: RealOptions, listener: TcpListener) -> Result<Self, StartError> {
+    pub async fn start(
+        options: RealOptions,
+        listener: Option<TcpListener>,
+    ) -> Result<Self, StartError> {
         Self::start_by(options, listener, Arc::new(RealTime::new())).await
     }
 
     /// Like [`RealNode::start`], with a custom time source.
     pub async fn start_by(
         options: RealOptions,
-        listener: TcpListener,
+        listener: Option<TcpListener>,
         time: Arc<dyn TimeSource>,
     ) -> Result<Self, StartError> {
         let scope = RealScope::new(Handle::current());
@@ -145,7 +149,7 @@ impl RealNode {
             read_pool: Some(Arc::new(DiskReads::default())),
             ..options.config.engine.clone()
         };
-        let engine: Arc<dyn Engine> =
+        let engine =
             Arc::new(FjallEngine::open_with(options.directory.join("data"), &engine_options)?);
         let explain = |error| match error {
             OpenError::Log(LogError::Corrupt(what)) => {
@@ -155,7 +159,8 @@ impl RealNode {
             error => StartError::Open(error),
         };
         let log = RaftEngineLog::open(options.directory.join("log"));
-        let mut log: Arc<dyn RaftLog> = Arc::new(log.map_err(|error| explain(error.into()))?);
+        let files = Arc::new(log.map_err(|error| explain(error.into()))?);
+        let mut log: Arc<dyn RaftLog> = files.clone();
         let supported = Binary::current().supported;
         match read_ident(&*engine)? {
             Some(ident) if ident.cluster_id != options.cluster_id => {
@@ -185,6 +190,13 @@ impl RealNode {
                 }
             }
         }
+        if let Some(file) = WatermarkFile::open(&options.directory)? {
+            // A node that knows of a peer may not have met it yet.
+            match options.members.len() {
+                1 => clock.keep_watermark_in(Arc::new(file)),
+                _ => file.retire()?,
+            }
+        }
         let mut config =
             TransportConfig::new(ClusterId(options.cluster_id.into()), options.node_id);
         let members = options.members.keys().copied().collect();
@@ -205,7 +217,6 @@ impl RealNode {
         };
         let config = NodeConfig { members, ..options.config };
         if config.skips_fsync && config.members.len() == 1 {
-            tracing::warn!("fsync is off: a power loss can lose commits or damage the store");
             log = Arc::new(UnsyncedLog { log, transport: Arc::downgrade(&transport) });
         }
         let node = Node::start(env, config, engine.clone(), log).map_err(explain)?;
@@ -229,8 +240,10 @@ impl RealNode {
         for (peer, address) in options.members {
             transport.set_address(peer, address);
         }
-        transport.listen(listener, Access::member(&node))?;
-        Ok(RealNode { node, engine, transport, scope, _work: work })
+        if let Some(listener) = listener {
+            transport.listen(listener, Access::member(&node))?;
+        }
+        Ok(RealNode { node, engine, log: files, transport, scope, _work: work })
     }
 
     /// The node's tasks that are not statements: on the runtime that the node was started on.
@@ -246,6 +259,22 @@ impl RealNode {
     /// Returns the inner node.
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// Returns whether the node knows of another one.
+    pub fn has_peers(&self) -> bool {
+        self.transport.has_peers()
+    }
+
+    /// Like [`RealNode::stop`]. A store that has never had a peer also prepares a quick start.
+    pub(super) async fn close(self) {
+        self.scope.stop().await;
+        if self.node.env().clock.alone_since().is_some() && self.node.store().failure().is_none() {
+            self.engine.checkpoint_on_close();
+            if let Err(error) = self.log.checkpoint() {
+                tracing::warn!(%error, "cannot start a new log file");
+            }
+        }
     }
 
     /// Aborts all tasks, as a crash would, and waits for them. Does not flush: acknowledged writes

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,15 @@ use kv::rpc::NodeReport;
 use kv::store::StoreConfig;
 use kv::tuning::LoadSplit;
 use sql::cluster_settings::{LOG_LEVEL, MAX_CONNECTIONS};
+use tokio::io::DuplexStream;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 use txn::garbage::GarbageConfig;
 
 use super::binary::Binary;
 use super::files::FileBudget;
 use super::http::{Health, Readiness};
-use super::listener::SqlListener;
+use super::listener::{Source, SqlListener};
 use super::members::track_addresses;
 use super::monitor::Monitor;
 use super::node::{RealNode, RealOptions, StartError, check_format};
@@ -34,11 +36,20 @@ use super::setup::{
     Access, MAX_OFFSET, Member, Membership, Security, SetupError, StoreFile, StoreState, Waiting,
     check_mode, probe_peers, wait_for_membership,
 };
-use super::{audit_file, isolation, os_rng, ports, revocation};
+use super::store_lock::StoreLock;
+use super::unix_socket::{self, SocketFile};
+use super::{alone, audit_file, isolation, os_rng, ports, revocation};
 use crate::node::{Node, NodeConfig};
 use crate::pg::SessionFactory;
 use crate::sessions::Sessions;
 
+/// The time limit for [`Process::stop`]. A thread blocked on the disk may never return. Abandoning
+/// it is safe because acknowledged writes are durable.
+pub const MAX_STOP: Duration = Duration::from_secs(15);
+/// Stands for both addresses of a node without ports.
+const NO_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// The number in the name of such a node's Unix socket.
+const SOCKET_PORT: u16 = 26_257;
 /// How long a stop waits for running statements.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for transferring the node's leases at shutdown.
@@ -47,15 +58,22 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const READY_POLL: Duration = Duration::from_millis(500);
 const NOT_READY_POLL: Duration = Duration::from_millis(100);
 
+/// A node's TCP addresses. Port 0 chooses a free port.
+#[derive(Clone, Copy, Debug)]
+pub struct Ports {
+    /// Where PostgreSQL's clients connect.
+    pub sql: SocketAddr,
+    /// Where other nodes connect.
+    pub rpc: SocketAddr,
+}
+
 /// The operator's settings for a node.
 #[derive(Clone, Debug)]
 pub struct ProcessOptions {
     /// Where its store lives; created if it is not there.
     pub store: PathBuf,
-    /// Where PostgreSQL's clients connect.
-    pub sql_address: SocketAddr,
-    /// Where it listens for other nodes.
-    pub rpc_address: SocketAddr,
+    /// Where it listens. A node without ports can have neither peers nor `security`.
+    pub ports: Option<Ports>,
     /// The address advertised to peers, if different from `rpc_address`.
     pub advertised: Option<Address>,
     /// The founding members, or some nodes of an existing cluster. `None` creates a single-node
@@ -157,7 +175,12 @@ pub struct Process<F> {
     node: RealNode,
     rpc: Address,
     sql: SqlListener<F>,
+    sql_address: Option<SocketAddr>,
     monitor: Arc<Monitor>,
+    store: PathBuf,
+    socket: Option<SocketFile>,
+    /// Released last.
+    _lock: StoreLock,
 }
 
 impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
@@ -168,7 +191,10 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         sessions: impl FnOnce(&Node) -> F,
     ) -> Result<Process<F>, ProcessError> {
         let rng = os_rng()?;
-        let mut file = StoreFile::open(&options.store, &*rng)?;
+        let (mut file, lock) = StoreFile::lock(&options.store, &*rng)?;
+        if options.ports.is_none() {
+            check_needs_no_ports(&file, &options.store)?;
+        }
         if options.security.is_some() && !file.is_secure() {
             // Converting a store that then fails to open would lock out its own binary too.
             check_format(&options.store)
@@ -184,11 +210,16 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         }
         let is_founding = *file.state() == StoreState::Waiting && options.join.is_none();
         let connector = tls.as_ref().map(NodeTls::connector);
-        let mut rpc = bind(options.rpc_address).await?;
-        // Reserve the port before joining, so the cluster does not admit a node that cannot start.
-        let held = ports::hold(options.sql_address)
-            .map_err(|error| ProcessError::Bind(options.sql_address, error))?;
-        let listens = rpc.local_addr()?;
+        let Ports { sql: sql_address, rpc: mut listens } =
+            options.ports.unwrap_or(Ports { sql: NO_PORT, rpc: NO_PORT });
+        let (mut rpc, mut held) = (None, None);
+        if options.ports.is_some() {
+            listens = rpc.insert(bind(listens).await?).local_addr()?;
+            // Reserve the port before joining, so the cluster does not admit a node that cannot
+            // start.
+            let hold = ports::hold(sql_address);
+            held = Some(hold.map_err(|error| ProcessError::Bind(sql_address, error))?);
+        }
         let address = options.advertised.unwrap_or(listens.into());
         let mut listed_addresses = options.join.clone().unwrap_or_default();
         listed_addresses.remove(&address);
@@ -207,11 +238,11 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             (StoreState::Waiting, Some(join)) => {
                 if listed_addresses.len() == 1
                     && let Some(only) = listed_addresses.first()
-                    && only.resolves_to(options.sql_address).await
+                    && only.resolves_to(sql_address).await
                 {
                     return Err(ProcessError::Setup(SetupError::Refused(format!(
-                        "--join {} is this node's SQL port: give the --rpc-addr of another node",
-                        options.sql_address
+                        "--join {sql_address} is this node's SQL port: give the --rpc-addr of \
+                         another node"
                     ))));
                 }
                 tracing::info!(
@@ -220,8 +251,10 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
                 );
                 let access = Access::waiting(audit.clone());
                 let waiting = Waiting { address, join, tls: tls.clone(), access };
-                let member = wait_for_membership(waiting, rpc, &mut file, rng).await?;
-                rpc = bind(listens).await?;
+                let no_port = || SetupError::Refused("a node without ports cannot join".into());
+                let listener = rpc.ok_or_else(no_port)?;
+                let member = wait_for_membership(waiting, listener, &mut file, rng).await?;
+                rpc = Some(bind(listens).await?);
                 member
             }
         };
@@ -233,7 +266,7 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         drop(held);
         // Listen before serving peers: clients may connect as soon as a peer reports this node as
         // up.
-        let sql = bind(options.sql_address).await?;
+        let sql = if options.ports.is_some() { Some(bind(sql_address).await?) } else { None };
         let mut config = options.range_options.config();
         config.own.locality = options.locality.to_string();
         config.audit = audit;
@@ -253,7 +286,25 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             }
             sessions(node)
         };
-        start(options.store, file, place, (rpc, sql, tls), config, options.files, prepare).await
+        let store = (options.store, file, lock);
+        start(store, place, (rpc, sql, tls), config, options.files, prepare).await
+    }
+
+    /// Accepts clients on a Unix socket in `directory`, or in one that the node chooses. Returns
+    /// their URL.
+    pub async fn listen_on_socket(&mut self, directory: Option<&Path>) -> io::Result<String> {
+        let port = self.sql_address.map_or(SOCKET_PORT, |address| address.port());
+        let (listener, file) = match directory {
+            Some(directory) => unix_socket::bind(directory, port).await?,
+            None => unix_socket::bind_near(&self.store, port).await?,
+        };
+        self.sql.accept(Source::Socket(listener));
+        Ok(self.socket.insert(file).url.clone())
+    }
+
+    /// Accepts clients of this process.
+    pub(super) fn accept_streams(&self, streams: mpsc::Receiver<DuplexStream>) {
+        self.sql.accept(Source::Streams(streams));
     }
 
     /// Returns the session factory.
@@ -271,9 +322,9 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         &self.node
     }
 
-    /// Where PostgreSQL's clients connect.
+    /// Where PostgreSQL's clients connect. The port is 0 on a node without ports.
     pub fn sql_address(&self) -> SocketAddr {
-        self.sql.address()
+        self.sql_address.unwrap_or(NO_PORT)
     }
 
     /// Where other nodes connect, and those that want to join.
@@ -315,15 +366,34 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
     }
 
     /// Closes sessions, transfers leases and stops the node.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
+        // Once nothing listens, the path may pass to another node.
+        self.socket = None;
         self.sql.stop(STOP_TIMEOUT).await;
         let sessions: &Sessions = self.sql.factory().borrow();
         sql::session::return_reserves(sessions.engine()).await;
         self.node.node().store().drain(DRAIN_TIMEOUT).await;
         let audit = self.node.node().audit().clone();
-        self.node.stop().await;
+        self.node.close().await;
         audit_file::drain(&audit).await;
     }
+}
+
+/// Fails unless the store can run without peers and without authentication.
+fn check_needs_no_ports(file: &StoreFile, store: &Path) -> Result<(), SetupError> {
+    let cluster = match file.state() {
+        StoreState::Member(_, known) | StoreState::Founded(_, known)
+            if known.addresses().len() > 1 =>
+        {
+            "a cluster of several nodes"
+        }
+        _ if file.is_secure() => "a secure cluster",
+        _ => return Ok(()),
+    };
+    Err(SetupError::Refused(format!(
+        "the store {} belongs to {cluster}: run it with \"meridian start\", and connect by URL",
+        store.display()
+    )))
 }
 
 /// Starts an in-process cluster. Each node gets a store under `directory`, free ports and its own
@@ -338,9 +408,11 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
     let rng = os_rng()?;
     let budget = FileBudget::acquire(nodes as usize)?;
     let mut files = BTreeMap::new();
+    let mut locks = Vec::new();
     let mut listeners = BTreeMap::new();
     for id in (1..=nodes).map(NodeId) {
-        let mut file = StoreFile::open(&directory.join(id.to_string()), &*rng)?;
+        let (mut file, lock) = StoreFile::lock(&directory.join(id.to_string()), &*rng)?;
+        locks.push(lock);
         check_mode(&mut file, None, false)?;
         files.insert(id, file);
         listeners.insert(id, bind(any_port(sql_address)).await?);
@@ -358,17 +430,18 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
     }
     let mut processes = Vec::new();
     let mut listeners = listeners.into_values();
-    for ((id, file), rpc) in files.into_iter().zip(&mut listeners) {
+    for (((id, file), rpc), lock) in files.into_iter().zip(&mut listeners).zip(locks) {
         let sql = match bind(sql_address).await {
             Ok(listener) if id == NodeId(1) => listener,
             _ => bind(any_port(sql_address)).await?,
         };
-        let store = directory.join(id.to_string());
+        let store = (directory.join(id.to_string()), file, lock);
         let (place, mut config) =
             ((id, membership.clone(), BTreeSet::new()), range_options.config());
         config.own.locality = format!("zone=z{}", id.0);
         let prepare = async |node: &Node| sessions(node);
-        let process = start(store, file, place, (rpc, sql, None), config, budget, prepare).await?;
+        let process =
+            start(store, place, (Some(rpc), Some(sql), None), config, budget, prepare).await?;
         processes.push(process);
     }
     Ok(processes)
@@ -411,15 +484,16 @@ fn membership_of(
 }
 
 async fn start<F: SessionFactory + Borrow<Sessions>>(
-    directory: PathBuf,
-    mut file: StoreFile,
+    (directory, mut file, lock): (PathBuf, StoreFile, StoreLock),
     (node_id, membership, listed_addresses): (NodeId, Membership, BTreeSet<Address>),
-    (rpc, sql, tls): (TcpListener, TcpListener, Option<Arc<NodeTls>>),
+    (rpc, sql, tls): (Option<TcpListener>, Option<TcpListener>, Option<Arc<NodeTls>>),
     mut config: NodeConfig,
     files: FileBudget,
     sessions: impl AsyncFnOnce(&Node) -> F,
 ) -> Result<Process<F>, ProcessError> {
-    let (listens, members) = (rpc.local_addr()?, membership.addresses());
+    let listens = rpc.as_ref().map_or(Ok(NO_PORT), TcpListener::local_addr)?;
+    let sql_address = sql.as_ref().map(TcpListener::local_addr).transpose()?;
+    let members = membership.addresses();
     let address = members.get(&node_id).copied().unwrap_or(listens.into());
     config.own = NodeReport {
         identity: file.store_id(),
@@ -442,7 +516,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     };
     let node = RealNode::start(options, rpc)
         .await
-        .map_err(|error| ProcessError::Start(directory, error))?;
+        .map_err(|error| ProcessError::Start(directory.clone(), error))?;
     file.founded()?;
     file.remember(membership.clone())?;
     let cluster_id = membership.cluster_id;
@@ -461,12 +535,25 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     settings.subscribe(|values| {
         super::log::set_level(LOG_LEVEL.text(values).and_then(|level| level.parse().ok()));
     });
+    alone::prepare(node.node()).await;
     let factory = Box::pin(sessions(node.node())).await;
     let engine = Borrow::<Sessions>::borrow(&factory).engine().clone();
     let monitor = Monitor::start(&node, engine, tls.clone());
-    super::diagnostics::register(&monitor, cluster_id, address, sql.local_addr()?);
-    let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files, tls)?;
-    Ok(Process { node, rpc: address, sql, monitor })
+    super::diagnostics::register(&monitor, cluster_id, address, sql_address);
+    let listener = SqlListener::new(node.node(), node.tasks(), factory, files, tls);
+    if let Some(port) = sql {
+        listener.accept(Source::Tcp(port));
+    }
+    Ok(Process {
+        node,
+        rpc: address,
+        sql: listener,
+        sql_address,
+        monitor,
+        store: directory,
+        socket: None,
+        _lock: lock,
+    })
 }
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, ProcessError> {

@@ -55,7 +55,7 @@ async fn start(
         files: FileBudget::default(),
         tls: None,
     };
-    RealNode::start_by(options, listener, time).await
+    RealNode::start_by(options, Some(listener), time).await
 }
 
 impl Cluster {

@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use node::node::Node;
 use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
-use node::real::process::{Process, ProcessOptions, RangeOptions, start_cluster};
+use node::real::process::{Ports, Process, ProcessOptions, RangeOptions, start_cluster};
 use node::real::setup::node_infos;
 use node::real::{isolation, temp_files};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
@@ -167,8 +167,10 @@ impl<'a> Cluster<'a> {
         };
         let options = ProcessOptions {
             store: store.clone(),
-            sql_address: or_any(earlier.map(|member| member.sql)),
-            rpc_address: or_any(earlier.map(|member| member.rpc)),
+            ports: Some(Ports {
+                sql: or_any(earlier.map(|member| member.sql)),
+                rpc: or_any(earlier.map(|member| member.rpc)),
+            }),
             advertised: None,
             join: Some(self.running().map(Process::rpc_address).collect::<BTreeSet<_>>()),
             locality: format!("zone=z{id}").parse()?,

@@ -1,5 +1,6 @@
 //! Authenticates a connection and records the attempt.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ const NAME_BYTES: usize = 128;
 pub struct Arrival {
     /// The socket's endpoints.
     pub addresses: Option<Addresses>,
+    /// The connection is no TCP connection. The rules treat it as an encrypted one from 127.0.0.1.
+    pub is_local: bool,
     /// The TLS session, if the connection is encrypted.
     pub tls: Option<Arc<TlsInfo>>,
     /// The `tls-server-end-point` data of the certificate that this connection saw.
@@ -84,8 +87,11 @@ pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
         role: &startup.user,
         database: startup.database_name(),
         // A socket without a peer address is already closed.
-        address: arrival.addresses.ok_or(End::Gone)?.client.ip(),
-        is_encrypted: arrival.tls.is_some(),
+        address: match arrival.is_local {
+            true => Ipv4Addr::LOCALHOST.into(),
+            false => arrival.addresses.ok_or(End::Gone)?.client.ip(),
+        },
+        is_encrypted: arrival.tls.is_some() || arrival.is_local,
     };
     arrival.serial.iter().for_each(|serial| attempt.note("serial", serial));
     if arrival.is_revoked {

@@ -12,6 +12,7 @@ use prost::Message;
 use super::proto::StoreRecord;
 use super::{Membership, SetupError};
 use crate::real::binary::Binary;
+use crate::real::store_lock::StoreLock;
 
 const NAME: &str = "meridian.store";
 const VERSION: u8 = 1;
@@ -44,6 +45,22 @@ impl StoreFile {
     /// Opens the store's `meridian.store` file. Creates it and its directory if necessary.
     pub fn open(directory: &Path, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
         create_durably(directory).map_err(|error| failed("create", directory, &error))?;
+        StoreFile::read(directory, rng)
+    }
+
+    /// Like [`StoreFile::open`], for a node that is about to run on the store.
+    pub(in crate::real) fn lock(
+        directory: &Path,
+        rng: &dyn Rng,
+    ) -> Result<(StoreFile, StoreLock), SetupError> {
+        create_durably(directory).map_err(|error| failed("create", directory, &error))?;
+        let lock =
+            StoreLock::acquire(directory).map_err(|error| failed("lock", directory, &error))?;
+        let lock = lock.ok_or_else(|| SetupError::InUse(directory.to_owned()))?;
+        Ok((StoreFile::read(directory, rng)?, lock))
+    }
+
+    fn read(directory: &Path, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
         warn_if_shared(directory);
         let bytes = match fs::read(directory.join(NAME)) {
             Ok(bytes) => bytes,
@@ -99,6 +116,7 @@ impl StoreFile {
     /// Persists an updated membership, if the store is bootstrapped.
     pub fn remember(&mut self, membership: Membership) -> io::Result<()> {
         match &self.state {
+            StoreState::Founded(_, known) if *known == membership => Ok(()),
             StoreState::Founded(node_id, _) => {
                 self.write(StoreState::Founded(*node_id, membership))
             }

@@ -44,6 +44,7 @@ mod waiting;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::real::binary::Binary;
@@ -118,6 +119,9 @@ pub enum SetupError {
     /// A certificate, key or token is unusable.
     #[error(transparent)]
     Pki(#[from] PkiError),
+    /// Another node has the store.
+    #[error("the store {} is in use by another process, or already open in this one", .0.display())]
+    InUse(PathBuf),
     /// The store's file is damaged, or from a newer version.
     #[error("{0}")]
     Damaged(String),
