@@ -17,7 +17,7 @@ pub use self::shared_call::{Operation, SharedCall};
 pub use self::shared_poll::SharedPoll;
 use crate::env::Env;
 use crate::ids::NodeId;
-use crate::range::nodes::{MembershipStatus, NodeDescriptor};
+use crate::range::nodes::{MembershipStatus, NodeDescriptor, Nodes};
 use crate::rpc::{
     RangeError, RangeErrorReason, ReportRequest, RequestBody, ResponseBody, RpcRequest, RpcResponse,
 };
@@ -86,6 +86,15 @@ impl Reports {
         let mut nodes = self.0.store.get().map(|store| peers(store, own)).unwrap_or_default();
         nodes.insert(own);
         nodes.into_iter().collect()
+    }
+
+    /// Returns whether [`Reports::nodes`] has only this node. Every write asks, so this stops at
+    /// the first peer.
+    pub fn is_alone(&self) -> bool {
+        let Some(store) = self.0.store.get() else { return true };
+        let (nodes, own) = (store.nodes(), self.0.env.node_id);
+        !nodes.iter().any(|node| is_peer(&nodes, own, node.id()))
+            && !store.supports().neighbours().iter().any(|id| is_peer(&nodes, own, *id))
     }
 
     fn tree(&self) -> Option<Arc<Tree>> {
@@ -168,9 +177,11 @@ pub(crate) fn peers(store: &SharedRef, own: NodeId) -> BTreeSet<NodeId> {
     let nodes = store.nodes();
     let mut peers = store.supports().neighbours().clone();
     peers.extend(nodes.iter().map(NodeDescriptor::id));
-    let is_removed = |id| {
-        nodes.get(id).is_some_and(|node| node.membership_status() == MembershipStatus::Removed)
-    };
-    peers.retain(|id| *id != own && !is_removed(*id));
+    peers.retain(|id| is_peer(&nodes, own, *id));
     peers
+}
+
+fn is_peer(nodes: &Nodes, own: NodeId, id: NodeId) -> bool {
+    id != own
+        && nodes.get(id).is_none_or(|node| node.membership_status() != MembershipStatus::Removed)
 }

@@ -708,6 +708,11 @@ impl<P: Protocol> Routing<P> for Router<P> {
         key: Bytes,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<RangeDescriptor, SendError>> {
+        if self.ensure_running().is_ok()
+            && let Some(cached) = self.state().directory.lookup(&key)
+        {
+            return Box::pin(std::future::ready(Ok(cached.clone())));
+        }
         let router = self.clone();
         Box::pin(async move { router.lookup_key(&key, deadline).await })
     }

@@ -180,7 +180,7 @@ impl Node {
             .beside(server.local_server());
         if config.members.len() == 1 {
             let reports = db.reports().clone();
-            db.detect_single_node(move || reports.nodes().len() == 1);
+            db.detect_single_node(move || reports.is_alone());
         } else {
             db.detect_single_node(|| false);
         }
