@@ -53,6 +53,14 @@ impl Refills {
         self.turn.as_ref().is_some_and(|turn| turn.range == range)
     }
 
+    /// Ends the range's turn, if it has one, after its snapshot was refused. The entries that the
+    /// turn holds back may be the cause, and each further snapshot would extend the turn.
+    pub(super) fn refused(&mut self, range: RangeId, ticks: u64) {
+        if self.holds(range) {
+            (self.turn, self.until) = (None, ticks + PAUSE_TICKS);
+        }
+    }
+
     /// Adds the replica's damage and request to one of its messages.
     pub(super) fn mark(&self, range: RangeId, replica: &Replica, message: &mut RaftMessage) {
         message.is_damaged = self.is_damaged(replica);

@@ -102,6 +102,7 @@ impl Core {
                 self.orders.push(Work::Install(Box::new(staged)));
             }
             Some(why) => {
+                self.refills.refused(range, self.ticks);
                 if let Some(replica) = self.replicas.get_mut(&range) {
                     // The leader may not know this replica's progress.
                     replica.group.acknowledge(staged.from);
