@@ -1,0 +1,117 @@
+"""A temporary cluster for testing failover."""
+
+import atexit
+import os
+import shutil
+import tempfile
+import time
+from pathlib import Path
+
+from meridian._database import Database
+from meridian._process import Error, NodeProcess, isolation_flags
+
+_NODES = 3
+_MAJORITY = 2
+_FREE_PORT = "127.0.0.1:0"
+_POLL_SECONDS = 0.2
+
+
+class Node(Database):
+    """A node of a `Cluster`. It keeps its URL when it restarts."""
+
+    def __init__(self, store: Path, flags: list[str], timeout: float) -> None:
+        self._store = store
+        rpc_file = store.with_suffix(".rpc")
+        self._start(_FREE_PORT, _FREE_PORT, [*flags, "--rpc-addr-file", str(rpc_file)])
+        super().__init__(self._process.wait_for_url(timeout))
+        self.rpc_address: str = rpc_file.read_text().strip()
+
+    def _start(self, sql: str, rpc: str, flags: list[str]) -> None:
+        command = ["start", "--insecure", "--allow-fault-injection", "--store", str(self._store)]
+        self._process = NodeProcess([*command, "--sql-addr", sql, "--rpc-addr", rpc, *flags])
+
+    def is_running(self) -> bool:
+        """Returns whether the node's process exists."""
+        return self._process.is_running()
+
+    def log(self) -> str:
+        """Returns the last 64 KiB of the log since the node's last start."""
+        return self._process.log()
+
+
+class Cluster:
+    """Three nodes on loopback ports, which admit every local user. `close` deletes their data."""
+
+    def __init__(self, *, isolation: str | None = None, timeout: float = 120) -> None:
+        """Starts the nodes, and waits until the cluster can lose any one of them."""
+        flags = isolation_flags(isolation)
+        self.nodes: list[Node] = []
+        self._owner = os.getpid()
+        self._timeout = timeout
+        self._directory = Path(tempfile.mkdtemp(prefix="meridian-cluster-"))
+        atexit.register(self.close)
+        try:
+            for index in range(_NODES):
+                self.nodes.append(Node(self._directory / str(index), flags, timeout))
+                flags = ["--join", self.nodes[0].rpc_address]
+            self._wait_for_replicas()
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def url(self) -> str:
+        """A URL with all nodes, for drivers that try several hosts."""
+        first = self.nodes[0]
+        hosts = ",".join(f"{node.host}:{node.port}" for node in self.nodes)
+        return f"postgresql://{first.user}@{hosts}/{first.name}?sslmode=disable"
+
+    def kill(self, node: Node | int) -> None:
+        """Stops a node, or the one at an index of `nodes`, as a crash would."""
+        self._find(node)._process.kill()
+
+    def restart(self, node: Node | int) -> None:
+        """Starts a node on its store, after killing it if it runs.
+
+        Waits until the running nodes serve SQL, unless they are still too few for a quorum.
+        """
+        node = self._find(node)
+        self.kill(node)
+        peers = ",".join(peer.rpc_address for peer in self.nodes if peer is not node)
+        running = [peer for peer in self.nodes if peer is node or peer.is_running()]
+        node._start(f"{node.host}:{node.port}", node.rpc_address, ["--join", peers])
+        if len(running) >= _MAJORITY:
+            for peer in running:
+                peer._process.wait_for_url(self._timeout)
+
+    def close(self) -> None:
+        """Kills the nodes and deletes their stores."""
+        if os.getpid() != self._owner:
+            return
+        while self.nodes:
+            self.nodes.pop()._process.kill()
+        atexit.unregister(self.close)
+        shutil.rmtree(self._directory, ignore_errors=True)
+
+    def __enter__(self) -> "Cluster":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _find(self, node: Node | int) -> Node:
+        if isinstance(node, int) and 0 <= node < len(self.nodes):
+            return self.nodes[node]
+        if isinstance(node, Node) and node in self.nodes:
+            return node
+        raise ValueError(f"{node!r} is neither in the cluster's `nodes` nor an index of them")
+
+    def _wait_for_replicas(self) -> None:
+        deadline = time.monotonic() + self._timeout
+        while True:
+            ranges = self.nodes[0].execute("SHOW RANGES FROM RANGE default")
+            if all(len(row["voters"].split(",")) == _NODES for row in ranges):
+                return
+            if time.monotonic() > deadline:
+                raise Error(f"the ranges were not replicated within {self._timeout} s: {ranges}")
+            time.sleep(_POLL_SECONDS)
