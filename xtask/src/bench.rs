@@ -3,6 +3,9 @@
 #![expect(clippy::disallowed_methods, reason = "a benchmark uses real files and time")]
 
 mod replication;
+mod wire;
+
+mod start;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -57,6 +60,7 @@ const CASES: &[Case] = &[
 type Procedure = (&'static str, fn(&Options, &Path) -> Result<()>);
 
 const PROCEDURES: &[Procedure] = &[
+    ("start", start::compare),
     ("split-tpcb", split_tpcb),
     ("divided-jobs", divided_jobs),
     ("replication-lag", replication::lag),

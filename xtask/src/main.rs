@@ -9,6 +9,7 @@ mod external;
 mod hot_functions;
 mod lint;
 mod package;
+mod package_tests;
 mod parallel_reads;
 mod suites;
 mod tasks;
@@ -35,6 +36,14 @@ fn main() -> ExitCode {
         "consumers" => run_consumers(task, &args[1..]).map_err(|error| error.to_string()),
         "parallel-reads" => run_recipes(task).map_err(|error| error.to_string()),
         "bench" => run_benchmarks(task, &args[1..]).map_err(|error| error.to_string()),
+        "lint-packages" => lint::packages(&workspace_root()).map_err(|error| error.to_string()),
+        "test-packages" => build_default(task)
+            .and_then(|()| package_tests::test_sources(&workspace_root()))
+            .map_err(|error| error.to_string()),
+        "check-packages" => {
+            package_tests::check_installed(&workspace_root(), &args[1..], || build_default(task))
+                .map_err(|error| error.to_string())
+        }
         "hot-functions" => hot_functions::write(&workspace_root(), &args[1..]),
         "suites" => {
             suites::run(&args[1..], || Ok(run(task, &[])?)).map_err(|error| error.to_string())
@@ -68,6 +77,14 @@ fn workspace_root() -> PathBuf {
     Path::new(&own).parent().expect("xtask is inside the workspace").to_owned()
 }
 
+/// Builds the binary with the task's commands, unless `MERIDIAN` names one.
+fn build_default(task: &Task) -> external::process::Result<()> {
+    if std::env::var_os("MERIDIAN").is_none() {
+        run(task, &[])?;
+    }
+    Ok(())
+}
+
 /// Builds the binary with the task's commands, unless one was given, and packages it.
 fn build_packages(task: &Task, args: &[String]) -> Result<(), String> {
     let options = package::Options::parse(&workspace_root(), args)?;
@@ -80,26 +97,20 @@ fn build_packages(task: &Task, args: &[String]) -> Result<(), String> {
 /// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs applications.
 fn run_applications(task: &Task, args: &[String]) -> external::process::Result<()> {
     let options = applications::Options::parse(args)?;
-    if std::env::var_os("MERIDIAN").is_none() {
-        run(task, &[])?;
-    }
+    build_default(task)?;
     applications::run(&options)
 }
 
 /// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs consumers.
 fn run_consumers(task: &Task, args: &[String]) -> external::process::Result<()> {
     let options = consumers::Options::parse(args)?;
-    if std::env::var_os("MERIDIAN").is_none() {
-        run(task, &[])?;
-    }
+    build_default(task)?;
     consumers::run(&options)
 }
 
 /// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs the recipes.
 fn run_recipes(task: &Task) -> external::process::Result<()> {
-    if std::env::var_os("MERIDIAN").is_none() {
-        run(task, &[])?;
-    }
+    build_default(task)?;
     parallel_reads::run(&workspace_root())
 }
 

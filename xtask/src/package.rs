@@ -1,6 +1,10 @@
-//! Builds the tarball and the Debian package from a compiled binary, with `tar` and dpkg's tools.
+//! Builds the tarball, the Debian package, the wheel and the npm package from a compiled binary.
 
 #![expect(clippy::disallowed_methods, reason = "packages are real files")]
+
+mod platform;
+
+mod languages;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -8,8 +12,12 @@ use std::io::{self, Error};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::external::process;
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const USAGE: &str = "usage: cargo xtask package [--binary FILE] [--out DIR] [--no-deb]";
+const USAGE: &str =
+    "usage: cargo xtask package [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]";
+const KINDS: [&str; 4] = ["tarball", "deb", "wheel", "npm"];
 /// Each shell, and where it looks for completions below `share`.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "bash-completion/completions/meridian"),
@@ -19,9 +27,10 @@ const COMPLETIONS: [(&str, &str); 3] = [
 
 /// The arguments of `cargo xtask package`.
 pub(crate) struct Options {
-    binary: PathBuf,
-    out: PathBuf,
-    with_deb: bool,
+    pub(crate) binary: PathBuf,
+    pub(crate) out: PathBuf,
+    /// The chosen [`KINDS`]. If there are none, all are built.
+    pub(crate) kinds: Vec<&'static str>,
     /// No `--binary` was given, so the caller must make the release build.
     pub(crate) needs_build: bool,
 }
@@ -31,15 +40,15 @@ impl Options {
     pub(crate) fn parse(root: &Path, args: &[String]) -> Result<Options, String> {
         let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
         let (binary, out) = (target.join("release/meridian"), target.join("package"));
-        let mut options = Options { binary, out, with_deb: true, needs_build: true };
+        let mut options = Options { binary, out, kinds: Vec::new(), needs_build: true };
         let mut args = args.iter();
         while let Some(flag) = args.next() {
             let mut path = || args.next().and_then(|path| std::path::absolute(path).ok());
             match flag.as_str() {
                 "--binary" => (options.binary, options.needs_build) = (path().ok_or(USAGE)?, false),
                 "--out" => options.out = path().ok_or(USAGE)?,
-                "--no-deb" => options.with_deb = false,
-                _ => return Err(USAGE.into()),
+                "--no-deb" => options.kinds.push("tarball"),
+                name => options.kinds.push(KINDS.into_iter().find(|it| *it == name).ok_or(USAGE)?),
             }
         }
         Ok(options)
@@ -47,7 +56,7 @@ impl Options {
 }
 
 /// Writes the packages and `SHA256SUMS` to the output directory.
-pub(crate) fn build(root: &Path, options: &Options) -> io::Result<()> {
+pub(crate) fn build(root: &Path, options: &Options) -> process::Result<()> {
     let work = options.out.join(".meridian-package");
     if work.exists() {
         fs::remove_dir_all(&work)?;
@@ -55,16 +64,26 @@ pub(crate) fn build(root: &Path, options: &Options) -> io::Result<()> {
     let name = format!("meridian-{VERSION}-{}-{}", std::env::consts::ARCH, std::env::consts::OS);
     let prefix = work.join(&name);
     stage_prefix(root, &options.binary, &prefix)?;
-    let tarball = format!("{name}.tar.gz");
-    let flags = ["--owner=0", "--group=0", "--sort=name", "--mode=u=rwX,go=rX", "-czf"];
-    run(&work, "tar", &[&flags[..], &[format!("../{tarball}").as_str(), &name][..]].concat())?;
-    let mut files = vec![tarball];
-    if options.with_deb {
+    let wants = |kind| options.kinds.is_empty() || options.kinds.contains(&kind);
+    let mut files = Vec::new();
+    if wants("tarball") {
+        let tarball = format!("{name}.tar.gz");
+        let flags = ["--owner=0", "--group=0", "--sort=name", "--mode=u=rwX,go=rX", "-czf"];
+        run(&work, "tar", &[&flags[..], &[format!("../{tarball}").as_str(), &name][..]].concat())?;
+        files.push(tarball);
+    }
+    if wants("deb") {
         files.push(build_deb(root, &work, &prefix)?);
+    }
+    if wants("wheel") {
+        files.push(languages::build_wheel(root, &work, &options.binary)?);
+    }
+    if wants("npm") {
+        files.push(languages::build_npm(root, &work, &options.binary)?);
     }
     fs::write(options.out.join("SHA256SUMS"), run(&options.out, "sha256sum", &files)? + "\n")?;
     files.iter().for_each(|file| println!("{}", options.out.join(file).display()));
-    fs::remove_dir_all(work)
+    Ok(fs::remove_dir_all(work)?)
 }
 
 /// Lays out the files that belong below `/usr` or `/usr/local`.

@@ -37,11 +37,12 @@ macro_rules! harness {
 
 #[rustfmt::skip]
 const CHECKS: &[Task] = &[
-    task("style", "rustfmt, shellcheck, lint-scripts and lint-console", &[
+    task("style", "rustfmt, shellcheck, lint-scripts, lint-packages and lint-console", &[
         "cargo fmt --all --check",
         "shellcheck -x .ci/compile cli/packaging/debian/p* cli/clients/migrations.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
+        "cargo xtask lint-packages",
         LINT_CONSOLE,
     ]),
     task("lint", "style and clippy", &[
@@ -50,6 +51,7 @@ const CHECKS: &[Task] = &[
         "cargo clippy --workspace --lib --bins --tests --bench '*' --locked -- -Dwarnings",
     ]),
     task("lint-scripts", "Ruff, mypy and ESLint on the applications' and suites' scripts (needs pip and npm)", &[INSTALL_CONSOLE_TOOLS]),
+    task("lint-packages", "Ruff, mypy, ESLint and tsc on the Python and npm packages", &[]),
     task("lint-console", "ESLint, tsc and unit tests of the web console (needs npm)", &[INSTALL_CONSOLE_TOOLS, LINT_CONSOLE]),
     task("doc", "API documentation, with warnings denied", &[
         // The last two variables are those that `cargo clippy` sets, so that cargo reuses the
@@ -62,6 +64,7 @@ const CHECKS: &[Task] = &[
     ]),
     task("tidy", "Source structure, invariant citations and the manual's links", &["cargo test -p tidy --locked"]),
     task("test", "All tests", &["cargo test --workspace --locked"]),
+    task("test-packages", "Tests of the Python and npm packages (needs pip and npm)", &[BUILD]),
     task("deny", "Licences and duplicate dependencies (needs cargo-deny)", &["cargo deny check bans licenses sources"]),
     task("ci", "Everything that CI runs", &[".ci/run"]),
 ];
@@ -130,7 +133,8 @@ const BENCHMARKS: &[Task] = &[
 
 #[rustfmt::skip]
 const PACKAGING: &[Task] = &[
-    task("package", "Tarball and Debian package: [--binary FILE] [--out DIR] [--no-deb]", &[BUILD]),
+    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[BUILD]),
+    task("check-packages", "Install the packages and run the examples (needs psql): [STEP...] [--binary FILE] [--packages DIR]", &[BUILD]),
     task("check-deploy", "Compose and Kubernetes schemas (needs check-jsonschema, kubernetes-validate)", &[
         "check-jsonschema --builtin-schema vendor.compose-spec cli/packaging/compose.yaml",
         "kubernetes-validate --strict cli/packaging/kubernetes.yaml",

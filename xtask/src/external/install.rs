@@ -91,6 +91,17 @@ pub(crate) fn npm(name: &str, packages: &[&str]) -> Result<PathBuf> {
     })
 }
 
+/// Installs a project's `node_modules`, unless they match its lock file.
+pub(crate) fn npm_project(directory: &Path) -> Result<()> {
+    let pins = fs::read(directory.join("package-lock.json"))?;
+    let stamp = directory.join("node_modules/.installed");
+    if !fs::read(&stamp).is_ok_and(|installed| installed == pins) {
+        run_installer(Command::new("npm").arg("ci").current_dir(directory))?;
+        fs::write(stamp, pins)?;
+    }
+    Ok(())
+}
+
 /// Unpacks a Debian package and returns the root of its files. Its maintainer scripts do not run,
 /// so it starts no service. Its libraries and those in `extra` are installed on the system.
 pub(crate) fn debian(name: &str, version: &str, extra: &[&str]) -> Result<PathBuf> {

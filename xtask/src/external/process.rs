@@ -42,6 +42,11 @@ impl Service {
         Ok(Service { child, name, log: log.to_owned(), stop_signal: "KILL", deadline: DEADLINE })
     }
 
+    /// Returns the process ID.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns the path of one of the program's files under `/proc`.
     pub(crate) fn proc_path(&self, name: &str) -> String {
         format!("/proc/{}/{name}", self.child.id())

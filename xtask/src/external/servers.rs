@@ -67,7 +67,7 @@ impl Login {
 }
 
 /// Creates a command that inherits only `PATH`, so that no variable can point it at another server.
-fn isolated(program: impl AsRef<OsStr>) -> Command {
+pub(crate) fn isolated(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("LANG", "C.UTF-8");
     command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
@@ -177,11 +177,7 @@ impl Server {
 
     /// As [`Server::postgres`], with settings of the form `NAME=VALUE`.
     pub(crate) fn postgres_with(directory: &Path, settings: &[&str]) -> Result<Server> {
-        let bin = match std::env::var_os("PG_BINDIR") {
-            Some(bin) => PathBuf::from(bin),
-            None => conda_postgres()?,
-        };
-        Server::postgres_of(&bin, directory, settings)
+        Server::postgres_of(&postgres_bin()?, directory, settings)
     }
 
     /// As [`Server::postgres_with`], with the programs in `bin`.
@@ -262,6 +258,11 @@ impl Server {
         }
         Ok(self)
     }
+}
+
+/// Returns the directory of PostgreSQL's programs: `PG_BINDIR`, or else conda-forge's.
+pub(crate) fn postgres_bin() -> Result<PathBuf> {
+    std::env::var_os("PG_BINDIR").map_or_else(conda_postgres, |bin| Ok(bin.into()))
 }
 
 /// Installs PostgreSQL 18 from conda-forge, and returns the directory of its programs.

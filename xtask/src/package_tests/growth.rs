@@ -1,0 +1,61 @@
+//! Turns a store that the Python package wrote into a secure cluster of three nodes.
+
+use std::time::Duration;
+
+use super::project::{Project, expect};
+use crate::external::process::{Result, Service, free_port};
+use crate::external::servers::{Login, random_secret};
+
+const DEADLINE: Duration = Duration::from_secs(180);
+const DIGEST: &str =
+    "SELECT count(*) || ' rows, ' || md5(string_agg(notes::text, '' ORDER BY id)) FROM notes";
+const WRITER: &str = r#"
+import meridian, psycopg, sys
+with meridian.open("n1") as db, psycopg.connect(db.url) as connection:
+    connection.execute("CREATE TABLE notes (id serial PRIMARY KEY, body text UNIQUE)")
+    connection.execute("INSERT INTO notes (body) SELECT md5(g::text) FROM generate_series(1, 20000) g")
+    print(connection.execute(sys.argv[1]).fetchone()[0])
+"#;
+
+pub(super) fn run(project: &Project) -> Result<()> {
+    project.write("writer.py", WRITER)?;
+    let digest = project.shell(&format!("python writer.py \"{DIGEST}\""))?;
+    let password = random_secret()?;
+    project.shell("umask 077; touch password")?;
+    project.write("password", &password)?;
+    let (mut nodes, mut logins) = (Vec::new(), Vec::new());
+    let mut flags = "--convert-to-secure --root-password-file password".to_owned();
+    for store in ["n1", "n2", "n3"] {
+        let (port, rpc) = (free_port()?, free_port()?);
+        let addresses = format!("--sql-addr 127.0.0.1:{port} --rpc-addr 127.0.0.1:{rpc}");
+        let start = format!("exec meridian start --store {store} {addresses} {flags}");
+        let log = project.directory.join(store).with_extension("log");
+        let mut node = Service::start(&mut project.command(&start), &log)?;
+        node.deadline = DEADLINE;
+        let ca = Some(project.directory.join("n1/certs/ca.crt"));
+        let (user, database) = ("root".to_owned(), "defaultdb".to_owned());
+        let login = Login { port, user, password: password.clone(), database, ca };
+        node.wait_until(|| login.sql("SELECT 1").is_ok())?;
+        let without_tls = Login { ca: None, ..login.clone() };
+        let wrong_password = Login { password: "wrong".to_owned(), ..login.clone() };
+        if without_tls.sql("SELECT 1").is_ok() || wrong_password.sql("SELECT 1").is_ok() {
+            return Err(format!("{store} admits a client without TLS or the password").into());
+        }
+        if nodes.is_empty() {
+            flags = format!("--join 127.0.0.1:{rpc} --token-file n1/certs/join-token");
+        }
+        nodes.push(node);
+        logins.push(login);
+    }
+    let has_three_voters =
+        |range: &str| range.rsplit_once('|').is_some_and(|(_, ids)| ids.split(',').count() == 3);
+    let ranges = || logins[0].sql("SHOW RANGES FROM RANGE default");
+    nodes[0].wait_until(|| ranges().is_ok_and(|ranges| ranges.lines().all(has_three_voters)))?;
+    // Without the original store, only the new replicas can supply the rows.
+    drop(nodes.remove(0));
+    for login in &logins[1..] {
+        expect(&login.sql(DIGEST)?, &digest)?;
+    }
+    logins[2].sql("INSERT INTO notes (body) VALUES ('grown')")?;
+    expect(&logins[1].sql("SELECT count(*) FROM notes")?, "20001")
+}
