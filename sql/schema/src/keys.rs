@@ -110,6 +110,12 @@ pub(crate) fn catalog_of(database: DatabaseId) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes()])
 }
 
+/// The inverse of [`catalog_of`].
+pub(crate) fn database_of_catalog(prefix: &[u8]) -> Option<DatabaseId> {
+    let id = prefix.strip_prefix(&[SYSTEM, b'e'])?.try_into().ok()?;
+    Some(DatabaseId(u32::from_be_bytes(id)))
+}
+
 /// Returns a span that covers the first database's catalog, which has no prefix of its own.
 pub(crate) fn first_catalog() -> (Bytes, Bytes) {
     (key(b'c', &[]), key(b'x', &[]))

@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_rows::row::prefix_span;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_rows::row::{after, prefix_span};
 use txn::Timestamp;
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::zone_config::MAX_ZONE_CONFIGS;
 
 use crate::claim::{self, Kind, Record};
@@ -64,6 +65,9 @@ pub(crate) fn clear(leases: &Arc<Leases>, prefix: Bytes) {
 async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
     let (db, row, span) = (leases.db(), keys::pending_drops(&prefix), prefix_span(&prefix));
     let options = TxnOptions::default();
+    if let Some(database) = keys::database_of_catalog(&prefix) {
+        Box::pin(delete_leases(db, &row, database)).await?;
+    }
     if db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await? {
         return Ok(());
     }
@@ -72,6 +76,43 @@ async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
         db.clear_span(range.start.max(span.start.clone())..range.end.min(span.end.clone())).await?;
     }
     db.run(options, |txn| Box::pin(finish_or_postpone(txn, row.clone(), span.clone()))).await
+}
+
+/// Deletes the lease rows of a dropped database's objects. They lie outside its catalog, and only
+/// its descriptors lead to them.
+async fn delete_leases(db: &Db, row: &Bytes, database: DatabaseId) -> Result<(), TxnError> {
+    let (start, end) = keys::descriptors(database);
+    let mut next = Some(start);
+    while let Some(start) = next {
+        let page = db.run(TxnOptions::default(), |txn| {
+            Box::pin(delete_first_leases(txn, row.clone(), start.clone()..end.clone()))
+        });
+        next = page.await?;
+    }
+    Ok(())
+}
+
+/// Deletes the lease rows of the first descriptors in a span. Returns the key at which to resume.
+async fn delete_first_leases(
+    txn: &mut Txn,
+    row: Bytes,
+    span: Range<Bytes>,
+) -> Result<Option<Bytes>, TxnError> {
+    // If the drop was rolled back, the leases are still in force.
+    if txn.get(row).await?.is_none() {
+        return Ok(None);
+    }
+    let descriptors = txn.scan(span.start, span.end, FEW_KEYS).await?;
+    let ids = descriptors.iter().filter_map(|descriptor| keys::table_of(&descriptor.key));
+    let mut unread: Vec<_> = ids.map(keys::leases).map(|(start, end)| start..end).collect();
+    while !unread.is_empty() {
+        for (leases, rest) in txn.scan_spans(&std::mem::take(&mut unread), FEW_KEYS).await? {
+            leases.to_vec().into_iter().try_for_each(|lease| txn.delete(lease.key))?;
+            unread.extend(rest);
+        }
+        txn.make_room().await?;
+    }
+    Ok(descriptors.get(FEW_KEYS - 1).map(|last| after(&last.key)))
 }
 
 /// Does the whole deletion if the span is small. Returns false if work remains.

@@ -14,16 +14,19 @@
 //!   notice therefore only delays the drop.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{Either, select};
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use tokio::sync::Notify;
 use txn::Timestamp;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 
@@ -62,6 +65,8 @@ pub struct Presence {
     pub database: Database,
     claim: Arc<Claim>,
     is_over: AtomicBool,
+    /// See [`Presences::wake`].
+    woken: Notify,
     /// Cache of the database's decoded descriptors.
     pub(crate) decoded: DescriptorCache,
     /// The last requested roles descriptor and its projection onto this database.
@@ -72,6 +77,16 @@ pub struct Presence {
 pub trait LocalSessions: Send + Sync {
     /// Terminates those in `database`.
     fn terminate_in(&self, database: DatabaseId);
+
+    /// Called after the last one has left `database`.
+    fn have_left(&self, _database: DatabaseId) {}
+}
+
+/// Why the wait between two polls has ended.
+#[derive(PartialEq)]
+enum Wakeup {
+    Timer,
+    Woken,
 }
 
 /// The presences of a node.
@@ -147,6 +162,7 @@ impl Presences {
             ),
             database,
             is_over: AtomicBool::new(false),
+            woken: Notify::new(),
             decoded: DescriptorCache::default(),
             roles: Mutex::default(),
         });
@@ -161,10 +177,19 @@ impl Presences {
         Ok(presence)
     }
 
+    /// Makes this node release its row or look for its eviction now, instead of at its next tick.
+    pub fn wake(&self, database: DatabaseId) {
+        // Under this lock, `wait_for_poll` cannot mistake the reference for a session's.
+        let known = open(&self.known);
+        if let Some(presence) = known.get(&database).and_then(Weak::upgrade) {
+            presence.woken.notify_one();
+        }
+    }
+
     /// Renews the row until no session remains, terminating sessions on eviction.
     async fn keep(self: Arc<Self>, presence: Arc<Presence>) {
         let mut notices_seen = self.leases.lock_notices.count();
-        while !self.wait_for_poll(&presence).await {
+        while let Some(wakeup) = self.wait_for_poll(&presence).await {
             if presence.lost().is_some() {
                 // Repeat for sessions that had no connection yet last time.
                 self.sessions.terminate_in(presence.database.id);
@@ -176,7 +201,7 @@ impl Presences {
             // A shared renewal is refused for an evicted row (P5).
             let must_poll = match presence.claim.is_due() {
                 true => !self.share_renewal(&presence).await,
-                false => is_called,
+                false => is_called || wakeup == Wakeup::Woken,
             };
             if !must_poll {
                 continue;
@@ -189,6 +214,7 @@ impl Presences {
                 self.sessions.terminate_in(presence.database.id);
             }
         }
+        self.sessions.have_left(presence.database.id);
         let relied_until = self.leases.relied_until();
         presence.claim.release(TxnOptions::default(), move |txn, term| {
             txn.commit_after(relied_until);
@@ -196,17 +222,22 @@ impl Presences {
         });
     }
 
-    /// Waits for the next poll. If no session remains, unregisters the presence and returns true.
-    async fn wait_for_poll(&self, presence: &Arc<Presence>) -> bool {
+    /// Waits for the next poll. If no session remains, unregisters the presence and returns `None`.
+    async fn wait_for_poll(&self, presence: &Arc<Presence>) -> Option<Wakeup> {
         for _ in 0..TICKS {
-            self.leases.env().clock.pace(TICK).await;
+            let (woken, tick) =
+                (pin!(presence.woken.notified()), self.leases.env().clock.pace(TICK));
+            let is_woken = matches!(select(woken, tick).await, Either::Left(_));
             let mut known = open(&self.known);
             if Arc::strong_count(presence) == 1 {
                 known.retain(|_, other| other.as_ptr() != Arc::as_ptr(presence));
-                return true;
+                return None;
+            }
+            if is_woken {
+                return Some(Wakeup::Woken);
             }
         }
-        false
+        Some(Wakeup::Timer)
     }
 
     /// Returns whether the row has been renewed together with other claims (`renewals`).

@@ -13,7 +13,7 @@ use sql_plan::Plan;
 use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_schema::lease::Leases;
-use sql_schema::presence::{Presence, Presences};
+use sql_schema::presence::{LocalSessions, Presence, Presences};
 use sql_schema::sequence_queue::SequenceQueues;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -60,6 +60,25 @@ impl SpillFile for FeedFile {
     }
 }
 
+/// A node's sessions, and the plans that outlive them.
+struct Sessions {
+    activities: Arc<Activities>,
+    plans: Arc<Mutex<Plans>>,
+}
+
+impl LocalSessions for Sessions {
+    fn terminate_in(&self, database: DatabaseId) {
+        self.activities.terminate_in(database);
+    }
+
+    /// Another node may now drop the database without telling this one. The plan cache's limit does
+    /// not count types, so those of thousands of dropped databases would stay loaded.
+    fn have_left(&self, database: DatabaseId) {
+        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        plans.forget_all(&|key, plan| key.database == database && !plan.types.is_empty());
+    }
+}
+
 /// A node's SQL engine: transaction gateway, schema leases, notifications, plan cache and session
 /// activity. Each handle is scoped to one database, by default the first
 /// ([`SqlEngine::of_database`]).
@@ -69,7 +88,8 @@ pub struct SqlEngine {
     pub database: DatabaseId,
     /// The record that the database is in use. The first database needs none.
     pub presence: Option<Arc<Presence>>,
-    presences: Arc<Presences>,
+    /// The node's records for all databases.
+    pub presences: Arc<Presences>,
     /// The transaction gateway.
     pub db: Db,
     /// The node's clock, tasks and randomness.
@@ -117,7 +137,8 @@ impl SqlEngine {
         let hub = Hub::new(db.clone(), env.clone());
         let (activities, plans) = (Arc::default(), Arc::default());
         let monitor = Monitor::new(&db, env.clone(), Arc::clone(&activities));
-        let presences = Presences::new(leases.clone(), Arc::<Activities>::clone(&activities));
+        let sessions = Sessions { activities: Arc::clone(&activities), plans: Arc::clone(&plans) };
+        let presences = Presences::new(leases.clone(), Arc::new(sessions));
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
             admission: Admission::new(env.clone(), memory.clone(), db.settings()),
@@ -231,9 +252,14 @@ impl SqlEngine {
     /// Evicts the chosen plans among those that own types, so that the types can be freed.
     pub fn forget_typed_plans(&self, is_chosen: &dyn Fn(&Plan) -> bool) {
         let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
-        for key in &plans.keys_of(&|plan| !plan.types.is_empty() && is_chosen(plan)) {
-            plans.forget(key);
-        }
+        plans.forget_all(&|_, plan| !plan.types.is_empty() && is_chosen(plan));
+    }
+
+    /// Evicts the plans and statistics of a database that is being dropped.
+    pub fn forget_database(&self, database: DatabaseId) {
+        self.leases.statistics().forget_database(database);
+        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        plans.forget_all(&|key, _| key.database == database);
     }
 
     /// Looks up a cached plan.

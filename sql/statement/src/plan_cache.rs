@@ -171,10 +171,12 @@ impl Plans {
         (self.by_key.len(), self.by_use.len(), self.bytes)
     }
 
-    /// Returns the keys of the plans that `is_chosen` accepts.
-    pub(crate) fn keys_of(&self, is_chosen: &dyn Fn(&Plan) -> bool) -> Vec<PlanKey> {
-        let chosen = self.by_key.iter().filter(|(_, kept)| is_chosen(&kept.plan));
-        chosen.map(|(key, _)| key.clone()).collect()
+    /// Evicts the plans that `is_chosen` accepts.
+    pub(crate) fn forget_all(&mut self, is_chosen: &dyn Fn(&PlanKey, &Plan) -> bool) {
+        for (_, kept) in self.by_key.extract_if(.., |key, kept| is_chosen(key, &kept.plan)) {
+            self.by_use.remove(&kept.listed);
+            self.bytes -= kept.bytes;
+        }
     }
 
     /// Evicts a plan.

@@ -21,6 +21,7 @@ mod copy_input;
 mod copy_lines;
 mod cursors;
 mod damage;
+mod database_copies;
 mod denials;
 mod divided;
 mod earlier_syntax;

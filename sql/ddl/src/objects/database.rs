@@ -32,8 +32,9 @@ use crate::{lookup, rights};
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait with FORCE, which outlasts a dead node's presence record.
 const FORCED_DISCONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Polling interval for remaining sessions.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval between polls for remaining sessions doubles from the first to the longest.
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Run for CreateDatabase {
     const NAME: &str = "CREATE DATABASE";
@@ -216,6 +217,7 @@ impl Run for DropDatabase {
         crate::access::schedule::drop_all_in(cx, database.id.0).await?;
         sql_schema::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
         cx.open.catalog.drop_database(&mut cx.open.txn, &database)?;
+        cx.session.engine.forget_database(database.id);
         Ok((Self::NAME.into(), Vec::new()))
     }
 
@@ -296,7 +298,7 @@ async fn wait_until_unused(
     let clock = &cx.session.engine.env.clock;
     let give_up =
         clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
-    let mut notice_due = Duration::ZERO;
+    let (mut notice_due, mut interval) = (Duration::ZERO, FIRST_POLL_INTERVAL);
     loop {
         let evicts = force && prepare_eviction(cx, database.id).await?;
         if is_unused_now(&cx.session.engine.db, database.id, evicts).await? {
@@ -310,7 +312,9 @@ async fn wait_until_unused(
             let detail = "There are other sessions using the database.";
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, text).detail(detail));
         }
-        clock.sleep(POLL_INTERVAL).await;
+        cx.session.engine.presences.wake(database.id);
+        clock.sleep(interval).await;
+        interval = MAX_POLL_INTERVAL.min(2 * interval);
     }
     cx.open.txn.catch_up().await.or_sql()?;
     if is_unused(&mut cx.open.txn, database.id, false).await.or_sql()? {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::statistics::{RowChanges, TableStatistics};
 use txn::Timestamp;
@@ -178,6 +178,14 @@ impl Cache {
         self.bytes -= self.entries.remove(&id).map_or(0, |entry| entry.bytes());
     }
 
+    pub(super) fn remove_database(&mut self, database: DatabaseId) {
+        for (id, entry) in self.entries.extract_if(.., |_, entry| entry.table.database == database)
+        {
+            self.queue.remove(&id);
+            self.bytes -= entry.bytes();
+        }
+    }
+
     /// Frees a quarter of the cache at once, so that the sort is rare.
     fn evict(&mut self) {
         let mut by_use: Vec<_> =
@@ -204,8 +212,6 @@ impl SharedCache {
 
 #[cfg(test)]
 mod tests {
-    use sql_catalog::descriptor::database::DatabaseId;
-
     use super::*;
 
     #[test]

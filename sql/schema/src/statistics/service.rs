@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
@@ -43,6 +43,11 @@ impl Statistics {
 
     pub(super) fn is_started(&self) -> bool {
         self.refresher.get().is_some()
+    }
+
+    /// Evicts the entries of a database's tables.
+    pub fn forget_database(&self, database: DatabaseId) {
+        self.cache.lock().remove_database(database);
     }
 
     /// Starts loading the statistics of a table that is about to be used.

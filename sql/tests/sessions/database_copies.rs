@@ -1,0 +1,103 @@
+//! A test suite copies and drops a database for each test, which must be quick and leave nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql::catalog::descriptor::TableId;
+use sql::session::{Session, SqlEngine};
+use sql::types::SqlType;
+use tokio::time::Instant;
+use txn::db::TxnOptions;
+use txn_testing::LocalCluster;
+
+use super::{engine, first, ok, pause, session, session_in, state};
+
+/// Longer than a schema lease, in milliseconds.
+const SETTLE: u64 = 30_000;
+
+/// Creates the database `app`, and its copy `copy`.
+async fn copy_of(node: &Arc<SqlEngine>, schema: &str) -> Session {
+    let mut root = session(node);
+    ok(&mut root, "CREATE DATABASE app").await;
+    ok(&mut session_in(node, "app").await, schema).await;
+    ok(&mut root, "CREATE DATABASE copy TEMPLATE app").await;
+    root
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_node_frees_the_types_of_a_dropped_copy() {
+    const QUERY: &str = "SELECT e, ARRAY[d], c, t FROM copied t";
+    let cluster = LocalCluster::new();
+    let nodes = [engine(&cluster), engine(&cluster)];
+    let schema = "CREATE TYPE copied_e AS ENUM ('a'); CREATE DOMAIN copied_d AS copied_e;
+        CREATE TYPE copied_c AS (d copied_d);
+        CREATE TABLE copied (e copied_e, d copied_d, c copied_c);
+        INSERT INTO copied VALUES ('a', 'a', ROW('a'))";
+    let mut root = copy_of(&nodes[0], schema).await;
+    let is_loaded = |ty: &SqlType| !format!("{ty:?}").contains("Unloaded");
+    let mut types = Vec::new();
+    for node in &nodes {
+        let mut client = session_in(node, "copy").await;
+        for name in ["first", "second", "third"] {
+            ok(&mut client, QUERY).await;
+            client.parse(name, QUERY, &[]).await.unwrap();
+            client.sync().await.unwrap();
+        }
+        let columns = client.describe_statement("third").unwrap().columns.unwrap();
+        types = columns.iter().map(|column| column.ty).collect();
+        assert!(types.iter().all(is_loaded) && node.cached_plans() > 0);
+    }
+    ok(&mut root, "DROP DATABASE copy").await;
+    pause(SETTLE).await;
+    assert!(!types.iter().any(is_loaded), "{types:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_database_leaves_no_lease_rows_or_plans() {
+    let node = engine(&LocalCluster::new());
+    let mut root = copy_of(&node, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    let (mut tables, mut plans) = (Vec::new(), Vec::new());
+    for database in ["app", "copy"] {
+        let mut client = session_in(&node, database).await;
+        ok(&mut client, "SELECT id FROM t").await;
+        client.parse("", "SELECT id FROM t", &[]).await.unwrap();
+        client.sync().await.unwrap();
+        let oid = first(&mut client, "SELECT 't'::regclass::oid").await;
+        tables.push(TableId(oid.parse().unwrap()));
+        plans.push(node.cached_plans());
+    }
+    let leases = async |table| {
+        let (start, end) = sql_schema::keys::leases(table);
+        node.db.begin(TxnOptions::default()).scan(start, end, 10).await.unwrap().len()
+    };
+    pause(10).await;
+    assert_eq!(leases(tables[1]).await, 1);
+    ok(&mut root, "DROP DATABASE copy").await;
+    pause(1_000).await;
+    assert_eq!((leases(tables[0]).await, leases(tables[1]).await), (1, 0));
+    assert!(plans[0] < plans[1]);
+    assert_eq!(node.cached_plans(), plans[0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drop_does_not_wait_for_the_timers_of_its_own_node() {
+    const BRIEF: Duration = Duration::from_millis(30);
+    let node = engine(&LocalCluster::new());
+    let mut root = copy_of(&node, "CREATE TABLE t ()").await;
+    drop(session_in(&node, "copy").await);
+    let began = Instant::now();
+    ok(&mut root, "DROP DATABASE copy").await;
+    assert!(began.elapsed() < BRIEF, "{:?}", began.elapsed());
+
+    let mut client = session_in(&node, "app").await;
+    assert_eq!(state(&mut root, "DROP DATABASE app").await, "55006");
+    ok(&mut client, "INSERT INTO t DEFAULT VALUES").await;
+    let leaves = async move {
+        while client.fatal_error().is_none() {
+            pause(1).await;
+        }
+    };
+    let began = Instant::now();
+    tokio::join!(Box::pin(ok(&mut root, "DROP DATABASE app WITH (FORCE)")), Box::pin(leaves));
+    assert!(began.elapsed() < BRIEF, "{:?}", began.elapsed());
+}
