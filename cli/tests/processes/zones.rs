@@ -28,6 +28,8 @@ fn table_placement_follows_its_zone_config() {
         Node::start_or_join(&store, &sql[index], &rpc[index], join, &["--locality", locality])
     };
     let first = start(0, "region=eu,zone=a");
+    let count = |text: &str| first.sql(text).lines().count();
+    assert!(count("SHOW RANGES FROM RANGE default") > count("SHOW RANGES"));
     first.sql("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1)");
     // Node IDs are assigned in join order.
     let mut others = Vec::new();

@@ -32,8 +32,15 @@ impl Run for ShowRanges {
         cx.check_superuser("see ranges")?;
         let database = ZoneTarget::Database(cx.session.database.to_owned());
         let zone = zone::resolve(&mut cx, self.of.as_ref().unwrap_or(&database)).await?;
-        let ranges =
-            cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_rows::from_txn)?;
+        // The meta range, which precedes the system range, has no leaseholder to ask.
+        let start = zone.span.start.clone().max(bytes::Bytes::from_static(&[row::SYSTEM_PREFIX]));
+        let ranges = cx
+            .session
+            .engine
+            .db
+            .ranges(start..zone.span.end.clone())
+            .await
+            .map_err(sql_rows::from_txn)?;
         let mut all = Vec::new();
         if zone.table.is_none() {
             for database in sql_ddl::all_databases(&mut cx).await? {
