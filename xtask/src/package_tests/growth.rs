@@ -17,13 +17,20 @@ with meridian.open("n1") as db, psycopg.connect(db.url) as connection:
     print(connection.execute(sys.argv[1]).fetchone()[0])
 "#;
 
+/// Returns whether `meridian node status` shows three nodes with all replicas.
+fn is_replicated(status: &str) -> bool {
+    let replicas = |line: &str| line.split_whitespace().nth(3)?.parse::<u32>().ok();
+    let counts: Vec<_> = status.lines().filter_map(replicas).collect();
+    counts.first().is_some_and(|first| *first > 0 && counts == [*first; 3])
+}
+
 pub(super) fn run(project: &Project) -> Result<()> {
     project.write("writer.py", WRITER)?;
     let digest = project.shell(&format!("python writer.py \"{DIGEST}\""))?;
     let password = random_secret()?;
     project.shell("umask 077; touch password")?;
     project.write("password", &password)?;
-    let (mut nodes, mut logins) = (Vec::new(), Vec::new());
+    let (mut nodes, mut logins, mut status) = (Vec::new(), Vec::new(), String::new());
     let mut flags = "--convert-to-secure --root-password-file password".to_owned();
     for store in ["n1", "n2", "n3"] {
         let (port, rpc) = (free_port()?, free_port()?);
@@ -43,14 +50,13 @@ pub(super) fn run(project: &Project) -> Result<()> {
         }
         if nodes.is_empty() {
             flags = format!("--join 127.0.0.1:{rpc} --token-file n1/certs/join-token");
+            status =
+                format!("meridian node status --certs-dir n1/certs --rpc-addr 127.0.0.1:{rpc}");
         }
         nodes.push(node);
         logins.push(login);
     }
-    let has_three_voters =
-        |range: &str| range.rsplit_once('|').is_some_and(|(_, ids)| ids.split(',').count() == 3);
-    let ranges = || logins[0].sql("SHOW RANGES FROM RANGE default");
-    nodes[0].wait_until(|| ranges().is_ok_and(|ranges| ranges.lines().all(has_three_voters)))?;
+    nodes[0].wait_until(|| project.shell(&status).is_ok_and(|shown| is_replicated(&shown)))?;
     // Without the original store, only the new replicas can supply the rows.
     drop(nodes.remove(0));
     for login in &logins[1..] {

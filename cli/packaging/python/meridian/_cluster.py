@@ -2,13 +2,14 @@
 
 import atexit
 import os
+import re
 import shutil
 import tempfile
 import time
 from pathlib import Path
 
 from meridian._database import Database
-from meridian._process import Error, NodeProcess, isolation_flags
+from meridian._process import Error, NodeProcess, isolation_flags, run
 
 _NODES = 3
 _MAJORITY = 2
@@ -109,9 +110,12 @@ class Cluster:
     def _wait_for_replicas(self) -> None:
         deadline = time.monotonic() + self._timeout
         while True:
-            ranges = self.nodes[0].execute("SHOW RANGES FROM RANGE default")
-            if all(len(row["voters"].split(",")) == _NODES for row in ranges):
+            status = run(["node", "status", "--insecure", "--rpc-addr", self.nodes[0].rpc_address])
+            header, *rows = (re.split(" {2,}", line.strip()) for line in status.splitlines())
+            # The first node has every range, and a replica counts only once it votes.
+            counts = [int(row[header.index("replicas")]) for row in rows]
+            if counts[0] > 0 and counts == [counts[0]] * _NODES:
                 return
             if time.monotonic() > deadline:
-                raise Error(f"the ranges were not replicated within {self._timeout} s: {ranges}")
+                raise Error(f"the ranges were not replicated within {self._timeout} s:\n{status}")
             time.sleep(_POLL_SECONDS)

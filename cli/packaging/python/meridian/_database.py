@@ -2,12 +2,11 @@
 
 import json
 import os
-import subprocess
 from decimal import Decimal
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
-from meridian._process import Error, binary, environment
+from meridian._process import Error, run
 
 
 class Database:
@@ -54,12 +53,4 @@ class Database:
             raise Error(f"{os.fspath(path)}: {error}") from None
 
     def _run_shell(self, file: str, stdin: str) -> str:
-        shell = subprocess.run(
-            [binary(), "sql", "--url", self.url, "-w", "--format", "json", "--file", file],
-            input=stdin.encode(),
-            capture_output=True,
-            env=environment(),
-        )
-        if shell.returncode != 0:
-            raise Error(shell.stderr.decode(errors="replace").strip())
-        return shell.stdout.decode(errors="replace")
+        return run(["sql", "--url", self.url, "-w", "--format", "json", "--file", file], stdin)

@@ -30,10 +30,20 @@ def binary() -> Path:
     return Path(os.environ.get("MERIDIAN_BINARY") or packaged).absolute()
 
 
-def environment() -> dict[str, str]:
+def _environment() -> dict[str, str]:
     """Omits the variables that could select another store or server, or open a port."""
     names = (name for name in os.environ if not name.startswith(("MERIDIAN_", "PG")))
     return {name: os.environ[name] for name in names}
+
+
+def run(arguments: Sequence[str], stdin: str = "") -> str:
+    """Runs a command of the binary, and returns its output."""
+    command = subprocess.run(
+        [binary(), *arguments], input=stdin.encode(), capture_output=True, env=_environment()
+    )
+    if command.returncode != 0:
+        raise Error(command.stderr.decode(errors="replace").strip())
+    return command.stdout.decode(errors="replace")
 
 
 def isolation_level(name: str) -> str:
@@ -66,7 +76,7 @@ class NodeProcess:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=self._log,
-                env=environment(),
+                env=_environment(),
                 # Ctrl-C is for the application, which may still need its database.
                 start_new_session=True,
             )
