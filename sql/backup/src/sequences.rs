@@ -19,7 +19,7 @@ use sql_schema::{salvage, sequence};
 use sql_values::error::SqlResult;
 use txn::Mutant;
 use txn::db::{Txn, TxnOptions};
-use txn::feed::{FeedOptions, History};
+use txn::feed::FeedOptions;
 
 use crate::manifest::Record;
 use crate::selection;
@@ -30,36 +30,36 @@ use crate::state::RestorePlan;
 /// Returns the furthest positions of the cluster's sequences that have moved on since the source's
 /// time. `spans` hold their states. The caller must have read the rows (Q1).
 async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec<Record>> {
+    if spans.is_empty() {
+        return Ok(Vec::new());
+    }
     let (db, present) = (&source.engine.db, snapshot_time(source.engine, None).await?);
     let mut past = db.begin(TxnOptions::default());
     past.look_back(source.at).or_sql()?;
     let (mut image, mut seen, mut moved) = (Image::default(), BTreeSet::new(), BTreeSet::new());
-    for span in &spans {
-        let feed = db.subscribe(span.range(), source.at, FeedOptions::default());
-        let mut history = History::new(feed, present);
-        while let Some(changes) = Box::pin(history.next_page()).await.or_sql()? {
-            for change in changes {
-                let (Some(id), Some(value)) = (image::sequence_of(&change.key), change.value)
-                else {
-                    continue;
-                };
-                if seen.insert(id) {
-                    let [descriptor, state, state_with_data] = image::sequence_keys(id);
-                    let mut keys = vec![descriptor, state];
-                    // The job protects no other data from garbage collection.
-                    keys.extend(
-                        Some(state_with_data).filter(|key| spans::overlap(&spans, key, key)),
-                    );
-                    let found = past.get_many(&keys).await.or_sql()?;
-                    let records = keys.into_iter().zip(found);
-                    image.0.extend(records.filter_map(|(key, value)| Some((key, value?))));
-                }
-                if image.advance_sequence(&change.key, &value)? {
-                    moved.insert(change.key);
-                }
+    let (ranges, mut resolved) = (spans.iter().map(Span::range).collect(), source.at);
+    let mut feed = db.subscribe_spans(ranges, resolved, FeedOptions::default());
+    while resolved < present {
+        let batch = feed.catch_up(present).await.or_sql()?;
+        resolved = batch.resolved;
+        for change in batch.changes {
+            let (Some(id), Some(value)) = (image::sequence_of(&change.key), change.value) else {
+                continue;
+            };
+            if seen.insert(id) {
+                let [descriptor, state, state_with_data] = image::sequence_keys(id);
+                let mut keys = vec![descriptor, state];
+                // The job protects no other data from garbage collection.
+                keys.extend(Some(state_with_data).filter(|key| spans::overlap(&spans, key, key)));
+                let found = past.get_many(&keys).await.or_sql()?;
+                let records = keys.into_iter().zip(found);
+                image.0.extend(records.filter_map(|(key, value)| Some((key, value?))));
             }
-            source.engine.env.pace().await;
+            if image.advance_sequence(&change.key, &value)? {
+                moved.insert(change.key);
+            }
         }
+        source.engine.env.pace().await;
     }
     let records = image.0.into_iter().filter(|(key, _)| moved.contains(key));
     Ok(records.map(|(key, value)| Record { key, value }).collect())

@@ -21,6 +21,8 @@ use crate::task::{self, Task};
 
 /// Ends a page of large rows early.
 const PAGE_BYTES: usize = 4 << 20;
+/// The spans of the catalog that are read together.
+const IMAGE_SPANS: usize = 256;
 
 /// The state of a cluster at one timestamp.
 pub(crate) struct Source<'e> {
@@ -120,8 +122,16 @@ impl<'e> Source<'e> {
     pub(crate) async fn image(&self, more: Vec<Range<Bytes>>) -> SqlResult<Image> {
         let mut scan = self.scan(spans::merged([image::shared_spans(), more].concat())).await?;
         let mut image = Image::default();
-        while let Some(rows) = scan.next_page().await? {
-            image.0.extend(rows.to_vec().into_iter().map(|row| (row.key, row.value)));
+        loop {
+            let pages = match &mut scan {
+                // Each sequence has a span of its own, which is not worth a request.
+                Scan::Cluster(scan) => Box::pin(scan.next_pages(IMAGE_SPANS)).await?,
+                Scan::Backup(merge) => Vec::from_iter(merge.next_page().await?),
+            };
+            if pages.is_empty() {
+                break;
+            }
+            image.0.extend(pages.iter().flat_map(Rows::to_vec).map(|row| (row.key, row.value)));
         }
         Ok(image)
     }
@@ -168,7 +178,7 @@ impl Scan {
     /// Returns the next rows, possibly none, or `None` at the end.
     pub(crate) async fn next_page(&mut self) -> SqlResult<Option<Rows>> {
         match self {
-            Scan::Cluster(scan) => Box::pin(scan.next_page()).await,
+            Scan::Cluster(scan) => Ok(Box::pin(scan.next_pages(1)).await?.pop()),
             Scan::Backup(merge) => merge.next_page().await,
         }
     }
@@ -182,17 +192,24 @@ pub(crate) struct ClusterScan {
 }
 
 impl ClusterScan {
-    async fn next_page(&mut self) -> SqlResult<Option<Rows>> {
-        let Some(span) = self.unread.pop_front() else { return Ok(None) };
+    /// Returns a page of each of the next `count` spans. Only single spans are read in key order.
+    async fn next_pages(&mut self, count: usize) -> SqlResult<Vec<Rows>> {
+        let spans: Vec<_> = self.unread.drain(..count.min(self.unread.len())).collect();
+        if spans.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut txn = self.db.begin(TxnOptions::default());
         if !txn.mutation(Mutant::BackupReadsPresent) {
             txn.look_back(self.at).or_sql()?;
         }
-        let (rows, rest) = txn.scan_spans(&[span], self.page_rows).await.or_sql()?.remove(0);
-        if let Some(rest) = rest {
-            self.unread.push_front(rest);
+        let mut pages = Vec::new();
+        for (rows, rest) in txn.scan_spans(&spans, self.page_rows).await.or_sql()? {
+            pages.push(rows);
+            if let Some(rest) = rest {
+                self.unread.push_front(rest);
+            }
         }
-        Ok(Some(rows))
+        Ok(pages)
     }
 }
 
