@@ -14,7 +14,9 @@ use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_catalog::system::{LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, part_oids};
+use sql_catalog::system::{
+    LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, check_oid, checked_table, part_oids, short_id,
+};
 use sql_parse::{ConfigureZone, ZoneTarget, ZoneValue};
 use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, Place, SHARED};
@@ -361,16 +363,23 @@ fn renumbered(
     attachments.retain(|attachment| descriptors.contains_key(&attachment.owner));
     attachments.iter_mut().for_each(|attachment| attachment.renumber(|oid| rewriter.mapped(oid)));
     let mut new = Contents { schemas, lacks_public, attachments, ..Contents::default() };
-    for mut table in descriptors.into_values() {
-        owned.extend(ids_in(&table)?);
+    let (seen_before, mut by_short_id) = (std::mem::take(&mut rewriter.seen), BTreeMap::new());
+    for (old, mut table) in descriptors {
         rewriter.descriptor(&mut table)?;
+        by_short_id.extend(table.is_relation().then_some((short_id(old), table.id)));
         table.database = database;
         new.descriptors.insert(table.id, table);
     }
+    owned.extend(&rewriter.seen);
+    rewriter.seen.extend(seen_before);
     for ((oid, column), comment) in comments {
         let (id, _) = allocated_id(oid);
         if column == LARGE_OBJECT_COMMENT {
             new.comments.extend(is_whole.then_some(((oid, column), comment)));
+        } else if let Some((owner, number)) = checked_table(oid)
+            && let Some(table) = by_short_id.get(&owner)
+        {
+            new.comments.insert((check_oid(&new.descriptors[table], number), column), comment);
         } else if owned.contains(&id) || is_whole && id < FIRST_USER_OID {
             new.comments.insert((rewriter.mapped(oid), column), comment);
         }

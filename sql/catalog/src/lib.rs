@@ -163,6 +163,20 @@ pub trait CatalogView: Send + Sync {
     }
     /// Looks up an object of any kind, including a system table.
     fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>>;
+    /// Looks up the owner of a derived OID by its [`system::short_id`].
+    fn descriptor_by_short_id(&self, id: u32) -> SqlResult<Option<Descriptor>> {
+        let exact = self.descriptor_by_id(TableId(id))?;
+        if exact.is_some() && id >= descriptor::definition::FIRST_USER_OID {
+            return Ok(exact);
+        }
+        let is_higher = |owner: &Descriptor| owner.id.0 > id && system::short_id(owner.id) == id;
+        for (schema, _) in self.schemas() {
+            if let Some(owner) = self.descriptors(&schema)?.into_iter().find(is_higher) {
+                return Ok(Some(owner));
+            }
+        }
+        Ok(exact)
+    }
     /// Looks up a table, view or sequence. Returns `None` for other objects.
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(self.descriptor_by_id(id)?.and_then(Descriptor::into_relation))

@@ -300,7 +300,13 @@ pub fn default_oid(table: &TableDescriptor, column: ColumnId) -> u32 {
     check_oid(table, DEFAULTS + usize::from(column.0))
 }
 
-/// The table and number of a check, by the oid that it was given in `pg_constraint`.
+/// Returns the low 21 bits of an ID. The OIDs of checks, defaults, rules and NOT NULL constraints
+/// have no room for more, and a cluster that copies databases soon allocates higher IDs.
+pub fn short_id(id: TableId) -> u32 {
+    id.0 % (MADE >> 10)
+}
+
+/// The table's [`short_id`] and the number of a check, by its oid in `pg_constraint`.
 pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
     let number = oid & 0x3ff;
     (oid & MADE != 0 && number < DEFAULTS as u32).then_some(((oid & !MADE) >> 10, number as usize))
@@ -309,8 +315,8 @@ pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
 /// The bits of a NOT NULL constraint's OID that hold the column number.
 const COLUMN_BITS: u32 = 11;
 
-/// The OID of the NOT NULL constraint of a column, or of a domain with column zero. It lies between
-/// the allocated OIDs and those of checks.
+/// The OID of the NOT NULL constraint of a column, or of a domain with column zero. For the first
+/// million IDs, it lies between the allocated OIDs and those of checks.
 pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
     (owner.0 << COLUMN_BITS) | (u32::from(column.0) % (1 << COLUMN_BITS))
 }
@@ -339,11 +345,9 @@ pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
     name
 }
 
-/// Reverses [`not_null_oid`].
-pub fn not_null_column(oid: u32) -> Option<(TableId, ColumnId)> {
-    let (owner, column) = (oid >> COLUMN_BITS, oid % (1 << COLUMN_BITS));
-    (oid & MADE == 0 && owner >= FIRST_USER_OID)
-        .then_some((TableId(owner), ColumnId(column as u16)))
+/// Reverses [`not_null_oid`], and returns the owner's [`short_id`].
+pub fn not_null_column(oid: u32) -> (u32, ColumnId) {
+    (oid >> COLUMN_BITS, ColumnId((oid % (1 << COLUMN_BITS)) as u16))
 }
 
 /// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.

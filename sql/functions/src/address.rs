@@ -118,7 +118,8 @@ fn owners(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Vec<Arc<Tabl
         return Ok(view_of_rule(ctx, oid)?.into_iter().collect());
     }
     if let Some((table, _)) = checked_table(oid & !0x3ff) {
-        return Ok(ctx.catalog.table_by_id(TableId(table))?.into_iter().collect());
+        let owner = ctx.catalog.descriptor_by_short_id(table)?;
+        return Ok(owner.and_then(Descriptor::into_relation).into_iter().collect());
     }
     let schemas =
         ctx.catalog.schemas().into_iter().map(|(schema, _)| ctx.catalog.descriptors(&schema));

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::publication::ReplicaIdentity;
 use sql_catalog::descriptor::roles::role_of_name;
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
+use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
 use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -29,7 +29,7 @@ pub(super) fn view_of_rule(
     oid: u32,
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {
     let Some((table, _)) = checked_table(oid) else { return Ok(None) };
-    let view = ctx.catalog.table_by_id(TableId(table))?;
+    let view = ctx.catalog.descriptor_by_short_id(table)?.and_then(Descriptor::into_relation);
     Ok(view.filter(|view| view.view().is_some() && rule_oid(view) == oid))
 }
 

@@ -1,9 +1,8 @@
 //! Functions that describe objects to clients, and `set_config`.
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
-use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnId, Deferral, Descriptor, TableDescriptor, TableId,
-};
+use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::{Body, ExecutorRequest, SettingChange};
 use sql_catalog::system::{checked_table, not_null_column};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -54,27 +53,19 @@ pub(super) fn constraint_definition(
     oid: u32,
     pretty: bool,
 ) -> SqlResult<Option<String>> {
-    if let Some((table, number)) = checked_table(oid) {
-        let Some(table) = ctx.catalog.table_by_id(TableId(table))? else { return Ok(None) };
-        let check = table.checks.get(number);
-        let definition = |check: &CheckDescriptor| {
-            let expr = ctx.catalog.shown_over(&Descriptor::from(&table), &check.expr, pretty)?;
-            let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
-            Ok(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated)))
-        };
-        return check.map(definition).transpose();
-    }
-    if let Some((owner, id)) = not_null_column(oid)
-        && let Some(owner) = ctx.catalog.descriptor_by_id(owner)?
+    if let Some((owner, number)) = checked_table(oid)
+        && let Some(owner) = ctx.catalog.descriptor_by_short_id(owner)?
+        && let Some(check) = owner.relation().and_then(|table| table.checks.get(number))
     {
-        if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.get().not_null) {
-            return Ok(Some("NOT NULL".to_owned()));
-        }
-        if let Some(table) = owner.relation()
-            && table.columns.iter().any(|column| column.id == id && column.not_null)
-        {
-            return Ok(Some(format!("NOT NULL {}", column_name(table, id))));
-        }
+        let expr = ctx.catalog.shown_over(&owner, &check.expr, pretty)?;
+        let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
+        return Ok(Some(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated))));
+    }
+    // A lower OID is most likely a key's, so the caller tries it as a NOT NULL constraint last.
+    if not_null_column(oid).0 >= FIRST_USER_OID
+        && let Some(definition) = not_null_definition(ctx, oid)?
+    {
+        return Ok(Some(definition));
     }
     if let Some(table) = ctx.catalog.owner_of_oid(oid)? {
         if let Some(UserType::Domain(ty)) = table.user_type()
@@ -91,6 +82,18 @@ pub(super) fn constraint_definition(
         }
     }
     Ok(None)
+}
+
+fn not_null_definition(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
+    let (owner, id) = not_null_column(oid);
+    let owner = ctx.catalog.descriptor_by_short_id(owner)?;
+    let Some(owner) = owner.filter(|owner| owner.id.0 >= FIRST_USER_OID) else { return Ok(None) };
+    if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.get().not_null) {
+        return Ok(Some("NOT NULL".to_owned()));
+    }
+    let is_required = owner.columns().iter().any(|column| column.id == id && column.not_null);
+    let table = owner.relation().filter(|_| is_required);
+    Ok(table.map(|table| format!("NOT NULL {}", column_name(table, id))))
 }
 
 fn not_valid(validated: bool) -> &'static str {
@@ -143,7 +146,9 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     if let Some(definition) = constraint_definition(ctx, oid(args, 0)?, is_pretty(args))? {
         return Ok(Datum::text(definition));
     }
-    let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else {
+        return Ok(not_null_definition(ctx, oid(args, 0)?)?.map_or(Datum::Null, Datum::text));
+    };
     let index = &table.indexes[at];
     let columns: Vec<String> = index.key.iter().map(|(id, _)| column_name(&table, *id)).collect();
     let kind = match (index.primary, index.nulls_equal) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use sql::catalog::descriptor::TableId;
 use sql::session::{Session, SqlEngine};
 use sql::types::SqlType;
+use sql_schema::store::TxnCatalog;
 use tokio::time::Instant;
 use txn::db::TxnOptions;
 use txn_testing::LocalCluster;
@@ -100,4 +101,45 @@ async fn a_drop_does_not_wait_for_the_timers_of_its_own_node() {
     let began = Instant::now();
     tokio::join!(Box::pin(ok(&mut root, "DROP DATABASE app WITH (FORCE)")), Box::pin(leaves));
     assert!(began.elapsed() < BRIEF, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_sends_no_request_for_each_table() {
+    let mut requests = Vec::new();
+    for count in [2, 22] {
+        let cluster = LocalCluster::new();
+        let table = |n| format!("CREATE TABLE t{n} (id serial); INSERT INTO t{n} DEFAULT VALUES;");
+        let mut root = copy_of(&engine(&cluster), &(0..count).map(table).collect::<String>()).await;
+        pause(SETTLE).await;
+        let before = cluster.sent().len();
+        ok(&mut root, "CREATE DATABASE counted TEMPLATE app").await;
+        requests.push(cluster.sent().len() - before);
+    }
+    assert!(requests[1] < requests[0] + 10, "{requests:?}");
+}
+
+/// Some thousand copies use up the IDs that fit into the OID of a check.
+#[tokio::test(start_paused = true)]
+async fn constraints_and_rules_are_described_after_millions_of_ids() {
+    let schema = "CREATE TABLE t (n int NOT NULL CONSTRAINT c CHECK (n > 0));
+        COMMENT ON CONSTRAINT c ON t IS 'kept'; CREATE VIEW v AS SELECT 1";
+    let queries = [
+        "SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'c'",
+        "SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 't_n_not_null'",
+        "SELECT obj_description(oid, 'pg_constraint') FROM pg_constraint WHERE conname = 'c'",
+        "SELECT pg_describe_object(2606, oid, 0) FROM pg_constraint WHERE conname = 'c'",
+        "SELECT left(pg_get_ruledef(oid), 11) FROM pg_rewrite WHERE ev_class = 'v'::regclass",
+    ];
+    let answers =
+        ["CHECK ((n > 0))", "NOT NULL n", "kept", "constraint c on table t", "CREATE RULE"];
+    for used in [1 << 20, (1 << 21) - 16_000, 5 << 21] {
+        let node = engine(&LocalCluster::new());
+        TxnCatalog::of_session(node.leases.clone(), None).allocate(used).await.unwrap();
+        copy_of(&node, schema).await;
+        let mut client = session_in(&node, "copy").await;
+        ok(&mut client, "SET postgres_version = 18").await;
+        for (query, answer) in queries.into_iter().zip(answers) {
+            assert_eq!(first(&mut client, query).await, answer, "{query} after {used} IDs");
+        }
+    }
 }
