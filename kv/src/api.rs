@@ -56,20 +56,20 @@ pub struct RangeSnapshot {
     engine: Arc<dyn EngineSnapshot>,
     start: Bytes,
     end: Bytes,
-    spans: Arc<SpanEntries>,
+    spans: Option<Arc<SpanEntries>>,
     write_bound: Option<Timestamp>,
 }
 
 impl RangeSnapshot {
     /// Creates a view of a half-open user span, without range tombstones.
     pub fn new(engine: Arc<dyn EngineSnapshot>, start: Bytes, end: Bytes) -> Self {
-        RangeSnapshot { engine, start, end, spans: Arc::default(), write_bound: None }
+        RangeSnapshot { engine, start, end, spans: None, write_bound: None }
     }
 
     /// Attaches range tombstones. They may predate the engine snapshot if none in this span changed
     /// since.
     pub fn with_spans(self, spans: Arc<SpanEntries>) -> Self {
-        RangeSnapshot { spans, ..self }
+        RangeSnapshot { spans: Some(spans), ..self }
     }
 
     /// Attaches the range's stored bound for the timestamps of its versions.
@@ -90,7 +90,7 @@ impl RangeSnapshot {
 
     /// Counts the span entries of the entire range.
     pub fn span_entries(&self) -> usize {
-        self.spans.len()
+        self.spans.as_ref().map_or(0, |spans| spans.len())
     }
 
     /// Returns the span entries that overlap the half-open span, unclipped.
@@ -103,7 +103,7 @@ impl RangeSnapshot {
         end: &[u8],
     ) -> impl Iterator<Item = &'s SpanEntry> + use<'s> {
         assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
-        self.spans.overlapping(start, end)
+        self.spans.as_ref().map(|spans| spans.overlapping(start, end)).into_iter().flatten()
     }
 
     /// The value of one entry.

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_exec::Execution;
-use sql_exec::bulk::BulkWriter;
+use sql_exec::bulk::{BulkWriter, KeyColumns};
 use sql_plan::Expr;
 use sql_rows::pages::Pages;
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, row};
 use sql_schema::staging::Staging;
 use sql_schema::store::commit_mark::Step;
 use sql_schema::store::concurrent_change;
@@ -57,38 +57,15 @@ pub(crate) async fn stage(
     Ok((staging, writer))
 }
 
-/// Adds stored rows that need no conversion, decoding only the columns that the staged keys and new
-/// NOT NULL constraints need. `first` is the number of the first row.
+/// Adds stored rows that need no conversion, as [`KeyColumns::add`] does.
 pub(crate) fn add_page(
     writer: &mut BulkWriter,
-    (table, staged): (&TableDescriptor, &[IndexId]),
-    page: &Rows,
+    columns: &KeyColumns,
+    page: (&Rows, Option<Vec<Datum>>),
     first: u64,
 ) -> SqlResult<()> {
-    let not_null = table.layout.transition.as_ref().map_or(&[][..], |next| &next.not_null);
-    let mut needed = not_null.to_vec();
-    for index in table.maintained().filter(|index| staged.contains(&index.id)) {
-        for part in table.primary_for(index).into_iter().chain([index]) {
-            needed.extend(part.key.iter().map(|(id, _)| *id));
-        }
-    }
-    let all = table.columns.iter().map(|column| column.id).enumerate();
-    let (places, wanted): (Vec<usize>, Vec<ColumnId>) =
-        all.filter(|(_, id)| needed.contains(id)).unzip();
-    let mut row: Row = vec![Datum::Null; table.columns.len()];
-    let (decoder, mut decoded) = (row::RowDecoder::new(table, &wanted), Vec::new());
-    for (number, (_, value)) in (first..).zip(page.iter()) {
-        decoder.append(value, &mut decoded)?;
-        for (at, value) in places.iter().zip(decoded.drain(..)) {
-            let column = &table.columns[*at];
-            if value.is_null() && not_null.contains(&column.id) {
-                return Err(rows::contains_null(table, &column.name));
-            }
-            row[*at] = value;
-        }
-        writer.add_stored(&row, Some(value), number)?;
-    }
-    Ok(())
+    let null = columns.add(writer, page, first)?;
+    null.map_or(Ok(()), |column| Err(rows::contains_null(&columns.table, column)))
 }
 
 /// Validates the staged indexes and puts them into `table`. Returns false if the transaction
@@ -136,8 +113,9 @@ pub(crate) async fn try_backfill(
     let old = cx.follow_change(table.id).await?;
     let (staging, mut writer) = stage(cx, &old, vec![index.id]).await?;
     let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
+    let columns = KeyColumns::new(&staging.table, &staging.staged);
     while let Some(page) = pages.next(&mut cx.open.txn).await? {
-        add_page(&mut writer, (&staging.table, &staging.staged), &page, count)?;
+        add_page(&mut writer, &columns, (&page, None), count)?;
         count += page.len() as u64;
         writer.make_room(cx.session.interrupt).await?;
         cx.session.interrupt.give_way().await?;

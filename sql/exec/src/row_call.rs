@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_plan::{Effects, Node, Plan};
+use sql_plan::{Node, Plan};
 use sql_rows::row::MAX_KEY_LEN;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult};
@@ -59,9 +59,11 @@ impl DeferredRow {
             && !plan.in_batches
             && direct::Program::of(plan).is_single_row
             && !plan.columns.iter().any(|column| column.ty.may_show_names())
-            && (RowStatement::of(&plan.root).is_some()
-                || single_insert(&plan.root).is_some()
-                || changed_leaves(&plan.root).is_some())
+            && *direct::Program::of(plan).fits_row_call.get_or_init(|| {
+                RowStatement::of(&plan.root).is_some()
+                    || single_insert(&plan.root).is_some()
+                    || changed_leaves(&plan.root).is_some()
+            })
     }
 
     /// Returns whether the plan updates one row by its key, returns nothing, and has no effect but
@@ -73,7 +75,7 @@ impl DeferredRow {
             && update.table.triggers.is_empty()
             && plan.ctes.is_empty()
             && direct::Program::of(plan).is_single_read
-            && plan.root.effects() == Effects::None
+            && direct::Program::of(plan).is_pure
     }
 
     /// For a plan that [may fit](Self::may_fit), returns whether it takes values from sequences. The

@@ -159,6 +159,10 @@ impl Session {
 
     /// Like [`Session::read_ahead`], but skips the portal that is about to start.
     pub(super) async fn read_ahead_except(&mut self, but: Option<&str>) -> SqlResult<()> {
+        // Most statements run in the unnamed portal, and have no other beside them.
+        if but.is_some_and(str::is_empty) && self.portals.keys().all(String::is_empty) {
+            return Ok(());
+        }
         let open = self.portals.iter().filter(|(name, portal)| {
             portal.is_open_query()
                 && portal.rest.is_none()

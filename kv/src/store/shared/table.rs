@@ -80,12 +80,23 @@ impl Published {
 /// Maximum trackers kept for unpublished ranges, some of which never return.
 const ASIDE_MAX: usize = 1_024;
 
+/// A key's zero-padded head, the length of that, and its other bytes. It sorts as the key does.
+/// Every request searches the table, and most comparisons then follow no pointer.
+type EndKey = (u128, usize, Option<Box<[u8]>>);
+
+fn end_key(key: &[u8]) -> EndKey {
+    let mut head = [0; size_of::<u128>()];
+    let (first, rest) = key.split_at(key.len().min(head.len()));
+    head[..first.len()].copy_from_slice(first);
+    (u128::from_be_bytes(head), first.len(), (!rest.is_empty()).then(|| rest.into()))
+}
+
 /// The local replicas. Readers lock only for a lookup and copy no state.
 #[derive(Default)]
 pub(crate) struct Table {
     ranges: BTreeMap<RangeId, Arc<Published>>,
     /// Range IDs by end key.
-    ends: BTreeMap<Bytes, RangeId>,
+    ends: BTreeMap<EndKey, RangeId>,
     /// Trackers of unpublished ranges, as during a snapshot. Preserves closed timestamps and
     /// revocations.
     aside: BTreeMap<RangeId, Arc<Tracker>>,
@@ -183,15 +194,15 @@ impl Table {
         end: &[u8],
     ) -> impl Iterator<Item = &Arc<Published>> {
         self.ends
-            .range::<[u8], _>((Bound::Excluded(start), Bound::Unbounded))
+            .range((Bound::Excluded(end_key(start)), Bound::Unbounded))
             .filter_map(|(_, range)| self.ranges.get(range))
             .take_while(move |published| published.descriptor.start < end)
     }
 
     /// The range that has a key.
     pub(crate) fn covering(&self, key: &[u8]) -> Option<&Arc<Published>> {
-        let after = (Bound::Excluded(key), Bound::Unbounded);
-        let (_, range) = self.ends.range::<[u8], _>(after).next()?;
+        let after = (Bound::Excluded(end_key(key)), Bound::Unbounded);
+        let (_, range) = self.ends.range(after).next()?;
         self.ranges.get(range).filter(|shown| shown.descriptor.contains_key(key))
     }
 
@@ -202,7 +213,7 @@ impl Table {
 
     /// The range that ends at a key.
     pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&Arc<Published>> {
-        self.ranges.get(self.ends.get(key)?)
+        self.ranges.get(self.ends.get(&end_key(key))?)
     }
 
     /// The range that begins at a key.
@@ -228,8 +239,8 @@ impl Table {
         if let Some(change) = self.changes.remove(&range) {
             self.changed.remove(&change);
         }
-        if self.ends.get(&old.descriptor.end) == Some(&range) {
-            self.ends.remove(&old.descriptor.end);
+        if self.ends.get(&end_key(&old.descriptor.end)) == Some(&range) {
+            self.ends.remove(&end_key(&old.descriptor.end));
         }
         self.aside.insert(range, old.tracker.clone());
         if self.aside.len() > ASIDE_MAX {
@@ -253,11 +264,11 @@ impl Table {
             old => {
                 // After a split, the old end key already maps to the right range.
                 if let Some(old) = old
-                    && self.ends.get(&old.descriptor.end) == Some(&range)
+                    && self.ends.get(&end_key(&old.descriptor.end)) == Some(&range)
                 {
-                    self.ends.remove(&old.descriptor.end);
+                    self.ends.remove(&end_key(&old.descriptor.end));
                 }
-                self.ends.insert(state.descriptor.end.clone(), range);
+                self.ends.insert(end_key(&state.descriptor.end), range);
                 Arc::new(state.descriptor.clone())
             }
         };
@@ -281,5 +292,23 @@ impl Table {
         let old = self.ranges.insert(range, published.clone());
         self.count(old.as_deref(), Some(&published));
         published
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::end_key;
+
+    #[test]
+    fn end_keys_sort_as_their_bytes() {
+        let mut keys = vec![Vec::new()];
+        for length in [0, 1, 14, 15, 16, 17] {
+            for (fill, last) in [(0, 0), (0, 1), (1, 0), (255, 0), (255, 255)] {
+                keys.push([vec![fill; length], vec![last]].concat());
+            }
+        }
+        for (a, b) in keys.iter().flat_map(|a| keys.iter().map(move |b| (a, b))) {
+            assert_eq!(end_key(a).cmp(&end_key(b)), a.cmp(b), "{a:?} {b:?}");
+        }
     }
 }

@@ -18,7 +18,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, IndexId};
-use sql_exec::bulk::{self, BulkWriter};
+use sql_exec::bulk::{self, BulkWriter, KeyColumns};
 use sql_rows::pages::{self, Pages};
 use sql_rows::row;
 use sql_schema::codec;
@@ -80,10 +80,11 @@ impl<'a, 'c> Builder<'a, 'c> {
         let source = source.map(|(load, first)| RunSource { load, part: first.start.clone() });
         writer.make_repeatable(self.at, source.as_ref());
         let (mut txn, mut count) = (pages::snapshot(&engine.db, self.at), 0);
+        let columns = KeyColumns::new(&table, &self.staged);
         for span in &part.spans {
             let mut pages = Pages::new(span.range());
             while let Some(page) = pages.next(&mut txn).await? {
-                ingestion::add_page(&mut writer, (&table, &self.staged), &page, count)?;
+                ingestion::add_page(&mut writer, &columns, (&page, None), count)?;
                 count += page.len() as u64;
                 writer.make_room(interrupt).await?;
                 engine.env.pace().await;

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::mpsc::{self, UnboundedReceiver};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
-use sql_exec::bulk::{self, BulkWriter};
+use sql_exec::bulk::{self, BulkWriter, KeyColumns};
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::jobs::{Job, Status, Task};
@@ -298,8 +298,10 @@ impl Build {
         let is_plain = self.recipe.computed.is_empty()
             && table.layout.transition.as_ref().is_none_or(|next| next.checks.is_empty());
         let mut txn = pages::snapshot(&cx.session.engine.db, self.snapshot.read_ts());
-        let mut ahead = read_ahead(cx.session.engine, pages.clone(), txn.read_ts());
-        while let Some((page, position)) = ahead.next().await {
+        let columns = Arc::new(KeyColumns::new(&self.staging.table, &self.staging.staged));
+        let early = (is_plain && columns.are_compact()).then(|| columns.clone());
+        let mut ahead = read_ahead(cx.session.engine, pages.clone(), txn.read_ts(), early);
+        while let Some((page, decoded, position)) = ahead.next().await {
             let page = page?;
             *pages = position;
             self.is_intact = false;
@@ -312,8 +314,7 @@ impl Build {
                 return Ok(());
             };
             if is_plain {
-                let staged = (&*self.staging.table, self.staging.staged.as_slice());
-                ingestion::add_page(writer, staged, &page, self.rows)?;
+                ingestion::add_page(writer, &columns, (&page, decoded), self.rows)?;
             } else {
                 let rows: SqlResult<_> = page
                     .iter()
@@ -439,18 +440,29 @@ impl Build {
     }
 }
 
-/// A result of [`Pages::next`], and the position after it.
-type Page = (SqlResult<Option<Rows>>, Pages);
+/// A result of [`Pages::next`], perhaps its decoded columns, and the position after it.
+type Page = (SqlResult<Option<Rows>>, Option<Vec<Datum>>, Pages);
 
-/// Reads the pages of one step in a task of its own, while the caller encodes earlier ones.
-fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedReceiver<Page> {
+/// Reads the pages of one step and decodes their `columns` in a task of its own, while the caller
+/// encodes earlier ones.
+fn read_ahead(
+    engine: &SqlEngine,
+    mut pages: Pages,
+    ts: Timestamp,
+    columns: Option<Arc<KeyColumns>>,
+) -> UnboundedReceiver<Page> {
     let (sender, receiver) = mpsc::unbounded();
     let (mut txn, env) = (pages::snapshot(&engine.db, ts), engine.env.clone());
     let read = async move {
         for _ in 0..STEP_PAGES {
             let page = pages.next(&mut txn).await;
             let is_last = !matches!(page, Ok(Some(_)));
-            if sender.unbounded_send((page, pages.clone())).is_err() || is_last {
+            let decoded = match (&page, &columns) {
+                // The caller meets an error again, in the order of the rows.
+                (Ok(Some(page)), Some(columns)) => columns.decode(page).ok(),
+                _ => None,
+            };
+            if sender.unbounded_send((page, decoded, pages.clone())).is_err() || is_last {
                 return;
             }
             // A yield would let the caller take turns with this task on one thread.

@@ -10,6 +10,7 @@
 
 mod index_writer;
 mod inserter;
+mod key_columns;
 mod load;
 mod read_back;
 mod sorted_writer;
@@ -17,6 +18,7 @@ mod sorter;
 mod writer;
 
 pub use inserter::Inserter;
+pub use key_columns::KeyColumns;
 pub use load::{Load, Phase, Stager};
 pub(crate) use sorted_writer::SortedWriter;
 pub use sorter::{EntrySorter, Merge, Record};

@@ -101,8 +101,12 @@ impl EntrySorter {
 
     fn sort(&mut self) {
         let order = |slot: &Slot| Record::read(&self.buffer[slot.offset..]).order();
-        self.slots
-            .sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| order(a).cmp(&order(b))));
+        // A comparison of two numbers has no branch for the processor to mispredict.
+        let head = |slot: &Slot| (u128::from(slot.head.0) << 64) | u128::from(slot.head.1);
+        self.slots.sort_unstable_by_key(head);
+        for ties in self.slots.chunk_by_mut(|a, b| a.head == b.head).filter(|it| it.len() > 1) {
+            ties.sort_unstable_by_key(order);
+        }
     }
 
     /// Moves the buffered records to a run in the temporary file. After an error they are still

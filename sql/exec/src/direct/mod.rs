@@ -23,9 +23,10 @@ mod pipeline;
 mod reduce;
 mod rows;
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use sql_plan::{Node, Plan};
+use sql_plan::{Effects, Node, Plan};
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 
@@ -49,6 +50,10 @@ pub(crate) struct Program {
     pub(crate) is_single_row: bool,
     /// That chain has no condition or subquery that could see the statement's snapshot.
     pub(crate) is_single_read: bool,
+    /// No expression of that chain has a side effect.
+    pub(crate) is_pure: bool,
+    /// Whether it may run as a row call. Only a cluster asks.
+    pub(crate) fits_row_call: OnceLock<bool>,
     /// The scan of that chain.
     pub(crate) scan: Option<PointScan>,
     pub(crate) pace: BatchPolicy,
@@ -71,6 +76,8 @@ impl Program {
                 scan: is_chain.then(|| chain::resolve_scan(&plan.root)).flatten(),
                 is_single_row,
                 is_single_read: is_single_row && !plan.root.contains(&reads_more),
+                is_pure: is_single_row && plan.root.effects() == Effects::None,
+                fits_row_call: OnceLock::new(),
                 pace: BatchPolicy::of(plan),
                 query,
                 misses: AtomicU32::new(0),

@@ -255,7 +255,13 @@ pub(crate) async fn run_allowed(
         cx.open.txn.expect_more_statements();
         // The catalog and large objects are read at the transaction's timestamp.
         if cx.open.txn.is_cheap_to_refresh() {
+            let before = cx.open.txn.read_ts();
             outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);
+            // Like a client's statement, this one then begins at the present, and no earlier read
+            // keeps its timestamp from advancing.
+            if !is_contended && cx.open.txn.read_ts() > before && !cx.open.txn.has_read() {
+                cx.calls.snapshot = SnapshotSource::Transaction;
+            }
         }
     }
     if timeout != outer_timeout {

@@ -57,7 +57,7 @@ pub(super) async fn run(
     if cx.session.temporary.is_some() {
         cx.open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
     }
-    // A client's statement that reads one row needs no timestamp of its own.
+    // Such a statement needs no timestamp of its own to read one row.
     let is_alone = query.is_point() && cx.calls.snapshot == SnapshotSource::Transaction;
     let mut snapshot = Some(None);
     if cx.open.is_read_committed() && !is_alone {

@@ -13,7 +13,7 @@ use super::transaction::OpenTxn;
 /// Where a statement's snapshot comes from.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum SnapshotSource {
-    /// The transaction's read timestamp, which a client's statement has just advanced.
+    /// The transaction's read timestamp, which the statement has just advanced.
     #[default]
     Transaction,
     /// The statement that calls a STABLE or IMMUTABLE function.

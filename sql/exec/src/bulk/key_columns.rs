@@ -1,0 +1,80 @@
+//! Adds stored rows to staged indexes in two steps, which may run on different threads.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
+use sql_rows::row::RowDecoder;
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, Form};
+use txn::rows::Rows;
+
+use super::writer::BulkWriter;
+
+/// The columns that the staged keys and new NOT NULL constraints need.
+pub struct KeyColumns {
+    /// The table with its staged indexes. It keeps the columns' types loaded.
+    pub table: Arc<TableDescriptor>,
+    /// Each column's position, and whether it must not be NULL.
+    places: Vec<(usize, bool)>,
+    decoder: RowDecoder,
+}
+
+impl KeyColumns {
+    /// Resolves the columns.
+    pub fn new(table: &Arc<TableDescriptor>, staged: &[IndexId]) -> Self {
+        let not_null = table.layout.transition.as_ref().map_or(&[][..], |next| &next.not_null);
+        let mut needed = not_null.to_vec();
+        for index in table.maintained().filter(|index| staged.contains(&index.id)) {
+            for part in table.primary_for(index).into_iter().chain([index]) {
+                needed.extend(part.key.iter().map(|(id, _)| *id));
+            }
+        }
+        let all = table.columns.iter().map(|column| column.id).enumerate();
+        let (places, wanted): (Vec<_>, Vec<ColumnId>) = all
+            .filter(|(_, id)| needed.contains(id))
+            .map(|(at, id)| ((at, not_null.contains(&id)), id))
+            .unzip();
+        KeyColumns { table: table.clone(), places, decoder: RowDecoder::new(table, &wanted) }
+    }
+
+    /// False if a decoded value may be many times larger than its stored form.
+    pub fn are_compact(&self) -> bool {
+        let form = |(at, _): &(usize, bool)| self.table.columns[*at].ty.form();
+        !self.places.iter().map(form).any(|form| matches!(form, Form::Array | Form::Record))
+    }
+
+    /// Returns the values of all rows of a page, row by row.
+    pub fn decode(&self, page: &Rows) -> SqlResult<Vec<Datum>> {
+        let mut values = Vec::with_capacity(page.len() * self.places.len());
+        page.iter().try_for_each(|(_, stored)| self.decoder.append(stored, &mut values))?;
+        Ok(values)
+    }
+
+    /// Adds a page, with the result of [`KeyColumns::decode`] if that is known. `first` is the number
+    /// of its first row. Stops at a forbidden NULL, and returns the name of its column.
+    pub fn add(
+        &self,
+        writer: &mut BulkWriter,
+        (page, decoded): (&Rows, Option<Vec<Datum>>),
+        first: u64,
+    ) -> SqlResult<Option<&str>> {
+        let mut row = vec![Datum::Null; self.table.columns.len()];
+        let (mut values, mut next) = (decoded.unwrap_or_default(), 0);
+        for (number, (_, stored)) in (first..).zip(page.iter()) {
+            if next == values.len() {
+                values.clear();
+                next = 0;
+                self.decoder.append(stored, &mut values)?;
+            }
+            for &(at, is_required) in &self.places {
+                std::mem::swap(&mut row[at], &mut values[next]);
+                next += 1;
+                if is_required && row[at].is_null() {
+                    return Ok(Some(&self.table.columns[at].name));
+                }
+            }
+            writer.add_stored(&row, Some(stored), number)?;
+        }
+        Ok(None)
+    }
+}
