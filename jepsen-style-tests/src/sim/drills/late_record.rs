@@ -4,7 +4,6 @@
 //! The next write of the key therefore arrives while the record is still staged, and the observer
 //! checks that it waits (H4 of `server::handoff`).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use txn::db::{Config, Db, TxnError, TxnOptions};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key, update};
+use crate::observer::Path;
 use crate::sim::settings::{ALL, NODES};
 use crate::world::LinkProfile;
 
@@ -24,10 +24,10 @@ use crate::world::LinkProfile;
 const GATEWAY: NodeId = ALL[NODES.len()];
 const SLOW_LINK: Duration = Duration::from_millis(150);
 /// The time that the next writer gets to queue for the key.
-const QUEUE: Duration = Duration::from_millis(50);
+const QUEUE: Duration = Duration::from_millis(15);
 /// The pause between the writes that keep the key's range busy.
 const BUSY: Duration = Duration::from_millis(5);
-const ROUNDS: usize = 2;
+const ROUNDS: usize = 4;
 /// Exceeds the timeouts of a few operations.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
@@ -55,7 +55,7 @@ async fn next_writer(node: Node, locked: oneshot::Receiver<()>) -> Result<(), Tx
 }
 
 /// Only a busy range hands keys off.
-async fn keep_busy(fixture: &Fixture, holder: NodeId) -> Infallible {
+async fn keep_busy(fixture: &Fixture, holder: NodeId) {
     let mut number = 0u8;
     loop {
         number = number.wrapping_add(1);
@@ -64,34 +64,46 @@ async fn keep_busy(fixture: &Fixture, holder: NodeId) -> Infallible {
     }
 }
 
-pub(super) async fn run(fixture: &Fixture) -> Result<()> {
+/// Gives the two ranges different leaseholders. A seed that merges ranges soon undoes that.
+async fn separate_leases(fixture: &Fixture) {
     let ((left, of_record), (_, of_key)) = (fixture.range(LEFT), fixture.range(RIGHT));
     if of_record == of_key {
         let [other, _] = fixture.others(of_key);
         let give = |node: Node| async move { node.router().give_lease(&left, other).await };
-        // After a refusal the rounds still run, without the race.
-        let _ = timeout(MAX_WAIT, fixture.start(of_key, give)).await;
-        fixture.pause(600, 700).await;
+        // After a refusal the round still runs, without the race.
+        let _ = fixture.start(of_key, give).await;
+        fixture.pause(50, 100).await;
     }
+}
+
+async fn round(fixture: &Fixture) {
     // The seed's distances would blur the race.
     let network = &fixture.cluster.network;
     network.set_profile_all(LinkProfile::LAN);
-    let slow = LinkProfile { base: SLOW_LINK, ..LinkProfile::LAN };
-    network.set_profile(GATEWAY, fixture.range(LEFT).1, slow);
-    let rounds = async {
-        for _ in 0..ROUNDS {
-            let (locked, is_locked) = oneshot::channel();
-            let first = fixture.start(GATEWAY, |node| owner(node, locked));
-            let second = fixture.start(of_key, |node| next_writer(node, is_locked));
-            // The observer judges them, whatever their outcomes are.
-            let _ = join(first, second).await;
-        }
+    separate_leases(fixture).await;
+    let ((_, of_record), (_, of_key)) = (fixture.range(LEFT), fixture.range(RIGHT));
+    let staged = fixture.observer.trap(&[Path::Staged], &NODES);
+    // Any earlier, the delay would let the closed timestamp push the commit into a second phase.
+    let slow_down = async {
+        let _ = staged.await;
+        let slow = LinkProfile { base: SLOW_LINK, ..LinkProfile::LAN };
+        network.set_profile(GATEWAY, of_record, slow);
     };
-    let ended = tokio::select! {
+    let (locked, is_locked) = oneshot::channel();
+    let first = fixture.start(GATEWAY, |node| owner(node, locked));
+    let second = fixture.start(of_key, |node| next_writer(node, is_locked));
+    tokio::select! {
         biased;
-        ended = timeout(MAX_WAIT, rounds) => ended,
-        never = keep_busy(fixture, of_key) => match never {},
-    };
+        // The observer judges them, whatever their outcomes are.
+        _ = join(first, second) => {}
+        _ = join(slow_down, keep_busy(fixture, of_key)) => {}
+    }
+}
+
+pub(super) async fn run(fixture: &Fixture) -> Result<()> {
+    for _ in 0..ROUNDS {
+        timeout(MAX_WAIT, round(fixture)).await.context("a commit hangs")?;
+    }
     fixture.cluster.shape_links(LinkProfile::default());
-    ended.context("a commit hangs")
+    Ok(())
 }
