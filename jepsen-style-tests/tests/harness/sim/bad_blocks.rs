@@ -71,6 +71,27 @@ async fn one_intact_follower_repairs_the_leaseholder_and_the_other_follower() {
     .await;
 }
 
+/// The follower holds the split back for its refill, and must refuse each snapshot that skips it.
+#[tokio::test(start_paused = true)]
+async fn a_split_during_a_refill_does_not_prevent_the_repair() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let at = write(&cluster).await;
+        let follower = NODES.into_iter().find(|node| *node != at).unwrap();
+        // The leader hears the request for a snapshot only after the split.
+        cluster.network.cut(follower, at);
+        lose_key(&cluster, follower);
+        sleep(Duration::from_millis(400)).await;
+        cluster.node(at).unwrap().0.router().split(OTHER.into()).await.unwrap();
+        cluster.network.heal_all();
+        assert!(is_damaged(&cluster, follower));
+        sleep(Duration::from_secs(30)).await;
+        assert!(!is_damaged(&cluster, follower));
+        finish(cluster).await;
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn damaged_replicas_wait_for_the_intact_one_to_return() {
     in_the_world(async {
