@@ -36,12 +36,19 @@ fn main() -> ExitCode {
         // The storage libraries choose no modes, so only the mask can make their files private.
         umask(Mode::S_IRWXG | Mode::S_IRWXO);
     }
+    // This precedes the threads, each of which would touch huge pages of its own.
+    #[cfg(target_os = "linux")]
+    let huge_pages = args.command.runs_one_node().then(allocator::huge_pages::postpone).flatten();
     let cap = args.max_cluster_version.map(ClusterVersion);
     Binary::new(env!("MERIDIAN_BUILD_COMMIT"), cap).install();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.into()),
     };
+    #[cfg(target_os = "linux")]
+    if let Some(postponed) = huge_pages {
+        runtime.spawn(resume_when_busy(postponed));
+    }
     let exporter = match logging::install(&runtime, args.log(), &args.logging) {
         Ok(exporter) => exporter,
         Err(error) => return fail(&error),
@@ -68,6 +75,17 @@ fn main() -> ExitCode {
         runtime.block_on(exporter.finish());
     }
     outcome.unwrap_or_else(|error| fail(&error))
+}
+
+#[cfg(target_os = "linux")]
+async fn resume_when_busy(mut huge_pages: allocator::huge_pages::Postponed) {
+    while !huge_pages.is_due() {
+        tokio::time::sleep(allocator::huge_pages::PERIOD).await;
+    }
+    tokio::task::spawn_blocking(|| {
+        let bytes = huge_pages.resume();
+        tracing::debug!(bytes, "mapped the hot code with huge pages");
+    });
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {

@@ -115,13 +115,6 @@ async fn serve(
     launch: LaunchArgs,
     is_in_memory: bool,
 ) -> anyhow::Result<ExitCode> {
-    #[cfg(target_os = "linux")]
-    if !cfg!(debug_assertions) {
-        tokio::task::spawn_blocking(|| {
-            let bytes = allocator::huge_pages::map_program();
-            tracing::debug!(bytes, "mapped the hot code with huge pages");
-        });
-    }
     options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
     let store = options.store.clone();
     let security = options.security.clone();
