@@ -1,5 +1,7 @@
 //! The embedding crate, `meridian sql DIRECTORY`, and the growth of their stores into a cluster.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use meridian_embed::{ErrorKind, Meridian};
@@ -23,7 +25,10 @@ async fn value(client: &Client, query: &str) -> String {
 async fn a_store_has_one_opener_and_is_free_after_a_close_or_a_drop() {
     let directory = tempfile::tempdir().unwrap();
     let store = directory.path().join("app.db");
+    fs::create_dir(&store).unwrap();
+    fs::set_permissions(&store, Permissions::from_mode(0o755)).unwrap();
     shell(&store, "CREATE TABLE t (a int PRIMARY KEY)").unwrap();
+    assert_eq!(store.metadata().unwrap().permissions().mode() & 0o777, 0o700);
     for round in 0..4 {
         let db = Meridian::open(&store).await.unwrap();
         let client = db.connect().await.unwrap();
@@ -61,16 +66,16 @@ async fn two_stores_keep_their_types_apart_and_a_failure_stops_only_one() {
 
     // The next sync finds no journal.
     let [data, moved] = ["data", "moved"].map(|name| directory.path().join(name));
-    std::fs::rename(&data, &moved).unwrap();
+    fs::rename(&data, &moved).unwrap();
     wait_until("the store is released", || {
-        std::fs::File::open(directory.path()).unwrap().try_lock().is_ok()
+        fs::File::open(directory.path()).unwrap().try_lock().is_ok()
     });
     clients[0].batch_execute("SELECT 1").await.unwrap_err();
     assert_eq!(failing.connect().await.unwrap_err().kind(), ErrorKind::Stopped);
     assert_eq!(failing.close().await.unwrap_err().kind(), ErrorKind::Stopped);
     assert_eq!(value(&clients[1], "SELECT min(x) FROM t").await, "b");
 
-    std::fs::rename(&moved, &data).unwrap();
+    fs::rename(&moved, &data).unwrap();
     let again = Meridian::open(directory.path()).await.unwrap();
     assert_eq!(value(&again.connect().await.unwrap(), "SELECT count(*) FROM t").await, "2");
 }

@@ -112,3 +112,18 @@ fn an_in_memory_node_ends_with_its_parent_and_leaves_nothing() {
     let mut orphan = spawn(directory.path(), &["--in-memory", "--no-tcp", &other_parent]);
     assert_eq!(orphan.ended(), Some(0));
 }
+
+#[test]
+fn only_an_interrupted_creation_starts_over() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = directory.path();
+    fs::create_dir(store.join("data")).unwrap();
+    for file in ["meridian.store.new", "data/0.jnl"] {
+        fs::write(store.join(file), "").unwrap();
+    }
+    shell(store, "SELECT 1").unwrap_err();
+    for statement in ["CREATE TABLE t AS SELECT 1; TABLE t", "TABLE t"] {
+        fs::write(store.join("data.creating"), "").unwrap();
+        assert_eq!(shell(store, statement).unwrap(), "1\n");
+    }
+}

@@ -1,10 +1,10 @@
 //! A production node with its store directory, transport and threads.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use kv::clock::{Clock, TimeSource, WatermarkStore};
 use kv::engine::fjall::{FjallEngine, FjallOptions};
@@ -112,6 +112,32 @@ pub(super) fn check_format(directory: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Opens the engine. fjall cannot resume its own creation, so an interrupted one starts over.
+fn open_engine(
+    store: &Path,
+    is_new: bool,
+    options: &FjallOptions,
+) -> Result<FjallEngine, StartError> {
+    let (data, marker) = (store.join("data"), store.join("data.creating"));
+    // The engine receives nothing before the log exists. Only the marker proves that the log has
+    // not been lost instead.
+    let creates = is_new
+        && !store.join("log").try_exists()?
+        && (marker.try_exists()? || !data.try_exists()?);
+    if creates {
+        if data.exists() {
+            fs::remove_dir_all(&data)?;
+        }
+        fs::create_dir_all(store)?;
+        fs::File::create(&marker)?;
+    }
+    let engine = FjallEngine::open_with(data, options)?;
+    if creates {
+        fs::remove_file(marker)?;
+    }
+    Ok(engine)
+}
+
 /// A running node. Dropping it stops it without waiting.
 pub struct RealNode {
     node: Node,
@@ -149,8 +175,7 @@ impl RealNode {
             read_pool: Some(Arc::new(DiskReads::default())),
             ..options.config.engine.clone()
         };
-        let engine =
-            Arc::new(FjallEngine::open_with(options.directory.join("data"), &engine_options)?);
+        let engine = Arc::new(open_engine(&options.directory, options.found, &engine_options)?);
         let explain = |error| match error {
             OpenError::Log(LogError::Corrupt(what)) => {
                 StartError::DamagedLog(what, options.directory.clone())
