@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// Read flags from this TOML file. Each flag also has a variable, such as MERIDIAN_SQL_ADDR for
     /// --sql-addr. Flags override variables, which override the file.
     #[arg(long, global = true, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// Log level for stderr: off, error, warn, info, debug or trace. [default: info for a node,
     /// otherwise warn]
     #[arg(long, global = true, value_name = "LEVEL")]

@@ -13,16 +13,24 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Command, CommandFactory, FromArgMatches};
+use clap::{Command, CommandFactory, FromArgMatches, Parser};
 
 use crate::args::{Args, help};
 use file::ConfigFile;
 use setting::{CONFIG_FLAG, Setting, configurable_flags};
 
+const VARIABLE_PREFIX: &str = "MERIDIAN_";
+
 type Environment<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// Parses the process's arguments, environment and configuration file. Exits with 2 on an error.
 pub(crate) fn parse() -> Args {
+    // The lenient parse and the layout of the help would take a large part of a node's start.
+    if !std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with(VARIABLE_PREFIX))
+        && let Ok(args @ Args { config: None, .. }) = Args::try_parse()
+    {
+        return args;
+    }
     let arguments = std::env::args_os().collect();
     try_parse(arguments, &|name| std::env::var_os(name)).unwrap_or_else(|error| error.exit())
 }
@@ -99,7 +107,7 @@ fn configured_arguments(
 
 /// Returns the name and value of a flag's variable. An empty variable counts as unset.
 fn variable(flag: &str, env: Environment<'_>) -> Option<(String, OsString)> {
-    let name = format!("MERIDIAN_{}", flag.replace('-', "_").to_ascii_uppercase());
+    let name = format!("{VARIABLE_PREFIX}{}", flag.replace('-', "_").to_ascii_uppercase());
     let value = env(&name).filter(|value| !value.is_empty())?;
     Some((name, value))
 }
