@@ -37,6 +37,8 @@ pub(crate) fn test_sources(root: &Path) -> Result<()> {
     let bin = install::python("python-package", &python.join("requirements.txt"))?;
     let mut pytest = Command::new(bin.join("pytest"));
     pytest.args(["-q", "-p", "no:cacheprovider", "tests"]).current_dir(&python);
+    // Each of these starts Django anew, so only `check-packages` runs them.
+    pytest.args(["-k", "not (test_django and refused)"]);
     pytest.env("PYTHONPATH", &python).env("PYTEST_PLUGINS", "meridian.pytest_plugin");
     install::npm_project(&npm)?;
     let mut node = Command::new("npm");

@@ -4,6 +4,7 @@ import atexit
 import os
 import re
 import shutil
+import socket
 import tempfile
 import time
 from pathlib import Path
@@ -13,23 +14,21 @@ from meridian._process import Error, NodeProcess, isolation_flags, run
 
 _NODES = 3
 _MAJORITY = 2
-_FREE_PORT = "127.0.0.1:0"
 _POLL_SECONDS = 0.2
 
 
 class Node(Database):
     """A node of a `Cluster`. It keeps its URL when it restarts."""
 
-    def __init__(self, store: Path, flags: list[str], timeout: float) -> None:
-        self._store = store
-        rpc_file = store.with_suffix(".rpc")
-        self._start(_FREE_PORT, _FREE_PORT, [*flags, "--rpc-addr-file", str(rpc_file)])
+    def __init__(self, store: Path, sql: str, rpc: str, flags: list[str], timeout: float) -> None:
+        self.rpc_address: str = rpc
+        self._command = ["start", "--insecure", "--allow-fault-injection", "--store", str(store)]
+        self._command += ["--sql-addr", sql, "--rpc-addr", rpc]
+        self._start(flags)
         super().__init__(self._process.wait_for_url(timeout))
-        self.rpc_address: str = rpc_file.read_text().strip()
 
-    def _start(self, sql: str, rpc: str, flags: list[str]) -> None:
-        command = ["start", "--insecure", "--allow-fault-injection", "--store", str(self._store)]
-        self._process = NodeProcess([*command, "--sql-addr", sql, "--rpc-addr", rpc, *flags])
+    def _start(self, flags: list[str]) -> None:
+        self._process = NodeProcess([*self._command, *flags])
 
     def is_running(self) -> bool:
         """Returns whether the node's process exists."""
@@ -47,13 +46,15 @@ class Cluster:
         """Starts the nodes, and waits until the cluster can lose any one of them."""
         flags = isolation_flags(isolation)
         self.nodes: list[Node] = []
+        self._reservations: list[socket.socket] = []
         self._owner = os.getpid()
         self._timeout = timeout
         self._directory = Path(tempfile.mkdtemp(prefix="meridian-cluster-"))
         atexit.register(self.close)
         try:
             for index in range(_NODES):
-                self.nodes.append(Node(self._directory / str(index), flags, timeout))
+                sql, rpc = self._reserve_address(), self._reserve_address()
+                self.nodes.append(Node(self._directory / str(index), sql, rpc, flags, timeout))
                 flags = ["--join", self.nodes[0].rpc_address]
             self._wait_for_replicas()
         except BaseException:
@@ -80,7 +81,7 @@ class Cluster:
         self.kill(node)
         peers = ",".join(peer.rpc_address for peer in self.nodes if peer is not node)
         running = [peer for peer in self.nodes if peer is node or peer.is_running()]
-        node._start(f"{node.host}:{node.port}", node.rpc_address, ["--join", peers])
+        node._start(["--join", peers])
         if len(running) >= _MAJORITY:
             for peer in running:
                 peer._process.wait_for_url(self._timeout)
@@ -91,6 +92,8 @@ class Cluster:
             return
         while self.nodes:
             self.nodes.pop()._process.kill()
+        while self._reservations:
+            self._reservations.pop().close()
         atexit.unregister(self.close)
         shutil.rmtree(self._directory, ignore_errors=True)
 
@@ -99,6 +102,14 @@ class Cluster:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _reserve_address(self) -> str:
+        """Binds a port without listening, so that no other server gets it while a node is down."""
+        reservation = socket.socket()
+        self._reservations.append(reservation)
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("127.0.0.1", 0))
+        return f"127.0.0.1:{reservation.getsockname()[1]}"
 
     def _find(self, node: Node | int) -> Node:
         if isinstance(node, int) and 0 <= node < len(self.nodes):

@@ -15,6 +15,9 @@ from meridian._process import isolation_level
 Migrate = Callable[[Database], object]
 Bind = Callable[[Database], AbstractContextManager[object]]
 
+# The store is in memory, and holds each dropped copy until its garbage is collected.
+_DEFAULT_ARGS = ["--gc-age", "30s", "--block-cache", "64MiB"]
+
 _copy_numbers = itertools.count(1)
 
 
@@ -23,6 +26,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.getgroup("meridian").addoption("--meridian-isolation", metavar="LEVEL", help=about)
     parser.addini("meridian_isolation", about, default="serializable")
     parser.addini("meridian_migrations", "SQL files or their directories", type="paths")
+    parser.addini("meridian_args", "the server's flags", type="args", default=_DEFAULT_ARGS)
     parser.addini("meridian_tcp", "use a port instead of a Unix socket", type="bool", default=False)
     parser.addini("meridian_django", "run Django on Meridian", type="bool", default=False)
 
@@ -69,8 +73,12 @@ def _migration_files(path: Path) -> list[Path]:
 @pytest.fixture(scope="session")
 def meridian_server(pytestconfig: pytest.Config) -> Iterator[Server]:
     """The in-memory server that holds the template and its copies."""
-    isolation, tcp = _default_isolation(pytestconfig), pytestconfig.getini("meridian_tcp")
-    with meridian.open(isolation=isolation, tcp=tcp, allow_fault_injection=True) as server:
+    with meridian.open(
+        isolation=_default_isolation(pytestconfig),
+        tcp=pytestconfig.getini("meridian_tcp"),
+        allow_fault_injection=True,
+        args=pytestconfig.getini("meridian_args"),
+    ) as server:
         yield server
 
 

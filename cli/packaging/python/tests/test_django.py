@@ -23,6 +23,7 @@ def test_all_aliases_lead_to_the_copy(meridian_db):
         (POSTGRESQL, "", "E *test mirrors, not 'other'"),
         ({"ENGINE": "django.db.backends.dummy"}, "", "E *'other' needs the ENGINE*"),
     ],
+    ids=["mirror", "refused-mark", "refused-alias", "refused-engine"],
 )
 def test_no_alias_reaches_the_real_database(pytester, other, mark, expected):
     pytester.makeini("[pytest]\nDJANGO_SETTINGS_MODULE = settings\nmeridian_django = true")
