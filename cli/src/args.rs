@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// Read flags from this TOML file. Each flag also has a variable, such as MERIDIAN_SQL_ADDR for
     /// --sql-addr. Flags override variables, which override the file.
     #[arg(long, global = true, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// Log level for stderr: off, error, warn, info, debug or trace. [default: info for a node,
     /// otherwise warn]
     #[arg(long, global = true, value_name = "LEVEL")]
@@ -111,6 +111,17 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Returns whether the process is a node, or a shell with a node inside.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn runs_one_node(&self) -> bool {
+        matches!(
+            self,
+            Command::Start(_)
+                | Command::StartSingleNode(_)
+                | Command::Sql(Sql { directory: Some(_), .. })
+        )
+    }
+
     /// Returns whether the command creates files in a store, and none for other users.
     pub(crate) fn writes_stores(&self) -> bool {
         match self {
