@@ -71,7 +71,7 @@ fn decode(name: &str, bytes: &[u8]) -> Result<String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let is_bad = |sign: char| sign == '\0' || is_malformed && sign == char::REPLACEMENT_CHARACTER;
     if let Some(index) = text.lines().position(|line| line.contains(is_bad)) {
-        bail!("{name}:{}: the text is not encoded as UTF-8; save the file as UTF-8", index + 1);
+        bail!("{name}:{}: a zero byte or invalid UTF-8; save the file as UTF-8 text", index + 1);
     }
     Ok(text)
 }
