@@ -8,11 +8,12 @@ use sql_values::accounts;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::cursor::plpgsql;
+use super::faults::INJECTED_RETRY;
 use super::reply::report_parameters;
 use super::retry::Attempts;
 use super::{ResultSink, Session, job, nested_ddl, spans};
 
-/// The hint of every 40001.
+/// The hint of every 40001 but an injected one, which no isolation level avoids.
 const RETRY_HINT: &str = "The transaction might succeed if retried. If the application cannot retry, \
     run it at READ COMMITTED: ALTER ROLE ... SET default_transaction_isolation = 'read committed' \
     (or ALTER DATABASE ... SET).";
@@ -63,7 +64,9 @@ impl Session {
         self.recorder.set_isolation(self.settings.present().modes.isolation);
         self.recorder.fail(&error, matches!(self.state, State::Idle));
         match error.state {
-            SqlState::SERIALIZATION_FAILURE => error.hint(RETRY_HINT),
+            SqlState::SERIALIZATION_FAILURE if error.message != INJECTED_RETRY => {
+                error.hint(RETRY_HINT)
+            }
             _ => error,
         }
     }

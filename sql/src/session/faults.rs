@@ -20,6 +20,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Session;
 
+/// The message of an injected 40001.
+pub(super) const INJECTED_RETRY: &str = "could not serialize access due to an injected fault";
+
 /// The number of sequences that a node remembers. It forgets the least recently used one.
 const MAX_SEQUENCES: usize = 4_096;
 
@@ -160,10 +163,9 @@ impl Session {
         self.forbid_commit_retry();
         let error = match fault.kind {
             Kind::Retry => {
-                let text = "could not serialize access due to an injected fault";
                 let object =
                     ErrorObject { retry_reason: Some(RetryReason::Other), ..Default::default() };
-                let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, text);
+                let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, INJECTED_RETRY);
                 SqlError { object: Some(Box::new(object)), ..error }
             }
             Kind::Unknown | Kind::Disconnect => SqlError::new(

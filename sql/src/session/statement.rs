@@ -245,7 +245,9 @@ impl Session {
         self.update_was_alone();
         self.running.changes_schema = changes_schema(&parsed.statement);
         if let Some(faults) = &mut self.faults {
-            faults.has_run_ddl |= self.running.changes_schema;
+            // DISCARD drops temporary tables, and pools that send it cannot retry.
+            faults.has_run_ddl |= self.running.changes_schema
+                || matches!(parsed.statement, Statement::Control(sql_parse::Control::Discard(_)));
         }
         let tag = match &parsed.statement {
             statement if procedure::may_commit(self, statement) => {

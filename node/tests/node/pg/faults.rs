@@ -145,6 +145,8 @@ async fn a_default_spares_other_nodes_jobs_and_its_removal(server: &Server, plai
     assert_eq!(attempt(&mut client, Way::Text(local), &mut witness).await, '.');
     for text in [
         "CREATE INDEX ON t (n)",
+        "CREATE TEMP TABLE scratch (n int)",
+        "DISCARD ALL",
         "BEGIN; CREATE TABLE u (n int); INSERT INTO u VALUES (1); COMMIT",
         "DO $$ BEGIN DROP TABLE u; END $$",
         "ALTER ROLE root SET inject_faults = 'retry=1'",
