@@ -280,7 +280,8 @@ pub(super) struct Portal {
     own_held: Option<Reservation>,
     /// The memory of `kept`, and what `run` holds without having charged the node.
     pub(super) rows_held: Option<Reservation>,
-    pub(super) run: Option<(Arc<Plan>, Execution)>,
+    /// Boxed, because each Bind moves a portal and most never have an execution.
+    pub(super) run: Option<(Arc<Plan>, Box<Execution>)>,
     /// Holds `run` while the functions of a statement may fetch from the portal.
     pub(super) rest: Option<Arc<Rest>>,
     /// The plan and row count, if the portal ran to completion in one call.
@@ -826,7 +827,7 @@ impl Session {
             if plan.writes && sql_exec::has_fetch_effects(&plan) {
                 paused::pause(cx, &plan, &mut execution).await?;
             }
-            portal.run = Some((plan, execution));
+            portal.run = Some((plan, Box::new(execution)));
         }
         Ok(())
     }

@@ -158,6 +158,7 @@ async fn the_statements_of_a_function_do_not_refresh_earlier_locks() {
 async fn programs_give_the_rows_of_batches_in_the_same_order() {
     let (_cluster, engine) = node().await;
     let (compiled, batches) = (&mut session(&engine), &mut session(&engine));
+    ok(batches, "create index on t (g, k desc); create index on kinds (label)").await;
     ok(batches, "set debug_plan_without = direct_operators").await;
     let queries = [
         "select s, id, s from t where id = $1",
@@ -179,6 +180,14 @@ async fn programs_give_the_rows_of_batches_in_the_same_order() {
             where a.id = $1",
         "select 10 / (id - 5) from t where id between $1 and $1 + 3",
         "select id from t where id > 590 limit $1",
+        "select k from t where k > $1 and k > 3 and k <= 20",
+        "select k from t where k > $1 + 0.5 and k < 5000000000 limit 5",
+        "select k from t where k > nullif($1, 2) and k < 14",
+        "select id, k from t where g = $1 and k < 40 order by k desc",
+        "select id, k from t where g = $1 and k >= 570 order by k desc",
+        "select id, k from t where g = $1 + 5000000000 and k >= 570",
+        "select id, k from t where g = $1 order by k desc limit 5",
+        "select label from kinds where label > 'kind ' || $1::int order by label limit 2",
     ];
     for (name, query) in queries.iter().enumerate() {
         for client in [&mut *compiled, &mut *batches] {

@@ -7,7 +7,6 @@ use std::cmp::Ordering;
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::vec::IntoIter;
 
-use bytes::{Buf, BufMut};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::temp::TempFile;
@@ -30,17 +29,19 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    fn read(mut packed: &'a [u8]) -> Self {
-        let (key_len, value_len) = (packed.get_u32_le() as usize, packed.get_u32_le() as usize);
-        let row = packed.get_u64_le();
+    #[inline]
+    fn read(packed: &'a [u8]) -> Self {
+        let (header, packed) = packed.split_first_chunk().expect("a record has a header");
+        let header = u128::from_le_bytes(*header);
+        let (key_len, value_len) = (header as u32 as usize, (header >> 32) as u32 as usize);
+        let row = (header >> 64) as u64;
         let (key, rest) = packed.split_at(key_len);
         Record { key, value: &rest[..value_len], row }
     }
 
     fn write(&self, out: &mut Vec<u8>) {
-        out.put_u32_le(self.key.len() as u32);
-        out.put_u32_le(self.value.len() as u32);
-        out.put_u64_le(self.row);
+        let lengths = self.key.len() as u128 | ((self.value.len() as u128) << 32);
+        out.extend_from_slice(&(lengths | (u128::from(self.row) << 64)).to_le_bytes());
         out.extend_from_slice(self.key);
         out.extend_from_slice(self.value);
     }
@@ -172,7 +173,11 @@ impl Cursor {
                 // Touching several records at once overlaps their cache misses.
                 if slots.len().is_multiple_of(TOUCHED) {
                     let ahead = slots.as_slice().iter().take(TOUCHED);
-                    std::hint::black_box(ahead.fold(0, |all, slot| all ^ self.packed[slot.offset]));
+                    // Even a short record often continues in the next cache line.
+                    let lines =
+                        ahead.flat_map(|slot| [slot.offset, slot.offset + 3 * HEADER_BYTES]);
+                    let bytes = lines.filter_map(|at| self.packed.get(at));
+                    std::hint::black_box(bytes.fold(0, |all, byte| all ^ byte));
                 }
                 let Some(slot) = slots.next() else { return Ok(false) };
                 self.offset = slot.offset;

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_plan::{KeyRange, node};
+use sql_plan::{KeyBound, KeyRange, KeyValues, node};
 use sql_rows::row::{self, EntryLayout, KeyEncoder, RowDecoder};
 use sql_rows::{OrSql, of_table};
 use sql_values::error::SqlError;
-use sql_values::types::{Datum, Zone};
+use sql_values::types::{Datum, SqlType, Zone};
 use txn::db::TxnError;
 use txn::mvcc::Order;
 use txn::rows::Rows;
@@ -131,8 +131,46 @@ impl IndexRead {
         Ok(Some(self.key.finish(key, self.index()?.1)))
     }
 
+    /// Returns the keys of a single span whose values need no conversion, intersection or bucket.
+    /// All other scans, including those that fail, are left to [`IndexRead::keys`].
+    fn plain_span(&self, frame: &mut Frame<'_>) -> Option<Vec<Keys>> {
+        let ([span], (table, index)) = (&self.scan.spans[..], self.index().ok()?) else {
+            return None;
+        };
+        (index.bucket_count() == 0 && !self.needs_zone()).then_some(())?;
+        let next = self.key.types().get(span.prefix.len())?;
+        let (mut equal, mut bounds) = (Vec::with_capacity(span.prefix.len()), [None, None]);
+        for (given, ty) in span.prefix.iter().zip(self.key.types()) {
+            let KeyValues::One(expr) = given else { return None };
+            equal.push(frame.value(expr, &[]).ok().filter(|it| spans::is_key_as_given(*ty, it))?);
+        }
+        for bound in &span.bounds {
+            let (place, expr, is_inclusive) = match bound {
+                KeyBound::Lower(expr, is_inclusive) => (&mut bounds[0], expr, *is_inclusive),
+                KeyBound::Upper(expr, is_inclusive) => (&mut bounds[1], expr, *is_inclusive),
+                KeyBound::Prefix(..) | KeyBound::NotNull => return None,
+            };
+            let value = frame.value(expr, &[]).ok()?;
+            let is_exact = matches!(
+                (next, &value),
+                (SqlType::Int2, Datum::Int2(_))
+                    | (SqlType::Int4, Datum::Int4(_))
+                    | (SqlType::Int8, Datum::Int8(_))
+                    | (SqlType::Text, Datum::Text(_))
+                    | (SqlType::Uuid, Datum::Uuid(_))
+            );
+            (is_exact && place.replace((value, is_inclusive)).is_none()).then_some(())?;
+        }
+        let [lower, upper] = bounds.each_ref().map(|it| it.as_ref().map(|it| (&it.0, it.1)));
+        let found = row::bounded_span(table, index, &equal, lower, upper).ok()?;
+        Some(found.into_iter().map(|span| Keys::Span(span.start, span.end)).collect())
+    }
+
     /// Returns the keys of one execution, in index order.
     fn keys(&self, frame: &mut Frame<'_>) -> Step<Vec<Keys>> {
+        if let Some(keys) = self.plain_span(frame) {
+            return Ok(keys);
+        }
         let mut ranges = Vec::new();
         if self.scan.spans.is_empty() {
             ranges.push(KeyRange::default());

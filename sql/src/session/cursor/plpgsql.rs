@@ -24,6 +24,7 @@ pub(crate) fn lend_cursors(session: &mut Session) {
     let State::Open(open) = &session.state else { return };
     for portal in session.portals.values_mut().filter(|portal| portal.end.is_none()) {
         if let Some((plan, execution)) = portal.run.take_if(|(_, run)| run.view().is_some()) {
+            let execution = *execution;
             let settings = Box::new(session.settings.clone());
             let query = PausedQuery { plan, execution, params: portal.params.clone(), settings };
             portal.rest = Some(open.call_state.lock().cursors.pause(query, &session.engine.memory));
@@ -59,7 +60,7 @@ impl Portal {
         let Some(rest) = self.rest.take() else { return false };
         let mut state = rest.lock();
         state.rows.drain(..).for_each(|row| self.kept.push(row));
-        self.run = state.query.take().map(|query| (query.plan, query.execution));
+        self.run = state.query.take().map(|query| (query.plan, Box::new(query.execution)));
         // Without the query or its end, a fetch was cancelled.
         let is_lost = self.run.is_none();
         self.end = state.end.clone().or_else(|| {
