@@ -2,11 +2,12 @@
 
 // Runs the Meridian database as a child process, for any PostgreSQL driver.
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 
 /** The server of a program that has just ended may still be stopping. */
 const BUSY_MS = 2_000;
@@ -15,9 +16,10 @@ const POLL_MS = 2;
 /** A node gives running statements 5 s to finish. */
 const STOP_MS = 30_000;
 const LOG_BYTES = 64 << 10;
+const ISOLATION_LEVELS = ['serializable', 'repeatable read', 'read committed'];
 
 export interface Options {
-  /** The default isolation level. */
+  /** The default isolation level, which the store keeps. */
   isolation?: 'serializable' | 'repeatable-read' | 'read-committed';
   /** Listen on a loopback port, which admits every local user, instead of a private socket. */
   tcp?: boolean;
@@ -68,13 +70,38 @@ export async function open(path = ':memory:', options: Options = {}): Promise<Se
   const { isolation, tcp, allowFaultInjection, args = [], timeoutMs = 60_000, ...rest } = options;
   const [unknown] = Object.keys(rest);
   if (unknown !== undefined) throw new TypeError(`unknown option ${unknown}`);
+  const level = isolation?.toLowerCase().replace('-', ' ');
+  if (level !== undefined && !ISOLATION_LEVELS.includes(level)) {
+    throw new TypeError(`unknown isolation level ${isolation}`);
+  }
   const flags = [
     ...(path === ':memory:' ? ['--in-memory'] : ['--store', resolve(path)]),
     ...(tcp ? ['--sql-addr', '127.0.0.1:0'] : ['--no-tcp']),
-    ...(isolation ? ['--default-isolation', isolation] : []),
     ...(allowFaultInjection ? ['--allow-fault-injection'] : []),
     ...args,
   ];
+  const server = await startWhenFree(flags, timeoutMs);
+  if (level !== undefined) {
+    // `--default-isolation` would not replace the level that an existing store has.
+    const statement = `SET CLUSTER SETTING default_transaction_isolation = '${level}'`;
+    const shell = ['sql', '--url', server.url, '-w', '--execute', statement];
+    try {
+      await promisify(execFile)(binary(), shell, { env: environment() });
+    } catch (error) {
+      await server.close();
+      throw error;
+    }
+  }
+  return server;
+}
+
+/** Omits the variables that could select another store or server, or open a port. */
+function environment(): NodeJS.ProcessEnv {
+  const kept = Object.entries(process.env).filter(([name]) => !/^(MERIDIAN_|PG)/.test(name));
+  return Object.fromEntries(kept);
+}
+
+async function startWhenFree(flags: string[], timeoutMs: number): Promise<Server> {
   const deadline = performance.now() + Math.min(timeoutMs, BUSY_MS);
   for (;;) {
     try {
@@ -121,12 +148,10 @@ class NodeProcess {
   constructor(flags: string[], logPath: string) {
     // A pipe would block the node whenever this process's event loop is blocked.
     this.logFile = fs.openSync(logPath, 'a+');
-    // These variables could select another store, or open a port.
-    const variables = Object.entries(process.env).filter(([name]) => !name.startsWith('MERIDIAN_'));
     const lifetime = ['--exit-with-parent', '--parent-pid', String(process.pid)];
     this.child = spawn(binary(), ['start-single-node', '--insecure', ...lifetime, ...flags], {
       stdio: ['ignore', 'ignore', this.logFile],
-      env: Object.fromEntries(variables),
+      env: environment(),
       // Ctrl-C is for the application, which may still need its database.
       detached: true,
     });

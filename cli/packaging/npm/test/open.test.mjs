@@ -24,13 +24,15 @@ async function query(db, text) {
 
 test('a store is private, exclusive and persistent', async (t) => {
   const store = newPath(t);
-  const first = await open(store);
+  const first = await open(store, { isolation: 'read-committed' });
   await query(first, 'CREATE TABLE t AS SELECT 1 AS n');
   assert.equal(fs.statSync(join(first.host, `.s.PGSQL.${first.port}`)).mode & 0o077, 0);
   await assert.rejects(open(store), StoreInUseError);
   await first[Symbol.asyncDispose]();
   await first.close();
-  const second = await open(store, { tcp: true });
+  const second = await open(store, { tcp: true, isolation: 'serializable' });
+  const [row] = await query(second, 'SHOW transaction_isolation');
+  assert.equal(row.transaction_isolation, 'serializable');
   assert.deepEqual([second.host, second.user, second.name], ['127.0.0.1', 'root', 'defaultdb']);
   assert.deepEqual(await query(second, 'TABLE t'), [{ n: 1 }]);
   await second.close();

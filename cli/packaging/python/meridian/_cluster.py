@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from meridian._database import Database
-from meridian._process import Error, NodeProcess, isolation_flags, run
+from meridian._process import Error, NodeProcess, isolation_level, run
 
 _NODES = 3
 _MAJORITY = 2
@@ -42,9 +42,9 @@ class Node(Database):
 class Cluster:
     """Three nodes on loopback ports, which admit every local user. `close` deletes their data."""
 
-    def __init__(self, *, isolation: str | None = None, timeout: float = 120) -> None:
+    def __init__(self, *, isolation: str = "serializable", timeout: float = 120) -> None:
         """Starts the nodes, and waits until the cluster can lose any one of them."""
-        flags = isolation_flags(isolation)
+        flags = ["--default-isolation", isolation_level(isolation).replace(" ", "-")]
         self.nodes: list[Node] = []
         self._reservations: list[socket.socket] = []
         self._owner = os.getpid()

@@ -54,11 +54,6 @@ def isolation_level(name: str) -> str:
     return level
 
 
-def isolation_flags(name: str | None) -> list[str]:
-    """Returns the flags that make a level the default."""
-    return [] if name is None else ["--default-isolation", isolation_level(name).replace(" ", "-")]
-
-
 class NodeProcess:
     """A node that ends with this process."""
 

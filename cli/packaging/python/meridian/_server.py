@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 
 from meridian._database import Database
-from meridian._process import NodeProcess, StoreInUseError, isolation_flags
+from meridian._process import NodeProcess, StoreInUseError, isolation_level
 
 # The server of a program that has just ended may still be stopping.
 _BUSY_SECONDS = 2
@@ -49,7 +49,7 @@ def open(
     Args:
         path: The store's directory, which is created if it is missing. With `None` or
             `":memory:"`, the data is deleted when the server stops.
-        isolation: The default isolation level.
+        isolation: The default isolation level, which the store keeps.
         tcp: Listen on a loopback port, which admits every local user, instead of a private socket.
         allow_fault_injection: Allow `SET inject_faults`.
         args: More flags of `meridian start-single-node`.
@@ -61,7 +61,8 @@ def open(
     """
     if path == "":
         raise ValueError("the path is empty: name a directory, or omit it for an in-memory store")
-    arguments = ["start-single-node", "--insecure", *isolation_flags(isolation), *args]
+    level = None if isolation is None else isolation_level(isolation)
+    arguments = ["start-single-node", "--insecure", *args]
     if path is None or path == ":memory:":
         arguments.append("--in-memory")
     else:
@@ -69,6 +70,18 @@ def open(
     arguments += ["--sql-addr", "127.0.0.1:0"] if tcp else ["--no-tcp"]
     if allow_fault_injection:
         arguments.append("--allow-fault-injection")
+    server = _start(arguments, timeout)
+    if level is not None:
+        try:
+            # `--default-isolation` would not replace the level that an existing store has.
+            server.execute(f"SET CLUSTER SETTING default_transaction_isolation = '{level}'")
+        except BaseException:
+            server.close()
+            raise
+    return server
+
+
+def _start(arguments: list[str], timeout: float) -> Server:
     deadline = time.monotonic() + min(timeout, _BUSY_SECONDS)
     while True:
         try:

@@ -15,14 +15,20 @@ import meridian
 def test_a_store_is_private_exclusive_and_persistent(tmp_path, monkeypatch):
     store = tmp_path / "a b&c+é%41"
     monkeypatch.setenv("MERIDIAN_HTTP_ADDR", "not an address")
-    with meridian.open(store) as db, psycopg.connect(db.url) as connection:
+    with (
+        meridian.open(store, isolation="read committed") as db,
+        psycopg.connect(db.url) as connection,
+    ):
         connection.execute("CREATE TABLE t AS SELECT 1.10 AS n")
         for path in (store, Path(db.host) / f".s.PGSQL.{db.port}"):
             assert path.stat().st_mode & 0o077 == 0
         with pytest.raises(meridian.StoreInUseError, match="in use by another process"):
             meridian.open(store)
     db.close()
-    with meridian.open(store, tcp=True) as db:
+    with meridian.open(store, tcp=True, isolation="serializable") as db:
+        assert db.execute("SHOW transaction_isolation") == [
+            {"transaction_isolation": "serializable"}
+        ]
         assert db.host == "127.0.0.1"
         assert db.execute("SELECT 1; UPDATE t SET n = n; TABLE t") == [{"n": Decimal("1.10")}]
         with pytest.raises(meridian.Error, match="allow-fault-injection"):
