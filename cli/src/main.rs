@@ -31,14 +31,14 @@ use crate::args::Command;
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
+    // This precedes the first allocation, which would touch a huge page.
+    #[cfg(target_os = "linux")]
+    let huge_pages = allocator::huge_pages::postpone();
     let args = config::parse();
     if args.command.writes_stores() {
         // The storage libraries choose no modes, so only the mask can make their files private.
         umask(Mode::S_IRWXG | Mode::S_IRWXO);
     }
-    // This precedes the threads, each of which would touch huge pages of its own.
-    #[cfg(target_os = "linux")]
-    let huge_pages = args.command.runs_one_node().then(allocator::huge_pages::postpone).flatten();
     let cap = args.max_cluster_version.map(ClusterVersion);
     Binary::new(env!("MERIDIAN_BUILD_COMMIT"), cap).install();
     let runtime = match tokio::runtime::Runtime::new() {
@@ -47,7 +47,11 @@ fn main() -> ExitCode {
     };
     #[cfg(target_os = "linux")]
     if let Some(postponed) = huge_pages {
-        runtime.spawn(resume_when_busy(postponed));
+        if args.command.runs_one_node() {
+            runtime.spawn(resume_when_busy(postponed));
+        } else {
+            postponed.cancel();
+        }
     }
     let exporter = match logging::install(&runtime, args.log(), &args.logging) {
         Ok(exporter) => exporter,

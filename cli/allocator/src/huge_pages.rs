@@ -35,17 +35,20 @@ pub struct Postponed {
     used: c_long,
 }
 
-/// Turns huge pages off for this process. Returns `None` if they are off already.
+/// Turns huge pages off for this process, without allocating. Returns `None` if they are off.
 pub fn postpone() -> Option<Postponed> {
-    let is_off = read("/sys/kernel/mm/transparent_hugepage/enabled").contains("[never]")
-        || control(PR_GET_THP_DISABLE, 0) > 0;
-    (!is_off).then(|| {
+    (control(PR_GET_THP_DISABLE, 0) <= 0).then(|| {
         control(PR_SET_THP_DISABLE, 1);
         Postponed { used: clock() }
     })
 }
 
 impl Postponed {
+    /// Turns huge pages on for the memory that is touched from now on.
+    pub fn cancel(self) {
+        control(PR_SET_THP_DISABLE, 0);
+    }
+
     /// Returns whether the process has been busy since the last call.
     pub fn is_due(&mut self) -> bool {
         let before = std::mem::replace(&mut self.used, clock());
@@ -55,7 +58,10 @@ impl Postponed {
     /// Turns huge pages on, also for the heap that is in use. Returns the bytes of code that now lie
     /// in huge pages.
     pub fn resume(self) -> usize {
-        control(PR_SET_THP_DISABLE, 0);
+        self.cancel();
+        if read("/sys/kernel/mm/transparent_hugepage/enabled").contains("[never]") {
+            return 0;
+        }
         for arena in advised(&read("/proc/self/smaps")) {
             let start = std::ptr::without_provenance_mut(arena.start);
             // SAFETY: the advice changes neither the contents nor the protection of any memory. It
