@@ -8,9 +8,9 @@ use kv::failure::FailureKind;
 use kv::ids::NodeId;
 use kv::keys::{self, Space};
 use kv::range::bootstrap::DATA_PREFIX;
-use kv::store::stats::totals;
+use kv::store::stats::{damaged_replicas, totals};
 use kv::version::{ClusterVersion, Gate};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use txn::db::{TxnError, TxnOptions};
 
 use super::costs::plain_seed;
@@ -81,10 +81,18 @@ async fn a_split_during_a_refill_does_not_prevent_the_repair() {
         // The leader hears the request for a snapshot only after the split.
         cluster.network.cut(follower, at);
         lose_key(&cluster, follower);
+        let store = cluster.node(follower).unwrap().0.store().clone();
+        let found = async {
+            while damaged_replicas(&store) == 0 {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), found).await.unwrap();
         sleep(Duration::from_millis(400)).await;
         cluster.node(at).unwrap().0.router().split(OTHER.into()).await.unwrap();
+        sleep(Duration::from_millis(400)).await;
+        assert!(store.descriptors().iter().all(|range| range.start != OTHER), "it is held back");
         cluster.network.heal_all();
-        assert!(is_damaged(&cluster, follower));
         sleep(Duration::from_secs(30)).await;
         assert!(!is_damaged(&cluster, follower));
         finish(cluster).await;
