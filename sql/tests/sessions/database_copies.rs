@@ -27,7 +27,7 @@ async fn copy_of(node: &Arc<SqlEngine>, schema: &str) -> Session {
 
 #[tokio::test(start_paused = true)]
 async fn every_node_frees_the_types_of_a_dropped_copy() {
-    const QUERY: &str = "SELECT e, ARRAY[d], c, t FROM copied t";
+    const QUERY: &str = "SELECT e, ARRAY[d], c, NULL::copied FROM copied";
     let cluster = LocalCluster::new();
     let nodes = [engine(&cluster), engine(&cluster)];
     let schema = "CREATE TYPE copied_e AS ENUM ('a'); CREATE DOMAIN copied_d AS copied_e;
