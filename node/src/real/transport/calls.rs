@@ -97,7 +97,7 @@ impl CallLink {
         table.pending.insert(id, Pending { frame, answer: sender });
         let others = table.pending.len() - 1;
         drop(table);
-        frame_writer.write_call(if may_wait { others } else { 0 });
+        frame_writer.write_among(if may_wait { others } else { 0 });
         Ok((PendingCall { link: self.clone(), id }, answer))
     }
 }

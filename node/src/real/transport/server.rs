@@ -1,9 +1,7 @@
 //! The RPC listener: validates handshakes, delivers Raft messages and serves requests.
 
-use std::future::poll_fn;
-use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
 use kv::env::TaskScope;
@@ -211,26 +209,15 @@ impl Acceptor {
 
     /// Delivers a peer's Raft messages until the link closes.
     async fn deliver_raft(&self, peer: NodeId, mut link: Link) -> LinkError {
-        let arrived = Mutex::new(Vec::new());
-        let collect = |frame: Frame, admitted| {
-            if admitted {
-                arrived.lock().expect("lock poisoned").extend(frame.messages);
-            }
-        };
-        let mut run = pin!(link.run(&self.shared, peer, Purpose::Raft, false, &|| false, collect));
-        // A delivery may sync the log on this thread. Frames that have arrived together therefore
-        // share one. The task's budget limits the frames that one poll reads.
-        poll_fn(|cx| {
-            let polled = run.as_mut().poll(cx);
-            let messages = std::mem::take(&mut *arrived.lock().expect("lock poisoned"));
-            if !messages.is_empty()
+        let deliver = |frame: Frame, admitted| {
+            if admitted
+                && !frame.messages.is_empty()
                 && let Some(inbound) = self.shared.slot.get()
             {
-                inbound.raft(peer, messages);
+                inbound.raft(peer, frame.messages);
             }
-            polled
-        })
-        .await
+        };
+        link.run(&self.shared, peer, Purpose::Raft, false, &|| false, deliver).await
     }
 
     /// Serves a peer's requests until the link closes.

@@ -125,23 +125,6 @@ impl FrameWriter {
         }
     }
 
-    /// Like [`FrameWriter::write_among`], for a call. On a busy link, the connection's task writes
-    /// it when the caller pauses. A commit's calls to one node thus arrive together, and share a sync.
-    pub(super) fn write_call(&self, others: usize) {
-        if others < MIN_CONCURRENT {
-            return self.write();
-        }
-        // The connection's task is already woken, and takes this frame too.
-        if self.state().stream.is_none() {
-            return;
-        }
-        if self.continues_burst(Instant::now()) {
-            return self.batch_begun.notify_one();
-        }
-        let stream = self.state().stream.take();
-        stream.into_iter().for_each(Waker::wake);
-    }
-
     fn continues_burst(&self, now: Instant) -> bool {
         let last = self.state().last_concurrent.replace(now);
         last.is_some_and(|last| now.saturating_duration_since(last) < BURST_GAP)
@@ -257,27 +240,6 @@ mod tests {
         let now = Instant::now();
         writer.state().last_concurrent = Some(now);
         assert!(!writer.continues_burst(now + BURST_GAP));
-    }
-
-    #[tokio::test]
-    async fn one_callers_calls_on_a_busy_link_leave_together() {
-        use futures::StreamExt;
-        use hyper::rt::Executor;
-        let (driver, writes) = (Driver::default(), Arc::new(Mutex::new(Vec::new())));
-        let (writer, chunks) = FrameWriter::new(driver.clone(), 1_000);
-        let log = writes.clone();
-        driver.execute(chunks.ready_chunks(100).for_each(move |write| {
-            log.lock().unwrap().push(write.len());
-            std::future::ready(())
-        }));
-        let mut connection = std::pin::pin!(driver.run());
-        assert!(futures::poll!(&mut connection).is_pending());
-        for others in [0, 1, MIN_CONCURRENT, MIN_CONCURRENT + 1, MIN_CONCURRENT + 2] {
-            writer.queue(Bytes::from_static(b"call")).unwrap();
-            writer.write_call(others);
-        }
-        assert!(futures::poll!(&mut connection).is_pending());
-        assert_eq!(*writes.lock().unwrap(), [1, 1, 3]);
     }
 
     #[tokio::test]
