@@ -16,6 +16,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use crate::clock::Clock;
 use crate::ids::NodeId;
 use crate::mutant::Mutant;
+use crate::regions::Regions;
 use crate::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use crate::version::NodeVersion;
 
@@ -136,6 +137,8 @@ pub struct Env {
     pub tasks: Arc<dyn TaskScope>,
     /// The supported and active cluster versions, for checking gates.
     pub version: NodeVersion,
+    /// The regions of this node and its peers.
+    pub regions: Regions,
     /// The deliberate bug of this world, if any. Always `None` in the real one.
     pub mutant: Option<Mutant>,
 }

@@ -49,6 +49,8 @@ pub mod inspect;
 pub mod node_status;
 
 pub mod apply_signal;
+pub mod regions;
+
 pub mod env;
 mod rounds;
 

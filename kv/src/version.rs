@@ -87,6 +87,8 @@ gates! {
     SpanProtections = 3, "protections from garbage collection that cover spans";
     LogicalReplication = 3, "publications, replica identities and replication slots";
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
+    Regions = 3, "regions, survival goals and voter constraints";
+    ReadLeases = 3, "current reads on replicas that hold a read lease";
 }
 
 /// The command that activates a new version, for messages.

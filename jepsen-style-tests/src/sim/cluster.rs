@@ -576,6 +576,7 @@ fn live(
         transport: transport.clone() as Arc<dyn Transport>,
         tasks: Arc::new(scope.clone()),
         version: NodeVersion::new(binary),
+        regions: Default::default(),
         mutant,
     };
     let mut log: Arc<dyn RaftLog> = Arc::new(log);

@@ -57,6 +57,7 @@ pub fn frozen_env() -> Env {
         transport: Arc::new(FrozenEnv),
         tasks: Arc::new(FrozenEnv),
         version: Default::default(),
+        regions: Default::default(),
         mutant: None,
     }
 }

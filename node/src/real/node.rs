@@ -238,6 +238,7 @@ impl RealNode {
             transport: transport.clone(),
             tasks: Arc::new(work.handle().map_or(scope.handle(), |work| scope.handle().on(work))),
             version: NodeVersion::new(supported),
+            regions: Default::default(),
             mutant: None,
         };
         let config = NodeConfig { members, ..options.config };

@@ -93,6 +93,7 @@ impl World {
             node_id: NodeId(2),
             transport: invitations.clone(),
             version: version.clone(),
+            regions: Default::default(),
             mutant,
             ..cluster.env.clone()
         };

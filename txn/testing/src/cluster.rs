@@ -428,6 +428,7 @@ impl LocalCluster {
             transport: Arc::new(NoTransport),
             tasks,
             version: Default::default(),
+            regions: Default::default(),
             mutant,
         };
         let cluster = Arc::new(LocalCluster {

@@ -76,6 +76,7 @@ pub(super) async fn recover(
         transport: transport.clone(),
         tasks: Arc::new(scope.clone()),
         version: NodeVersion::new(VersionRange::BUILD),
+        regions: Default::default(),
         mutant,
     };
     let result: anyhow::Result<_> = async {

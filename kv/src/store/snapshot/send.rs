@@ -233,6 +233,7 @@ mod tests {
             transport: link.clone(),
             tasks: link.clone(),
             version: Default::default(),
+            regions: Default::default(),
             mutant: None,
         };
         let address = Address { node: NodeId(2), store: StoreId(1) };

@@ -315,6 +315,7 @@ impl World {
             transport: Arc::new(Reachable(id, self.reachable.clone())),
             tasks: Arc::new(Nothing),
             version: Default::default(),
+            regions: Default::default(),
             mutant: self.mutant,
         };
         let engine = Arc::new(SimEngine::open(disk).unwrap());

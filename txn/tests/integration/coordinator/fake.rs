@@ -67,6 +67,7 @@ impl World {
             transport: Arc::new(NoTransport),
             tasks: Arc::new(TokioTasks),
             version: Default::default(),
+            regions: Default::default(),
             mutant: None,
         };
         let world = World { env, state: Arc::default() };
