@@ -35,8 +35,8 @@ use crate::level::Level;
 use crate::nemesis::FaultKind;
 use crate::observer::{Observer, Tap};
 use crate::rng::SeedRng;
-use crate::sim::mutant_bias;
 use crate::sim::settings::{self, ALL, Distances, Growth, NODES, PREVIOUS_BINARY};
+use crate::sim::{mutant_bias, wan};
 use crate::sql_client::{Pipe, Servers};
 
 /// Largest difference between two clocks.
@@ -104,6 +104,8 @@ pub struct Cluster {
     hosts: RefCell<Vec<SimHost>>,
     /// How far apart the nodes are: see [`Cluster::shape_links`].
     pub(super) distances: Cell<Distances>,
+    /// The distances of [`wan`] apply instead.
+    are_regions_apart: Cell<bool>,
     /// The sum of the steps that all clocks have made together, in milliseconds.
     pub(super) clock_steps_ms: Cell<i64>,
     /// Clients ask for commit wait.
@@ -200,6 +202,7 @@ impl Cluster {
             sink,
             hosts: RefCell::new(hosts),
             distances: Cell::default(),
+            are_regions_apart: Cell::default(),
             clock_steps_ms: Cell::default(),
             strict: Cell::default(),
             level: Cell::default(),
@@ -267,15 +270,26 @@ impl Cluster {
     /// Applies `profile` to every link, adding the latency between its nodes.
     pub fn shape_links(&self, profile: LinkProfile) {
         self.network.set_profile_all(profile);
-        let distances = self.distances.get();
-        if distances == Distances::default() {
+        let (distances, is_wide) = (self.distances.get(), self.are_regions_apart.get());
+        if distances == Distances::default() && !is_wide {
             return;
         }
-        let pairs = ALL.iter().flat_map(|from| ALL.iter().map(move |to| (*from, *to)));
+        let ids = self.ids();
+        let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
         for (from, to) in pairs.filter(|(from, to)| from != to) {
-            let base = profile.base + distances.between(from, to);
+            let distance = match is_wide {
+                true => wan::round_trip(wan::region_of(from), wan::region_of(to)) / 2,
+                false => distances.between(from, to),
+            };
+            let base = profile.base + distance;
             self.network.set_profile(from, to, LinkProfile { base, ..profile });
         }
+    }
+
+    /// Adds or removes the latency between the regions of [`Growth::in_regions`].
+    pub fn set_regions_apart(&self, are_apart: bool) {
+        self.are_regions_apart.set(are_apart);
+        self.shape_links(LinkProfile::LAN);
     }
 
     /// The node's clock.
@@ -336,7 +350,7 @@ impl Cluster {
     /// Ends drained processes and those with an expected store failure, as an exit without power
     /// loss.
     pub async fn end_failed(&self) {
-        for id in ALL {
+        for id in self.ids() {
             let failed = {
                 let hosts = self.hosts.borrow();
                 hosts.iter().any(|host| {

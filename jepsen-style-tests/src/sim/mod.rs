@@ -49,6 +49,7 @@ pub mod nemesis;
 mod night;
 mod partitions;
 mod recovery;
+pub mod regions;
 mod replicas;
 mod replication;
 pub mod restore;
@@ -62,6 +63,7 @@ mod single_node;
 mod table_rewrite;
 mod tally;
 mod upgrade;
+pub mod wan;
 mod wire_atomicity;
 pub mod wire_client;
 

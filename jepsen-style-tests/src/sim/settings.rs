@@ -13,6 +13,7 @@ use txn::garbage::GarbageConfig;
 
 use crate::generator::GeneratorConfig;
 use crate::rng::SeedRng;
+use crate::sim::wan;
 
 /// The nodes that suffer faults and serve most clients. Each starts with a replica of every range.
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -274,6 +275,8 @@ pub struct Growth {
     pub policy: Policy,
     /// The nodes are in three zones, and have as many replicas in each as that allows.
     pub(super) has_zones: bool,
+    /// The nodes have the localities of [`wan`].
+    pub(super) has_regions: bool,
     /// The nodes that found the cluster.
     pub founders: &'static [NodeId],
     /// Only the founder runs at first, and it keeps a watermark as a real single node does.
@@ -303,6 +306,7 @@ pub fn growth_of(seed: u64) -> Growth {
     Growth {
         policy,
         has_zones,
+        has_regions: false,
         founders,
         starts_alone: false,
         lost_at,
@@ -319,6 +323,7 @@ impl Growth {
         Growth {
             policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
             has_zones: false,
+            has_regions: false,
             founders: if size < 3 { &NODES[..1] } else { &NODES[..] },
             starts_alone: false,
             lost_at: None,
@@ -328,8 +333,16 @@ impl Growth {
         }
     }
 
+    /// Describes the cluster of [`wan`].
+    pub fn in_regions() -> Growth {
+        Growth { has_regions: true, ..Growth::of_size(wan::SIZE, true) }
+    }
+
     /// Returns the node's locality.
     pub(super) fn locality(&self, node: NodeId) -> String {
+        if self.has_regions {
+            return wan::locality(node);
+        }
         if self.has_zones { format!("region=r,zone=z{}", node.0 % 3) } else { String::new() }
     }
 }

@@ -14,6 +14,7 @@ mod moves;
 mod quick_restarts;
 mod read_committed;
 mod read_only;
+mod regions;
 mod restore;
 mod scale;
 mod upgrade;

@@ -1,0 +1,3 @@
+//! A cluster in three regions.
+
+pub mod setup;

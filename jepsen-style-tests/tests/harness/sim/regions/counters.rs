@@ -1,0 +1,1 @@
+//! Follower reads, and the counters of cross-region round trips.

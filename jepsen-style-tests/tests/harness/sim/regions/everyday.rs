@@ -1,0 +1,1 @@
+//! Logins, catalog queries, sequences and READ ONLY blocks stay in their region.

@@ -1,0 +1,1 @@
+//! Partitions with a region each.

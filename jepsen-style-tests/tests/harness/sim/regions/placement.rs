@@ -1,0 +1,1 @@
+//! Where a database with regions places its replicas and leases.

@@ -1,0 +1,1 @@
+//! Reference tables are read locally and are never stale.
