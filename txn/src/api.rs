@@ -8,6 +8,7 @@ mod amend;
 mod hand_off;
 mod provisional;
 mod put_run;
+mod read_lease;
 mod response;
 
 use std::time::Duration;
@@ -260,6 +261,10 @@ pub struct BatchRequest {
     /// changes. Requires `Gate::NodeFeeds`.
     #[prost(bool, tag = "580")]
     pub is_node_wide: bool,
+    /// Spans that cover all requests, which are plain reads. A replica with read leases on them may
+    /// serve the batch. Requires `Gate::ReadLeases`.
+    #[prost(message, repeated, tag = "940")]
+    pub leased_spans: Vec<Span>,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.

@@ -64,6 +64,7 @@ mod flush;
 mod heartbeat;
 mod heartbeat_state;
 mod isolation;
+mod leased_spans;
 mod locks;
 mod parallel_commit;
 mod passing;
@@ -94,7 +95,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
-use kv::version::NodeVersion;
+use kv::version::{Gate, NodeVersion};
 
 pub use buffer::{Savepoint, WriteView};
 pub use deadline::CommitDeadline;
@@ -264,6 +265,15 @@ impl Txn {
         self.isolation = Isolation::Snapshot;
         self.runs = Some(self.sender.running.enter(ts));
         Ok(())
+    }
+
+    /// Lets the nearest replica serve this transaction's plain reads and refreshes within `span`,
+    /// under a read lease. They are never stale, but every write to the span must then revoke the
+    /// leases first. Always name a span by the same bounds. Has no effect on a node without a region.
+    pub fn use_read_leases(&mut self, span: std::ops::Range<Bytes>) {
+        if self.version().is_active(Gate::ReadLeases) && self.sender.env.regions.own().is_some() {
+            self.state.leased.insert(bound(span.start), bound(span.end));
+        }
     }
 
     /// Returns the metadata that requests carry.

@@ -53,6 +53,7 @@ impl Txn {
             may_pass: self.version().is_active(Gate::ReaderPush),
             ..self.state.fixed_batch(Vec::new())
         };
+        let leased = &self.state.leased;
         let batch = |spans: &[Span], is_kept| {
             let refresh = |span: &Span| Refresh {
                 span: span.clone(),
@@ -61,7 +62,7 @@ impl Txn {
                 lock: None,
             };
             let requests = spans.iter().map(refresh).map(RequestKind::Refresh).map(request);
-            BatchRequest { requests: requests.collect(), ..at_goal.clone() }
+            leased.mark(BatchRequest { requests: requests.collect(), ..at_goal.clone() })
         };
         // A large refresh takes many batches, each with its own timeout.
         let each = deadline.saturating_sub(self.sender.env.clock.monotonic());

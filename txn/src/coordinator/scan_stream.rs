@@ -22,6 +22,7 @@ use kv::version::Gate;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::error::TxnError;
+use super::leased_spans::LeasedSpans;
 use super::sender::{Sender, request};
 use super::{Txn, bound};
 use crate::api::{BatchRequest, ProcessScan, RequestKind, Span, TxnMeta};
@@ -77,6 +78,7 @@ struct Requester {
     sender: Sender,
     /// The transaction's state, without requests.
     batch: BatchRequest,
+    leased: LeasedSpans,
     scan: ProcessScan,
     deadline: Duration,
 }
@@ -218,6 +220,7 @@ impl Reading {
         let requester = Requester {
             sender: txn.sender.clone(),
             batch: txn.state.fixed_batch(Vec::new()),
+            leased: txn.state.leased.clone(),
             scan,
             deadline: txn.deadline.unwrap_or(Duration::MAX),
         };
@@ -306,7 +309,7 @@ impl Requester {
             let mut scan = Box::new(self.scan.clone());
             scan.span.end = (&scan.span.end).min(&range.end).clone();
             let requests = vec![request(RequestKind::ProcessScan(scan))];
-            Arc::new(BatchRequest { requests, ..self.batch.clone() })
+            Arc::new(self.leased.mark(BatchRequest { requests, ..self.batch.clone() }))
         };
         let (start, deadline) = (&self.scan.span.start, self.op_deadline());
         let mut answer = self.sender.send_to_range_of(start, batch, true, deadline).await?;

@@ -16,6 +16,7 @@ use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::NodeId;
 
+use super::leased_spans::LeasedSpans;
 use super::sender::Answer;
 use super::spans::SpanSet;
 use crate::api::{BatchRequest, ObservedTs, Request, SequenceRange, TxnMeta};
@@ -52,6 +53,7 @@ impl Observed {
 pub(crate) struct TxnState {
     pub(crate) meta: TxnMeta,
     pub(crate) reads: SpanSet,
+    pub(crate) leased: LeasedSpans,
     /// A historical transaction, whose read timestamp is fixed (T4).
     pub(crate) is_historical: bool,
     /// Other transactions read the same snapshot, so a read must not advance it.
@@ -104,6 +106,7 @@ impl TxnState {
         TxnState {
             meta,
             reads: SpanSet::default(),
+            leased: LeasedSpans::default(),
             is_historical: false,
             is_shared: false,
             observed,
@@ -252,7 +255,7 @@ impl TxnState {
     /// Builds a batch. If the read set is empty, the server may advance its timestamp.
     pub(crate) fn batch(&self, requests: Vec<Request>) -> BatchRequest {
         let observed = self.observed.iter();
-        BatchRequest {
+        self.leased.mark(BatchRequest {
             txn: Some(self.meta.clone()),
             observed_ts: 0,
             can_forward: self.reads.is_empty() && !self.is_historical && !self.is_shared,
@@ -263,7 +266,7 @@ impl TxnState {
                 .map(|(node, ts)| ObservedTs { node_id: node.0, ts: ts.raw() })
                 .collect(),
             ..BatchRequest::default()
-        }
+        })
     }
 
     /// As [`TxnState::batch`], but the timestamps must stay as they are.
