@@ -10,6 +10,7 @@
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
+//! - The [`regions`] of the nodes, and the distances between them.
 //! - The injected environment ([`env`](mod@env)), operations that callers share (`rounds`), and the
 //!   wakeup of the apply loop ([`apply_signal`]).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].

@@ -18,10 +18,11 @@
 //! ([`crate::env::TaskScope::enter`]).
 
 mod commit_sampler;
+mod nearest;
 mod relay;
 mod scatter;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -94,6 +95,8 @@ struct State {
     /// Since when nothing could be sent to these nodes, by the monotonic clock.
     out_of_reach: BTreeMap<NodeId, Duration>,
     commits: CommitSampler,
+    /// The ranges that are not checked again for a nearer replica before this monotonic time.
+    rechecked: (Duration, BTreeSet<RangeId>),
 }
 
 /// Takes a node out of the cache of lease holders unless it has answered: see I4.
@@ -408,16 +411,6 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Returns the replicas' nodes, rotated to start at this node. Local calls are fastest, and
-    /// gateways start at different nodes.
-    fn own_first(&self, range: &RangeDescriptor) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = range.replicas.iter().map(|r| NodeId(r.node_id)).collect();
-        nodes.sort_unstable();
-        let own = nodes.partition_point(|node| *node < self.0.env.node_id) % nodes.len().max(1);
-        nodes.rotate_left(own);
-        nodes
-    }
-
     /// Evicts `node` as the range's cached leaseholder.
     fn forget(&self, range: RangeId, node: NodeId) {
         let mut state = self.state();
@@ -460,7 +453,7 @@ impl<P: Protocol> Router<P> {
         deadline: Duration,
         has: impl Fn(&Directory) -> bool,
     ) -> bool {
-        let mut nodes = self.own_first(&self.meta());
+        let mut nodes = self.nearest_first(&self.meta());
         let others = nodes.len();
         nodes.extend(self.some_others(&nodes));
         let mut has_answered = false;
@@ -499,7 +492,7 @@ impl<P: Protocol> Router<P> {
 
     /// The error for a range that no replica served before the deadline.
     fn unavailable(&self, range: &RangeDescriptor) -> SendError {
-        let (known, mut nodes) = (self.0.shared.nodes(), self.own_first(range));
+        let (known, mut nodes) = (self.0.shared.nodes(), self.nearest_first(range));
         nodes.sort_unstable();
         let replicas = list(&nodes);
         nodes.retain(|node| self.state().out_of_reach.contains_key(node));
@@ -572,13 +565,18 @@ impl<P: Protocol> Router<P> {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<(Answer<P>, NodeId), SendError> {
-        let nodes = self.own_first(range);
-        // If any replica can serve, start with the local node or a gateway-specific one.
+        let nodes = self.nearest_first(range);
+        // If any replica can serve, start with the nearest.
         let is_for_any = matches!(ask, NodeRequest::Batch(_, request) if P::is_for_any(request));
         let mut next = match is_for_any {
             true => None,
             false => self.state().lease_holders.get(&range.id()).copied(),
         };
+        let env = &self.0.env;
+        let is_measured = is_for_any && env.regions.are_several();
+        if is_measured && nodes.first().is_some_and(|node| env.regions.is_remote(*node)) {
+            self.look_for_nearer(range);
+        }
         let mut turn = 0;
         let mut redirects = 0;
         let mut may_have_moved = false;
@@ -597,7 +595,12 @@ impl<P: Protocol> Router<P> {
             });
             let mut doubt =
                 EvictionGuard { router: self, range: range.id(), node, answered: false };
-            match self.attempt_or_relay(node, ways, ask, deadline).await {
+            let start = (is_measured && node != env.node_id).then(|| env.clock.monotonic());
+            let attempt = self.attempt_or_relay(node, ways, ask, deadline).await;
+            if let Some(start) = start {
+                self.note_distance(node, start, &attempt);
+            }
+            match attempt {
                 Attempt::Answer(answer) => {
                     doubt.answered = true;
                     // A follower may have served this request, so its answer does not identify the

@@ -170,6 +170,7 @@ impl Node {
         };
         let store = Store::open(env.clone(), config.store, engine, log)?;
         let handle = store.handle();
+        env.regions.learn(env.node_id, &config.own.locality, &handle.nodes());
         let meta = meta_range(&handle, &config.members)?;
         let router = Router::new(env.clone(), &handle, meta);
         let ranges = Arc::new(handle.clone());

@@ -514,6 +514,7 @@ impl<P: Protocol> Service<P> {
     /// fields.
     pub async fn presence_loop(self, env: Env, own: NodeReport) {
         let mut tally = StatsReporter::default();
+        let mut learned_revision = 0;
         loop {
             let commits = self.router.take_commits();
             let report = NodeReport { commits, ..tally.report(&self.store, &own) };
@@ -542,6 +543,10 @@ impl<P: Protocol> Service<P> {
                 };
                 self.store.shared().fail(Failure::new(FailureKind::Removed, what));
                 return;
+            }
+            if nodes.revision() != learned_revision {
+                learned_revision = nodes.revision();
+                env.regions.learn(env.node_id, &own.locality, &nodes);
             }
             self.adopt_version(&nodes).await;
             match is_delegated {

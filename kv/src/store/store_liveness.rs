@@ -89,9 +89,20 @@ pub fn ask(
         let until = env.clock.now().saturating_add(duration).raw();
         let body = Some(RequestBody::Support(SupportRequest { incarnation, until }));
         let call = env.transport.call(node, RpcRequest { body });
-        let (clock, shared) = (env.clock.clone(), shared.clone());
+        let (clock, shared, regions) = (env.clock.clone(), shared.clone(), env.regions.clone());
+        let start = clock.monotonic();
+        if let Some(mut distances) = regions.distances() {
+            distances.probe_sent(node, start);
+        }
         Box::pin(async move {
             let answer = clock.timeout(duration, call).await.and_then(Result::ok);
+            if let Some(mut distances) = regions.distances() {
+                let now = clock.monotonic();
+                match answer {
+                    Some(_) => distances.probe_answered(node, now.saturating_sub(start), now),
+                    None => distances.failed(node, now),
+                }
+            }
             if let Some(ResponseBody::Support(SupportAnswer { number, until })) =
                 answer.and_then(|answer| answer.body)
             {
