@@ -244,6 +244,11 @@ impl Db {
         Ok(answer.infos(self.sender.env.clock.now().wall_ms()))
     }
 
+    /// Returns the zone configuration of a key, as this node last heard of it.
+    pub fn zone_config_at(&self, key: &[u8]) -> Arc<ResolvedZoneConfig> {
+        self.sender.routing().zone_config(key)
+    }
+
     /// Returns the default zone configuration ([`crate::zone_config`]).
     pub fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
         self.sender.routing().default_zone_config()

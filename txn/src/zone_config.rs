@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::api::Ranges;
 use kv::env::Env;
+pub use kv::placement::survival::{MAX_REGIONS, RegionConfig, SurvivalGoal};
 pub use kv::placement::zone_config::{MAX_ZONE_CONFIGS, ParseConstraintError};
 pub use kv::placement::{
     Constraint, ConstraintGroup, ConstraintGroups, Locality, ResolvedZoneConfig, ZoneConfig,
@@ -88,6 +89,18 @@ fn row_key(start: &[u8]) -> Bytes {
 fn span_config(key: &Bytes, value: &Bytes) -> Result<SpanConfig, TxnError> {
     let Row { end, rule } = decode(value)?;
     Ok((key.slice(RULES[0].len()..)..end, rule.unwrap_or_default()))
+}
+
+impl Db {
+    /// The regions of the data at `key`, as this node last heard of them. Sends no request.
+    pub fn regions_at(&self, key: &[u8]) -> Option<Arc<RegionConfig>> {
+        self.zone_config_at(key).regions.clone()
+    }
+
+    /// The regions of the system ranges, which have some if any database does. Sends no request.
+    pub fn system_regions(&self) -> Option<Arc<RegionConfig>> {
+        self.regions_at(&[SYSTEM_PREFIX])
+    }
 }
 
 impl Txn {

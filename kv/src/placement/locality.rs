@@ -23,6 +23,16 @@ impl Locality {
         self.0.iter().any(|own| own == tier)
     }
 
+    /// The value of the `region` tier.
+    pub fn region(&self) -> Option<&str> {
+        self.0.iter().find_map(|tier| tier.strip_prefix("region="))
+    }
+
+    /// The value of the `zone` tier.
+    pub fn zone(&self) -> Option<&str> {
+        self.0.iter().find_map(|tier| tier.strip_prefix("zone="))
+    }
+
     /// The tiers, the widest first, each as `region=eu`.
     pub fn tiers(&self) -> &[String] {
         &self.0

@@ -43,6 +43,7 @@ pub(crate) mod merges;
 pub mod planner;
 mod rebalance;
 mod replicas;
+pub mod survival;
 pub mod zone_config;
 
 use std::collections::{BTreeMap, BTreeSet};

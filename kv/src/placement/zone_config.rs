@@ -12,6 +12,8 @@
 //! - U2. Ranges split where the configuration changes (`service::splits`). Until then a range uses
 //!   its start key's configuration, but the longest GC TTL of its keys, since GC is irreversible.
 //! - U3. A node uses the old configuration until it learns the new one. Nodes need not agree.
+//! - U4. A span that names regions or a home region derives its placement from them instead of
+//!   inheriting it, but keeps a larger number of voters. Its explicit fields override the result.
 //!
 //! kv knows nothing of tables. Higher layers define the spans and store the configurations.
 
@@ -24,6 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::locality::Locality;
+use super::survival::RegionConfig;
 
 /// Rules that a cluster has at most.
 pub const MAX_ZONE_CONFIGS: usize = 10_000;
@@ -89,6 +92,11 @@ pub struct ConstraintGroup {
 }
 
 impl ConstraintGroup {
+    fn in_region(region: &str, replicas: usize) -> ConstraintGroup {
+        let constraint = Constraint { tier: format!("region={region}"), is_forbidden: false };
+        ConstraintGroup { replicas: replicas as u32, constraints: vec![constraint] }
+    }
+
     /// Returns true if the locality satisfies all constraints.
     pub fn is_met_by(&self, place: &Locality) -> bool {
         self.constraints.iter().all(|one| place.is_in(&one.tier) != one.is_forbidden)
@@ -134,6 +142,15 @@ pub struct ZoneConfig {
     /// Number of voters. The other replicas are non-voting.
     #[prost(uint32, optional, tag = "6")]
     pub voters: Option<u32>,
+    /// Voter placement constraints.
+    #[prost(message, optional, tag = "7")]
+    pub voter_constraints: Option<ConstraintGroups>,
+    /// The regions and the survival goal (U4).
+    #[prost(message, optional, tag = "8")]
+    pub regions: Option<RegionConfig>,
+    /// The home region, among the regions of an enclosing span (U4).
+    #[prost(string, optional, tag = "9")]
+    pub home: Option<String>,
 }
 
 /// A fully resolved zone configuration.
@@ -151,6 +168,12 @@ pub struct ResolvedZoneConfig {
     pub range_bytes_max: u64,
     /// The GC TTL, or `None` for the collector's default.
     pub garbage_age: Option<Duration>,
+    /// Voter placement constraints. Voters go elsewhere while no node satisfies them.
+    pub voter_constraints: Vec<ConstraintGroup>,
+    /// The regions and the survival goal.
+    pub regions: Option<Arc<RegionConfig>>,
+    /// No explicit constraints override those that follow from `regions`.
+    pub is_derived: bool,
 }
 
 impl Default for ResolvedZoneConfig {
@@ -162,6 +185,9 @@ impl Default for ResolvedZoneConfig {
             lease_preferences: Vec::new(),
             range_bytes_max: 128 << 20,
             garbage_age: None,
+            voter_constraints: Vec::new(),
+            regions: None,
+            is_derived: false,
         }
     }
 }
@@ -169,6 +195,36 @@ impl Default for ResolvedZoneConfig {
 impl ResolvedZoneConfig {
     /// Returns this configuration with the overrides in `rule`.
     pub fn with(&self, rule: &ZoneConfig) -> ResolvedZoneConfig {
+        let inherited = || self.regions.clone().filter(|_| rule.home.is_some());
+        match rule.regions.clone().map(Arc::new).or_else(inherited) {
+            Some(regions) => self.derive(regions, rule).with_explicit(rule),
+            None => self.with_explicit(rule),
+        }
+    }
+
+    /// Replaces the placement with the one that follows from regions (U4).
+    fn derive(&self, config: Arc<RegionConfig>, rule: &ZoneConfig) -> ResolvedZoneConfig {
+        let home = config.home(rule.home.as_deref());
+        let voters = rule.voters.map_or(self.votes().max(config.goal().voters()), |n| n as usize);
+        // With one vote short of a majority at home, the first reply from another region commits.
+        let at_home = if config.survives_region { (voters / 2).max(1) } else { voters };
+        let others = || config.regions.iter().filter(|region| *region != home);
+        let one_in = |region: &String| ConstraintGroup::in_region(region, 1);
+        let mut voter_constraints = vec![ConstraintGroup::in_region(home, at_home)];
+        voter_constraints.extend(others().take(voters.saturating_sub(at_home)).map(one_in));
+        ResolvedZoneConfig {
+            replicas: voters.max(at_home + others().count()),
+            voters: Some(voters),
+            constraints: config.regions.iter().map(one_in).collect(),
+            voter_constraints,
+            lease_preferences: vec![ConstraintGroup::in_region(home, 0)],
+            regions: Some(config.clone()),
+            is_derived: true,
+            ..*self
+        }
+    }
+
+    fn with_explicit(&self, rule: &ZoneConfig) -> ResolvedZoneConfig {
         let demands = |configured: &Option<ConstraintGroups>, old: &Vec<ConstraintGroup>| {
             configured.as_ref().map_or(old, |d| &d.all).clone()
         };
@@ -179,6 +235,11 @@ impl ResolvedZoneConfig {
             lease_preferences: demands(&rule.lease_preferences, &self.lease_preferences),
             range_bytes_max: rule.range_bytes_max.unwrap_or(self.range_bytes_max),
             garbage_age: rule.garbage_seconds.map(Duration::from_secs).or(self.garbage_age),
+            voter_constraints: demands(&rule.voter_constraints, &self.voter_constraints),
+            regions: self.regions.clone(),
+            is_derived: self.is_derived
+                && rule.constraints.is_none()
+                && rule.voter_constraints.is_none(),
         }
     }
 
@@ -187,6 +248,26 @@ impl ResolvedZoneConfig {
     pub fn votes(&self) -> usize {
         let voters = self.voters.unwrap_or(self.replicas).min(self.replicas);
         voters - usize::from(voters > 0 && voters.is_multiple_of(2))
+    }
+
+    /// Returns true if a node with this locality may hold a replica.
+    pub fn allows(&self, place: &Locality) -> bool {
+        let regions = self.regions.as_ref().filter(|_| self.is_derived);
+        regions.is_none_or(|all| place.region().is_some_and(|region| all.contains(region)))
+            && self.constraints.iter().all(|one| one.replicas != 0 || one.is_met_by(place))
+    }
+
+    /// Returns each voter constraint with the number of voters that it asks for.
+    pub fn voter_demands(&self) -> impl Iterator<Item = (usize, &ConstraintGroup)> {
+        self.voter_constraints.iter().map(|demand| match demand.replicas {
+            0 => (self.votes(), demand),
+            count => (count as usize, demand),
+        })
+    }
+
+    /// Returns true if no region may have a majority of the voters.
+    pub fn must_survive_region(&self) -> bool {
+        self.is_derived && self.regions.as_ref().is_some_and(|config| config.survives_region)
     }
 
     /// Ranks a locality by lease preference. Zero is best.
@@ -198,9 +279,7 @@ impl ResolvedZoneConfig {
     /// Describes the requirements that nodes with these localities cannot satisfy.
     pub fn unmet(&self, places: &[Locality]) -> Vec<String> {
         let mut unmet = Vec::new();
-        let is_allowed = |place: &&Locality| {
-            self.constraints.iter().all(|one| one.replicas != 0 || one.is_met_by(place))
-        };
+        let is_allowed = |place: &&Locality| self.allows(place);
         let allowed = places.iter().filter(is_allowed).count();
         if allowed < self.replicas {
             unmet.push(format!("{} replicas on {allowed} nodes", self.replicas));
@@ -209,6 +288,12 @@ impl ResolvedZoneConfig {
             let there = places.iter().filter(is_allowed).filter(|p| demand.is_met_by(p)).count();
             if there < demand.replicas as usize {
                 unmet.push(format!("{} replicas at {demand} on {there} nodes", demand.replicas));
+            }
+        }
+        for (wanted, demand) in self.voter_demands() {
+            let there = places.iter().filter(is_allowed).filter(|p| demand.is_met_by(p)).count();
+            if there < wanted {
+                unmet.push(format!("{wanted} voters at {demand} on {there} nodes"));
             }
         }
         if !self.lease_preferences.is_empty()
@@ -230,6 +315,10 @@ impl From<&ResolvedZoneConfig> for ZoneConfig {
             range_bytes_max: Some(terms.range_bytes_max),
             garbage_seconds: terms.garbage_age.map(|age| age.as_secs()),
             voters: terms.voters.map(|voters| voters as u32),
+            voter_constraints: (!terms.voter_constraints.is_empty())
+                .then(|| ConstraintGroups { all: terms.voter_constraints.clone() }),
+            regions: None,
+            home: None,
         }
     }
 }

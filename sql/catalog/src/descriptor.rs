@@ -9,6 +9,7 @@ pub mod family;
 pub mod foreign_key;
 mod index;
 pub mod layout;
+pub mod locality;
 pub mod logins;
 pub mod method;
 mod named;

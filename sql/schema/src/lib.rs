@@ -37,6 +37,7 @@
 
 pub mod codec;
 pub mod keys;
+pub mod regions;
 pub mod share;
 pub mod table_lock;
 pub mod zone;
