@@ -593,6 +593,11 @@ pub trait Protocol: Send + Sync + 'static {
         false
     }
 
+    /// Returns a response's count of the cross-region round trips that its server waited for.
+    fn round_trips(_response: &mut Self::Response) -> Option<&mut u32> {
+        None
+    }
+
     /// Returns true if the router should follow redirects, but fail instead of waiting for a lease.
     fn fails_fast(_request: &Self::Request) -> bool {
         false

@@ -5,6 +5,7 @@
 //! `node`. The disk is behind [`crate::engine::Engine`] and [`crate::log::RaftLog`]. No other
 //! module of this crate or `txn` may use a clock, timer, thread, socket or file directly.
 
+mod metered;
 mod observer;
 mod pacer;
 

@@ -6,6 +6,7 @@
 //! it.
 
 mod distances;
+pub mod trips;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,8 +44,7 @@ impl Known {
 }
 
 fn region_in(locality: &str) -> Option<Arc<str>> {
-    let locality = Locality::known(locality);
-    locality.tiers().iter().find_map(|tier| tier.strip_prefix("region=")).map(Arc::from)
+    Locality::known(locality).region().map(Arc::from)
 }
 
 impl Regions {

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::env::Env;
+use crate::regions::trips::Meter;
 
 /// The rounds of an operation on its callers' inputs `I`, which may fail to produce an `O`.
 pub(crate) struct Rounds<I, O>(Arc<Mutex<Next<I, O>>>);
@@ -20,11 +21,17 @@ struct Next<I, O> {
     inputs: Vec<I>,
     waiters: Vec<oneshot::Sender<Option<O>>>,
     earliest_start: Duration,
+    meter: Meter,
 }
 
 impl<I, O> Default for Rounds<I, O> {
     fn default() -> Self {
-        let next = Next { inputs: Vec::new(), waiters: Vec::new(), earliest_start: Duration::ZERO };
+        let next = Next {
+            inputs: Vec::new(),
+            waiters: Vec::new(),
+            earliest_start: Duration::ZERO,
+            meter: Meter::default(),
+        };
         Rounds(Arc::new(Mutex::new(next)))
     }
 }
@@ -40,11 +47,11 @@ impl<I: Send + 'static, O: Clone + Send + 'static> Rounds<I, O> {
         operation: impl FnOnce(Vec<I>) -> BoxFuture<'static, Option<O>> + Send + 'static,
     ) -> BoxFuture<'static, Option<O>> {
         let (sender, result) = oneshot::channel();
-        let (is_first, start) = {
+        let (is_first, start, meter) = {
             let mut next = self.0.lock().expect("lock poisoned");
             next.inputs.push(input);
             next.waiters.push(sender);
-            (next.waiters.len() == 1, next.earliest_start)
+            (next.waiters.len() == 1, next.earliest_start, next.meter.clone())
         };
         if is_first {
             let (next, clock) = (self.0.clone(), env.clock.clone());
@@ -53,12 +60,16 @@ impl<I: Send + 'static, O: Clone + Send + 'static> Rounds<I, O> {
                 if !wait.is_zero() {
                     clock.sleep(wait).await;
                 }
-                let (inputs, waiters) = {
+                let (inputs, waiters, meter) = {
                     let mut next = next.lock().expect("lock poisoned");
                     next.earliest_start = clock.monotonic() + spacing;
-                    (std::mem::take(&mut next.inputs), std::mem::take(&mut next.waiters))
+                    (
+                        std::mem::take(&mut next.inputs),
+                        std::mem::take(&mut next.waiters),
+                        std::mem::take(&mut next.meter),
+                    )
                 };
-                let output = operation(inputs).await;
+                let output = meter.measure(operation(inputs)).await;
                 for waiter in waiters {
                     // The caller may be gone.
                     let _ = waiter.send(output.clone());
@@ -66,6 +77,9 @@ impl<I: Send + 'static, O: Clone + Send + 'static> Rounds<I, O> {
             };
             env.tasks.spawn("round", Box::pin(round));
         }
-        Box::pin(async move { result.await.ok().flatten() })
+        Box::pin(async move {
+            let _wait = meter.wait();
+            result.await.ok().flatten()
+        })
     }
 }

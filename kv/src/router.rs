@@ -42,6 +42,7 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::members::ReplicaTarget;
 use crate::range::nodes::{MembershipStatus, NodeDescriptor};
+use crate::regions::trips::Trip;
 use crate::rpc::{
     AllocateIds, CommitSample, DirectoryLookup, MoveReplicas, NodesAnswer, NodesRequest,
     RangeError, RangeErrorReason, RangeRequest, RangeStatus, RequestBody, ResponseBody, RpcRequest,
@@ -596,7 +597,12 @@ impl<P: Protocol> Router<P> {
             let mut doubt =
                 EvictionGuard { router: self, range: range.id(), node, answered: false };
             let start = (is_measured && node != env.node_id).then(|| env.clock.monotonic());
-            let attempt = self.attempt_or_relay(node, ways, ask, deadline).await;
+            let trip = env.regions.are_several().then(Trip::begin);
+            let mut attempt = self.attempt_or_relay(node, ways, ask, deadline).await;
+            if let (Some(trip), Attempt::Answer(Answer::Batch(response))) = (trip, &mut attempt) {
+                let at_server = P::round_trips(response).map_or(0, |count| *count);
+                trip.end(u64::from(at_server) + u64::from(env.regions.is_remote(node)));
+            }
             if let Some(start) = start {
                 self.note_distance(node, start, &attempt);
             }

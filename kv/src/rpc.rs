@@ -805,6 +805,9 @@ pub struct HorizonReport {
     /// Likewise replaces `silent_peers`, and includes the recent ones.
     #[prost(uint64, repeated, tag = "692")]
     pub known_runs: Vec<u64>,
+    /// The cross-region round trips that the sender waited for. Requires `Gate::Regions`.
+    #[prost(uint32, tag = "761")]
+    pub round_trips: u32,
 }
 
 /// The nodes whose horizon reports the recipient gathers.

@@ -31,6 +31,7 @@ use crate::mutant::Mutant;
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
+use crate::regions::trips::Meter;
 use crate::router::Router;
 use crate::rpc::{
     Descriptors, HorizonReport, RangeError, RangeErrorReason, RangeRequest, RequestBody,
@@ -123,6 +124,15 @@ impl<P: Protocol> Service<P> {
         })
     }
 
+    /// Returns the result of `work`, and the cross-region round trips to report to the caller.
+    async fn counted<T>(&self, work: BoxFuture<'_, T>) -> (T, u32) {
+        let env = self.router.env();
+        let reports = env.regions.are_several() && env.version.is_active(Gate::Regions);
+        let meter = if reports { Meter::default() } else { Meter::OFF };
+        let result = meter.clone().measure(work).await;
+        (result, u32::try_from(meter.count()).unwrap_or(u32::MAX))
+    }
+
     async fn answer_batch(
         &self,
         from: NodeId,
@@ -134,7 +144,11 @@ impl<P: Protocol> Service<P> {
         if !P::is_for_any(&batch) {
             self.store.asked(range, from);
         }
-        let response = self.batches.execute(range, Arc::new(batch)).await?;
+        let (response, count) = self.counted(self.batches.execute(range, Arc::new(batch))).await;
+        let mut response = response?;
+        if let Some(round_trips) = P::round_trips(&mut response) {
+            *round_trips = count;
+        }
         Ok(ResponseBody::Payload(Bytes::from(response.encode_to_vec())))
     }
 
@@ -233,12 +247,19 @@ impl<P: Protocol> Service<P> {
             }
             Some(RequestBody::FindHorizon(())) => {
                 self.check_readable(Gate::LargeClusters)?;
-                let latest = self.router.find_horizon().await.map_or(0, Timestamp::raw);
-                Ok(ResponseBody::Horizon(HorizonReport { latest, ..HorizonReport::default() }))
+                let (latest, round_trips) = self.counted(self.router.find_horizon()).await;
+                let latest = latest.map_or(0, Timestamp::raw);
+                Ok(ResponseBody::Horizon(HorizonReport {
+                    latest,
+                    round_trips,
+                    ..Default::default()
+                }))
             }
             Some(RequestBody::GatherHorizon(branch)) => {
                 self.check_readable(Gate::LargeClusters)?;
-                let report = Box::pin(self.store.gather_horizon(&branch.nodes)).await;
+                let gather = Box::pin(self.store.gather_horizon(&branch.nodes));
+                let (report, round_trips) = self.counted(gather).await;
+                let report = report.map(|report| HorizonReport { round_trips, ..report });
                 let report = report.map(ResponseBody::Horizon);
                 report.ok_or_else(|| unknown("the node cannot bound its writes yet"))
             }

@@ -15,6 +15,7 @@ use kv::log::RaftLog;
 use kv::placement::{Policy, ResolvedZoneConfig};
 use kv::range::bootstrap::{META_RANGE, initial_ranges};
 use kv::range::descriptor::RangeDescriptor;
+use kv::range::nodes::Nodes;
 use kv::report::Reports;
 use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle, Tuner};
@@ -168,6 +169,8 @@ impl Node {
             garbage_age: Some(config.garbage.age),
             ..ResolvedZoneConfig::default()
         };
+        env.regions.learn(env.node_id, &config.own.locality, &Nodes::default());
+        let env = env.metered();
         let store = Store::open(env.clone(), config.store, engine, log)?;
         let handle = store.handle();
         env.regions.learn(env.node_id, &config.own.locality, &handle.nodes());

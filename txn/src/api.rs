@@ -74,6 +74,10 @@ impl Protocol for BatchProtocol {
         request.of_past
     }
 
+    fn round_trips(response: &mut BatchResponse) -> Option<&mut u32> {
+        Some(&mut response.round_trips)
+    }
+
     /// See R4 of `coordinator::row_call`.
     fn fails_fast(request: &BatchRequest) -> bool {
         matches!(&request.requests[..], [Request { kind: Some(RequestKind::ModifyRow(_)) }])

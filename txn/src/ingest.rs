@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::{Run, RunBuilder};
+use kv::regions::trips::Background;
 use kv::version::Gate;
 use tokio::sync::oneshot;
 
@@ -223,6 +224,7 @@ impl Ingester {
             let (sender, source) = (self.sender.clone(), self.source.clone());
             let work =
                 delivery::deliver(sender, run, env.clock.now(), self.fence, existing, source);
+            let work = Background::Writes.meter().measure(Box::pin(work));
             self.in_flight.push_back(spawn_owned(env, "ingest", work));
             // Remove the run only once its task exists, so that a cancelled call loses none.
             self.full.pop_front();
@@ -265,6 +267,7 @@ impl Ingester {
 
     /// Waits until at most `runs` are in flight.
     async fn wait(&mut self, runs: usize) -> Result<Ingested, IngestError> {
+        let _trips = Background::Writes.wait();
         while self.in_flight.len() > runs
             && let Ok(totals) = &mut self.totals
         {

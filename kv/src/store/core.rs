@@ -623,7 +623,7 @@ impl Core {
                 self.quiesce_leader(range);
             }
         }
-        if self.ticks.is_multiple_of(closed_ts::CLOSED_TS_TICKS) {
+        if self.ticks.is_multiple_of(closed_ts::interval(&self.env)) {
             self.close_idle_ranges(now);
         }
         self.resume_snapshots();

@@ -1,6 +1,7 @@
 //! The store handle: admission and proposals for the transaction server, and node administration.
 
 mod joint;
+mod quorum;
 
 use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
@@ -611,6 +612,7 @@ impl StoreHandle {
         let (waiter, mut result) = Waiter::new(callbacks);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
         place.send(Input::Propose(Box::new(proposal)));
+        let _round = self.remote_round(range);
         let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
         let mut early = None;
         // Background work waits briefly to share the turn and the sync of another proposal. The

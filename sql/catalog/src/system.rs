@@ -23,7 +23,7 @@ type Tables = BTreeMap<(&'static str, &'static str), Arc<TableDescriptor>>;
 /// All system relations of PostgreSQL 15, because clients also query those that are empty here.
 /// Each line has an OID, a name and `name type` columns, with `!` marking NOT NULL. Standard
 /// domains appear as their base types, statistics types as `bytea` or `text`, and `anyarray` as `text[]`. An
-/// assigned OID must not change.
+/// assigned OID must not change. `?` marks an unlisted column ([`is_unlisted_column`]).
 const RELATIONS: &str = include_str!("system/relations.txt");
 
 /// The relations that PostgreSQL 18 has added or changed, in the format of [`RELATIONS`].
@@ -125,11 +125,19 @@ fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescrip
     let columns = columns.split(',').zip(1..).map(|(text, number)| {
         let (name, ty) = text.split_once(' ').expect("a column has a type");
         let column =
-            ColumnDescriptor::new(ColumnId(number), name, type_of(ty.trim_end_matches('!')));
-        ColumnDescriptor { not_null: ty.ends_with('!'), ..column }
+            ColumnDescriptor::new(ColumnId(number), name, type_of(ty.trim_end_matches(['!', '?'])));
+        ColumnDescriptor { not_null: ty.ends_with('!'), hidden: ty.ends_with('?'), ..column }
     });
     TableDescriptor::new(TableId(oid), schema, name, RelationKind::Virtual)
         .with_columns(columns.collect())
+}
+
+/// Returns true for a hidden column of a system table. A query can name it, but `*` and the catalog
+/// omit it, so that the table keeps the shape that it had in earlier releases.
+pub fn is_unlisted_column((table, column): (TableId, ColumnId)) -> bool {
+    let versions = [PostgresVersion::V15, PostgresVersion::V18].into_iter();
+    let mut tables = versions.filter_map(|version| version.table_by_id(table));
+    tables.any(|table| table.columns.iter().any(|own| own.hidden && own.id == column))
 }
 
 fn type_of(name: &str) -> SqlType {

@@ -10,6 +10,8 @@ use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_parse::{IsolationLevel, Parsed, Statement};
 use sql_plan::Plan;
 use sql_values::error::{RetryReason, SqlError, SqlState};
+use txn::trips::Meter;
+use txn::version::Gate;
 
 use crate::counters::Counter;
 use crate::lock;
@@ -60,6 +62,11 @@ pub struct Recorder {
     last_duration: Option<Duration>,
     /// The session's default isolation level is READ COMMITTED.
     is_read_committed: bool,
+    meter: Meter,
+    /// The meter's count at the end of the last statement.
+    counted: u64,
+    /// The entry of a pipeline's last statement, which counts the round trips of its commit.
+    last_entry: Weak<Entry>,
 }
 
 impl Recorder {
@@ -83,6 +90,9 @@ impl Recorder {
             failure: None,
             last_duration: None,
             is_read_committed: false,
+            meter: Meter::default(),
+            counted: 0,
+            last_entry: Weak::new(),
         }
     }
 
@@ -103,6 +113,31 @@ impl Recorder {
     pub fn set_isolation(&mut self, default: IsolationLevel) {
         self.is_read_committed =
             !matches!(default, IsolationLevel::Serializable | IsolationLevel::RepeatableRead);
+    }
+
+    fn counts_round_trips(&self) -> bool {
+        self.pid != 0 && self.monitor.env.regions.are_several()
+    }
+
+    /// Returns the meter under which the session's requests must run.
+    pub fn meter(&self) -> Meter {
+        if self.counts_round_trips() { self.meter.clone() } else { Meter::OFF }
+    }
+
+    /// The running statement's cross-region round trips, if the cluster has several regions.
+    pub fn round_trips(&self) -> Option<u64> {
+        self.counts_round_trips().then(|| self.meter.count() - self.counted)
+    }
+
+    /// Adds the round trips since the last call to `last_entry`.
+    fn count_round_trips(&mut self) {
+        let before = std::mem::replace(&mut self.counted, self.meter.count());
+        // Other nodes receive the entry's count, so it stays zero until they know the field.
+        if let Some(entry) = self.last_entry.upgrade()
+            && self.monitor.env.version.is_active(Gate::Regions)
+        {
+            entry.count_round_trips(self.counted - before);
+        }
     }
 
     /// True between the start and the end of a statement.
@@ -255,6 +290,10 @@ impl Recorder {
     /// ended, if any.
     pub fn set_idle(&mut self) -> Option<Duration> {
         self.count_failure();
+        if self.counts_round_trips() {
+            self.count_round_trips();
+            self.last_entry = Weak::new();
+        }
         self.last_duration.take()
     }
 
@@ -266,6 +305,11 @@ impl Recorder {
         self.last_duration = Some(duration);
         if let (Some(entry), None) = (&running.entry, error) {
             entry.record(micros, running.rows, running.resumes);
+        }
+        if self.counts_round_trips() {
+            let entry = running.entry.as_ref().filter(|_| error.is_none());
+            self.last_entry = entry.map(Arc::downgrade).unwrap_or_default();
+            self.count_round_trips();
         }
         let is_slow = running.log_after.is_some_and(|limit| duration >= limit);
         if is_slow {

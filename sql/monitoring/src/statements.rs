@@ -67,6 +67,9 @@ pub struct StatementInfo {
     /// The sum of the squared durations.
     #[prost(double, tag = "14")]
     pub squared_micros: f64,
+    /// Cross-region round trips. Requires `Gate::Regions`.
+    #[prost(uint64, tag = "15")]
+    pub round_trips: u64,
 }
 
 type Key = (u32, u32, i64);
@@ -80,6 +83,7 @@ impl StatementInfo {
         self.calls += other.calls;
         self.rows += other.rows;
         self.retries += other.retries;
+        self.round_trips += other.round_trips;
         self.total_micros += other.total_micros;
         self.min_micros = self.min_micros.min(other.min_micros);
         self.max_micros = self.max_micros.max(other.max_micros);
@@ -109,6 +113,7 @@ pub(crate) struct Entry {
     calls: AtomicU64,
     rows: AtomicU64,
     retries: AtomicU64,
+    round_trips: AtomicU64,
     total: AtomicU64,
     min: AtomicU64,
     max: AtomicU64,
@@ -148,6 +153,10 @@ impl Entry {
         self.retries.fetch_add(1, Relaxed);
     }
 
+    pub(crate) fn count_round_trips(&self, count: u64) {
+        self.round_trips.fetch_add(count, Relaxed);
+    }
+
     pub(crate) fn sample_plan(&self, plan: &Plan, now: Duration) {
         if now.as_secs() >= self.plan_due.load(Relaxed) {
             self.plan_due.store(now.as_secs() + PLAN_SECONDS, Relaxed);
@@ -160,6 +169,7 @@ impl Entry {
             calls: self.calls.load(Relaxed),
             rows: self.rows.load(Relaxed),
             retries: self.retries.load(Relaxed),
+            round_trips: self.round_trips.load(Relaxed),
             total_micros: self.total.load(Relaxed),
             min_micros: self.min.load(Relaxed),
             max_micros: self.max.load(Relaxed),

@@ -54,6 +54,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::trips::Meter;
 use txn::{Env, Timestamp};
 
 use crate::absent_overloads::AbsentOverloads;
@@ -158,6 +159,8 @@ pub struct Leases {
     withdrawals: Arc<AtomicU64>,
     /// Signals that a table is no longer `busy`.
     settled: Notify,
+    /// Measures the acquisitions that run in the background.
+    acquisitions: Meter,
     /// Cache of decoded descriptors.
     pub(crate) decoded: DescriptorCache,
     statistics: Arc<Statistics>,
@@ -186,6 +189,7 @@ impl Leases {
             withdrawals: state.held.withdrawals.clone(),
             state: Mutex::new(state),
             settled,
+            acquisitions: Meter::default(),
             decoded,
             statistics,
             absent_overloads,
@@ -369,6 +373,7 @@ impl Leases {
                 settled.await;
             }
         };
+        let _trips = self.acquisitions.wait();
         // After a timeout the caller finds no lease and does without (L5).
         let _ = self.env().clock.timeout(ACQUIRE, wait).await;
     }
@@ -411,7 +416,8 @@ impl Leases {
                     return;
                 }
             }
-            leases.take_or_renew(table, request).await;
+            let take = Box::pin(leases.take_or_renew(table, request));
+            leases.acquisitions.clone().measure(take).await;
             leases.state().busy.remove(&table.id);
             leases.settled.notify_waiters();
         };

@@ -12,6 +12,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::Block;
 use tokio::sync::OwnedMutexGuard;
+use txn::trips::{Meter, Wait};
 
 /// The queues of the sequences with calls in progress.
 #[derive(Default)]
@@ -20,6 +21,8 @@ pub struct SequenceQueues(Mutex<BTreeMap<(DatabaseId, TableId), Weak<Queue>>>);
 #[derive(Default)]
 struct Queue {
     calls: Mutex<Calls>,
+    /// The round trips of the heads, for which the calls behind them wait too.
+    meter: Meter,
     /// The latest reservation. Its lock is granted in order of arrival.
     shared: Arc<tokio::sync::Mutex<Option<Shared>>>,
 }
@@ -70,14 +73,17 @@ impl SequenceQueues {
     /// Waits until the caller is at the head of the sequence's queue.
     pub async fn wait(&self, database: DatabaseId, id: TableId) -> Head {
         let ticket = self.ticket((database, id));
+        let wait = ticket.queue.meter.wait();
         let shared = ticket.queue.shared.clone().lock_owned().await;
+        drop(wait);
         let calls = *lock(&ticket.queue.calls);
-        Head { ticket, shared, calls }
+        Head { _lead: ticket.queue.meter.lead(), ticket, shared, calls }
     }
 }
 
 /// The head of a queue. Dropping it admits the next call.
 pub struct Head {
+    _lead: Wait,
     /// Dropped before `shared`, so that the next head does not count this call.
     ticket: Ticket,
     shared: OwnedMutexGuard<Option<Shared>>,

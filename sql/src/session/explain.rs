@@ -52,7 +52,7 @@ pub(super) async fn run(
         listing::capture(session, &plan);
     }
     let arguments = call.as_ref().map(|(_, arguments)| arguments);
-    let rows = explain(
+    let explained = explain(
         &mut session.statement_context()?,
         &plan,
         params,
@@ -61,6 +61,12 @@ pub(super) async fn run(
         planning_time,
     )
     .await?;
+    if options.analyze && mode.last && session.recorder.round_trips().is_some() {
+        // The implicit commit is often a write's only round trip, so it precedes the count.
+        session.apply_call_effects(sink)?;
+        session.finish_implicit(sink).await?;
+    }
+    let rows = explained.rows(&plan, options, session.recorder.round_trips());
     sink.columns(&[sql_statement::explain::column(options)])?;
     rows.into_iter().try_for_each(|row| sink.row(&[row]))
 }

@@ -41,6 +41,7 @@ mod faults;
 mod job;
 mod nested_ddl;
 mod notify;
+mod payer;
 mod portal;
 mod procedure;
 mod replication;
@@ -74,7 +75,7 @@ use sql_system::settings::Settings;
 use sql_values::accounts::Payer;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
-use sql_values::loaded::{Holder, Scope};
+use sql_values::loaded::Holder;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
@@ -385,10 +386,11 @@ impl Session {
         format.with_style(present.style)
     }
 
-    /// Returns the account and owner of the type definitions that the session loads. Every entry
-    /// point that can bind or run a statement must charge it.
-    fn payer(&self) -> Scope {
-        self.types.scope(payer_of(self.client.login.role()))
+    /// Returns the session's accounts. Every entry point that can bind or run a statement must
+    /// charge them.
+    fn payer(&self) -> payer::SessionPayer {
+        let types = self.types.scope(payer_of(self.client.login.role()));
+        payer::SessionPayer { types, round_trips: self.recorder.meter() }
     }
 
     /// Gives up the types of earlier transactions. Call it only between the client's requests.

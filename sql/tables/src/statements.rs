@@ -28,6 +28,7 @@ pub(super) fn rows(tables: &SystemTables<'_>, cluster: &Snapshot, rows: &mut Bui
             ("rows", Datum::Int8(statement.rows as i64)),
             ("retries", Datum::Int8(statement.retries as i64)),
             ("sample_plan", if has_plan { text(statement.plan.as_str()) } else { Datum::Null }),
+            ("cross_region_round_trips", Datum::Int8(statement.round_trips as i64)),
         ];
         rows.add(&[&values[..], &zeros].concat());
     }

@@ -214,3 +214,32 @@ async fn a_printed_view_keeps_the_built_in_reset_function() {
     let printed = rows(&mut admin, "SELECT pg_get_viewdef('v')").await.concat();
     assert!(printed.contains("pg_catalog.pg_stat_statements_reset()"), "{printed}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn round_trips_are_shown_only_to_queries_that_name_them() {
+    let (engine, mut admin) = setup().await;
+    let mut client = session(&engine).with_connection_id(1);
+    let plan = rows(&mut client, "EXPLAIN ANALYZE TABLE t").await;
+    assert!(!plan.concat().contains("Region"), "{plan:?}");
+    let column = "cross_region_round_trips";
+    for version in [15, 18] {
+        ok(&mut admin, &format!("SET postgres_version = {version}")).await;
+        for from in [
+            "pg_stat_statements s",
+            "pg_stat_statements(true) s",
+            "((SELECT 1) one CROSS JOIN pg_stat_statements) s",
+        ] {
+            let query = format!("SELECT calls, {column}, s.{column} + 2 AS more FROM {from}");
+            assert_eq!(rows(&mut admin, &query).await, ["1,0,2"], "{query}");
+            let plan = rows(&mut admin, &format!("EXPLAIN VERBOSE {query}")).await;
+            assert!(plan.concat().contains(column), "{plan:?}");
+            ok(&mut admin, &format!("CREATE VIEW v AS {query}")).await;
+            let dumped = rows(&mut admin, "SELECT pg_get_viewdef('v')").await.concat();
+            ok(&mut admin, &format!("CREATE VIEW w AS {dumped}")).await;
+            assert_eq!(rows(&mut admin, "TABLE v UNION TABLE w").await, ["1,0,2"], "{dumped}");
+            ok(&mut admin, "DROP VIEW v, w").await;
+            let through_star = format!("SELECT {column} FROM (SELECT * FROM {from}) every");
+            assert_eq!(state(&mut admin, &through_star).await, "42703");
+        }
+    }
+}

@@ -35,6 +35,9 @@ pub struct BatchResponse {
     /// [`HandOff`](super::HandOff).
     #[prost(bool, tag = "422")]
     pub has_waiters: bool,
+    /// The cross-region round trips that the server waited for. Requires `Gate::Regions`.
+    #[prost(uint32, tag = "761")]
+    pub round_trips: u32,
 }
 
 /// The answer to one request.

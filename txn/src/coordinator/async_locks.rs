@@ -39,6 +39,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
+use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
 use super::Txn;
@@ -331,7 +332,8 @@ impl Txn {
             number: state.tasks_started,
         };
         drop(state);
-        self.sender.env.tasks.spawn("replicate-locks", Box::pin(replicator.run()));
+        let task = Background::Locks.task(Box::pin(replicator.run()));
+        self.sender.env.tasks.spawn("replicate-locks", task);
     }
 
     /// Takes locks again at `ts`, without replicating them.
@@ -413,6 +415,7 @@ impl Txn {
     pub(super) async fn finish_lock_replication(&mut self) {
         // A lock that was replicated after the commit had released it would stay behind.
         while let Some(round) = self.locks.asynchronous.take_round_or_stop() {
+            let _wait = Background::Locks.wait();
             // The channel only ever closes.
             let _ = round.await;
         }

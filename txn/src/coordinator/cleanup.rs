@@ -20,6 +20,7 @@ use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
+use kv::regions::trips::Background;
 use kv::version::Gate;
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,7 +95,7 @@ impl Unresolved {
             // The receiver has usually been dropped.
             let _ = done.send(());
         };
-        sender.env.tasks.spawn("txn-cleanup", Box::pin(clean));
+        sender.env.tasks.spawn("txn-cleanup", Background::Cleanup.task(Box::pin(clean)));
         cleaned
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Clock;
+use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
 use super::async_locks::AsyncLocks;
@@ -105,6 +106,7 @@ impl HeldLocks {
     /// Waits up to [`RELEASE`] for the last release.
     pub(super) async fn released(&mut self, clock: &Clock) {
         if let Some(released) = &mut self.releasing {
+            let _wait = Background::Cleanup.wait();
             // A timeout or node shutdown needs no handling.
             let _ = clock.timeout(RELEASE, released).await;
         }
@@ -139,7 +141,7 @@ pub(super) fn release(
         // The receiver may have been dropped.
         let _ = done.send(());
     };
-    sender.env.tasks.spawn("release-locks", Box::pin(release));
+    sender.env.tasks.spawn("release-locks", Background::Cleanup.task(Box::pin(release)));
     released
 }
 

@@ -31,6 +31,7 @@ use bytes::Bytes;
 use futures::future::{Either, select};
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
+use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
 use super::Txn;
@@ -119,7 +120,7 @@ impl Txn {
             // The transaction may have ended just now.
             let _ = report_sender.send(report);
         };
-        self.sender.env.tasks.spawn("pipelined-writes", Box::pin(fly));
+        self.sender.env.tasks.spawn("pipelined-writes", Background::Writes.task(Box::pin(fly)));
         self.flight = Some(InFlightWrites { puts, report: Some(report), is_insert });
     }
 
@@ -153,7 +154,10 @@ impl Txn {
         }
         let Some(flight) = &mut self.flight else { return Ok(()) };
         let report = match &mut flight.report {
-            Some(report) => report.await.ok(),
+            Some(report) => {
+                let _wait = Background::Writes.wait();
+                report.await.ok()
+            }
             None => None,
         };
         flight.report = None;

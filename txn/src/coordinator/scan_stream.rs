@@ -18,6 +18,7 @@ use bytes::Bytes;
 use kv::api::SendError;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
+use kv::regions::trips::Background;
 use kv::version::Gate;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
@@ -259,6 +260,7 @@ impl Reading {
             requester.scan.span.start = end;
         }
         let replies = &mut self.ranges.front_mut()?.replies;
+        let _wait = Background::Scans.wait();
         match replies.try_recv() {
             // The range may have recovered since this failure.
             Ok((Err(_), _)) => None,
@@ -288,6 +290,7 @@ impl RangeTask {
                 }
             }
         };
+        let work = Background::Scans.task(Box::pin(work));
         RangeTask { end, replies, _cancel_on_drop: spawn_owned(&env, "scan-range", work) }
     }
 }

@@ -534,6 +534,7 @@ impl ServerState {
             locked,
             may_defer: false,
             has_waiters: false,
+            round_trips: 0,
         })
     }
 

@@ -8,8 +8,14 @@ use crate::range::lease::Holder;
 use crate::range::tracker::Tracker;
 use crate::store::shared::{Changes, LogPosition};
 
-/// Ticks between closed timestamp updates.
-pub(super) const CLOSED_TS_TICKS: u64 = 5;
+/// Returns the ticks between closed timestamp updates.
+///
+/// A range that is written now and then closes nothing for up to two intervals. Between regions,
+/// its next write then takes hundreds of milliseconds to apply on a follower. Both must fit into the
+/// 1.2 s by which a follower read is older than the closed timestamp's target.
+pub(super) fn interval(env: &Env) -> u64 {
+    if env.regions.are_several() { 3 } else { 5 }
+}
 
 impl Replica {
     /// Returns the position that a replica must reach to use a timestamp closed now, given the

@@ -55,6 +55,7 @@ impl StoreHandle {
             proposals.push(Proposal { range, command, span, waiter, slot, queued });
             results.push((write, result));
         }
+        let _round = proposals.iter().find_map(|proposal| self.remote_round(proposal.range));
         place.send(Input::ProposeJointly(proposals));
         let proposers = self.proposers.clone();
         if Arc::strong_count(&proposers) > CROWD + 1 {

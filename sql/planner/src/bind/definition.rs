@@ -481,6 +481,9 @@ impl Origin {
     pub(crate) fn record_column(&mut self, source: Option<(TableId, ColumnId)>) {
         if let Some(recorder) = self.recorder() {
             recorder.result.columns.extend(source);
+            // An earlier release does not have the column.
+            recorder.result.has_newer_writes |=
+                source.is_some_and(sql_catalog::system::is_unlisted_column);
         }
     }
 

@@ -240,7 +240,7 @@ impl Binder<'_> {
                         }
                     }
                     source.scope.items = vec![Item::derived(String::new())];
-                    for entry in &mut entries {
+                    for entry in entries.iter_mut().chain(&mut source.scope.shadow_columns) {
                         entry.table = Some(0);
                         entry.qualified = false;
                     }

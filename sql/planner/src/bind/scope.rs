@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::layout::{CARRIER_SIGN, XMIN};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::system::is_unlisted_column;
 use sql_plan::{Expr, MORE_SLOTS};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -81,8 +82,8 @@ pub(crate) struct Scope {
 pub(crate) type Column = (String, SqlType, Option<(TableId, ColumnId)>, bool);
 
 impl Scope {
-    /// Adds a table whose columns take the next slots. Of hidden columns, only shadow columns can
-    /// be named.
+    /// Adds a table whose columns take the next slots. Of hidden columns, only shadow columns and
+    /// unlisted system columns can be named.
     pub(crate) fn add(&mut self, item: Item, columns: impl IntoIterator<Item = Column>) {
         let table = self.items.len();
         self.items.push(item);
@@ -95,7 +96,8 @@ impl Scope {
             if !hidden {
                 self.star.push(self.entries.len());
                 self.entries.push(entry);
-            } else if entry.name.starts_with(CARRIER_SIGN) {
+            } else if entry.name.starts_with(CARRIER_SIGN) || source.is_some_and(is_unlisted_column)
+            {
                 self.shadow_columns.push(entry);
             }
         }

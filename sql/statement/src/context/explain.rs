@@ -7,6 +7,7 @@ use sql_exec::Execution;
 use sql_exec::profile::Profile;
 use sql_parse::{ExplainFormat, ExplainOptions, ExplainSerialize};
 use sql_plan::Plan;
+use sql_planner::Estimates;
 use sql_rows::Row;
 use sql_system::settings::Settings;
 use sql_values::error::SqlResult;
@@ -16,7 +17,27 @@ use super::prepared::CallArguments;
 use super::{RunMode, StatementContext};
 use crate::explain::{Serialization, Summary};
 
-/// Returns the value of each result row. With ANALYZE, runs the plan and discards its rows.
+/// What EXPLAIN has found out about a plan. The legacy layout needs only the plan.
+pub struct Explained(Option<(Estimates, Profile, Summary)>);
+
+impl Explained {
+    /// Returns the value of each result row. ANALYZE shows the cross-region `round_trips`.
+    pub fn rows(
+        self,
+        plan: &Plan,
+        options: &ExplainOptions,
+        round_trips: Option<u64>,
+    ) -> Vec<Datum> {
+        let Some((estimates, profile, mut summary)) = self.0 else {
+            let lines = sql_plan::explain::explain(plan, sql_functions::registry());
+            return lines.into_iter().map(Datum::text).collect();
+        };
+        summary.round_trips = round_trips.filter(|_| options.analyze);
+        crate::explain::render(plan, &estimates, &profile, &summary, options)
+    }
+}
+
+/// Examines a plan. With ANALYZE, runs the plan and discards its rows.
 /// `arguments` are those of EXPLAIN EXECUTE, whose writes the plan does not see.
 #[txn::boxed]
 pub async fn explain(
@@ -26,33 +47,30 @@ pub async fn explain(
     arguments: Option<&CallArguments>,
     options: &ExplainOptions,
     planning_time: Duration,
-) -> SqlResult<Vec<Datum>> {
+) -> SqlResult<Explained> {
     let Some(arguments) = arguments else {
-        return rows_of(cx, plan, params, options, planning_time).await;
+        return examine(cx, plan, params, options, planning_time).await;
     };
-    let rows =
-        rows_of(&mut arguments.hiding_writes(cx), plan, params, options, planning_time).await;
+    let explained =
+        examine(&mut arguments.hiding_writes(cx), plan, params, options, planning_time).await;
     arguments.end(cx);
-    rows
+    explained
 }
 
-async fn rows_of(
+async fn examine(
     cx: &mut StatementContext<'_>,
     plan: &Plan,
     params: &[Datum],
     options: &ExplainOptions,
     planning_time: Duration,
-) -> SqlResult<Vec<Datum>> {
+) -> SqlResult<Explained> {
     cx.check_needs(plan).await?;
     let functions = sql_functions::registry();
     let prefers_legacy = cx.session.settings.get("explain_format").as_deref() == Some("legacy");
     if options.format == ExplainFormat::Legacy
         || options.format == ExplainFormat::Text && prefers_legacy && !options.analyze
     {
-        return Ok(sql_plan::explain::explain(plan, functions)
-            .into_iter()
-            .map(Datum::text)
-            .collect());
+        return Ok(Explained(None));
     }
     let estimates = sql_planner::estimates(plan, &cx.view(&BTreeSet::new()), functions);
     let env = &cx.session.engine.env;
@@ -69,7 +87,7 @@ async fn rows_of(
         let took = env.clock.monotonic().saturating_sub(started);
         summary.execution_time = options.summary.then_some(took);
     }
-    Ok(crate::explain::render(plan, &estimates, &profile, &summary, options))
+    Ok(Explained(Some((estimates, profile, summary))))
 }
 
 /// Runs the plan, and measures the conversion of its rows if SERIALIZE asks for that.

@@ -456,11 +456,12 @@ async fn run_explain(
         return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
     };
     let clock = &cx.session.engine.env.clock;
-    let started = clock.monotonic();
+    let (started, trip) = (clock.monotonic(), txn::trips::Trip::begin());
     let plan = cx.plan(query, text, types).await?;
     let planning_time = clock.monotonic().saturating_sub(started);
     let arguments = called.as_ref().map(|(_, arguments)| arguments);
-    let values = explain::explain(cx, &plan, params, arguments, options, planning_time).await?;
+    let explained = explain::explain(cx, &plan, params, arguments, options, planning_time).await?;
+    let values = explained.rows(&plan, options, trip.so_far());
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
     let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
     rows.iter().try_for_each(|row| held.grow_row(row))?;

@@ -105,6 +105,9 @@ impl Writer {
             self.plain("Memory Allocated", bytes.div_ceil(1_024));
             self.close('}');
         }
+        if let Some(count) = summary.round_trips {
+            self.plain("Cross-Region Round Trips", count);
+        }
         if let Some(time) = summary.planning_time {
             self.plain("Planning Time", format_args!("{:.3}", milliseconds(time)));
         }

@@ -33,6 +33,7 @@ pub(crate) struct Summary {
     pub(crate) planning_time: Option<Duration>,
     pub(crate) serialization: Option<Serialization>,
     pub(crate) execution_time: Option<Duration>,
+    pub(crate) round_trips: Option<u64>,
 }
 
 /// The cost of converting a result to the protocol's format.

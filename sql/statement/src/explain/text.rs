@@ -20,6 +20,7 @@ pub(super) fn lines(root: &Step, summary: &Summary, options: &ExplainOptions) ->
             format!("  Memory: used={size}kB  allocated={size}kB"),
         ]);
     }
+    lines.extend(summary.round_trips.map(|count| format!("Cross-Region Round Trips: {count}")));
     lines.extend(
         summary.planning_time.map(|time| format!("Planning Time: {:.3} ms", milliseconds(time))),
     );

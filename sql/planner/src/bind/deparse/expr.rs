@@ -69,7 +69,7 @@ impl Printer<'_, '_> {
                     Some(item)
                 }
             };
-            let mut entries = scope.entries.iter();
+            let mut entries = scope.named();
             let found = entries.find(|entry| {
                 entry.name == *column
                     && match wanted {

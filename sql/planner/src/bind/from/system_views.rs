@@ -55,8 +55,10 @@ impl Binder<'_> {
             self.origin.record_newer_write();
         }
         let mut scope = Scope::default();
-        let columns =
-            view.columns.iter().map(|it| (it.name.clone(), it.ty, None, it.name == omitted));
+        let columns = view.columns.iter().map(|it| {
+            let source = it.hidden.then_some((view.id, it.id));
+            (it.name.clone(), it.ty, source, it.hidden || it.name == omitted)
+        });
         scope.add(Item::derived(callee.name.clone()), columns);
         if args.is_empty() {
             return Ok(Some(Source { node: scan(&view, None), scope, lateral: false }));
