@@ -98,6 +98,20 @@ impl FaultPlan {
         Self::deal(rng, nodes, limits, || fresh_deck(rng, &kinds))
     }
 
+    /// Like [`FaultPlan::generate`], and also loses and isolates regions. Each third of `nodes` is a
+    /// region.
+    pub fn generate_in_regions(rng: &SeedRng, nodes: &[NodeId], limits: &Limits) -> Self {
+        let kinds = possible_kinds(nodes.len());
+        Self::deal(rng, nodes, limits, || {
+            let mut deck = fresh_deck(rng, &kinds);
+            // A plan ends before its deck does, so these go near the top.
+            for kind in [FaultKind::LoseRegion, FaultKind::IsolateRegion] {
+                deck.insert(rng.between(0, 3) as usize, kind);
+            }
+            deck
+        })
+    }
+
     /// Generates a plan of those `kinds` that the cluster size allows. The minimums of N4 do not
     /// apply.
     pub fn generate_of(
@@ -217,7 +231,11 @@ fn lasting(rng: &SeedRng, kind: FaultKind) -> Duration {
         FaultKind::CrashAll | FaultKind::DiskShort => Duration::from_secs(3),
         FaultKind::ClockBeyond => OUT_OF_TIME,
         FaultKind::RestoreStore => Duration::from_secs(4),
-        FaultKind::Isolate | FaultKind::Partition | FaultKind::Pause | FaultKind::BlackHole
+        FaultKind::Isolate
+        | FaultKind::Partition
+        | FaultKind::Pause
+        | FaultKind::BlackHole
+        | FaultKind::IsolateRegion
             if rng.percent(AGES_PERCENT) =>
         {
             return rng.duration_between(AGES[0], AGES[1]);
@@ -274,6 +292,10 @@ fn draw(
         if rng.percent(50) { size } else { -size }
     };
     let bound_us = limits.clock_bound_us() as u64;
+    let region = || {
+        let mut regions = nodes.chunks(nodes.len().div_ceil(3));
+        regions.find(|region| region.contains(&node)).unwrap_or_default().to_vec()
+    };
     match kind {
         FaultKind::Crash => Fault::Crash(node),
         FaultKind::CrashAll => Fault::CrashAll,
@@ -318,6 +340,8 @@ fn draw(
         FaultKind::Drain => Fault::Drain(node),
         FaultKind::MoveLeases => Fault::MoveLeases,
         FaultKind::MoveReplicas => Fault::MoveReplicas,
+        FaultKind::LoseRegion => Fault::LoseRegion(region()),
+        FaultKind::IsolateRegion => Fault::IsolateRegion(region()),
     }
 }
 

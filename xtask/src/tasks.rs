@@ -76,6 +76,7 @@ const LONG_TESTS: &[Task] = &[
     task("sim-recovery", "50 seeds of recovery from a lost majority", &[harness!("sim --recovery --seeds 50")]),
     task("sim-backup", "50 seeds of backups, restores and database copies", &[harness!("sim --backup --seeds 50")]),
     task("sim-replication", "50 seeds of a replication slot's stream", &[harness!("sim --replication --seeds 50")]),
+    task("sim-regions", "50 seeds of a database that survives a region", &[harness!("sim --regions --seeds 50")]),
     task("backup-s3", "Back up a bank to a local S3 server, kill a node and restore (needs rclone)", &[
         "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
     ]),

@@ -90,6 +90,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of logical replication.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "hot_rows", "no_observer", "grow", "strict", "isolation", "histories"])]
     replication: bool,
+    /// Run only the scenario of nine nodes in three regions.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "hot_rows", "replication", "no_observer", "grow", "strict", "isolation", "histories"])]
+    regions: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -110,6 +113,7 @@ impl Sim {
             _ if self.single_node => Parts::SingleNode,
             _ if self.hot_rows => Parts::HotRows,
             _ if self.replication => Parts::Replication,
+            _ if self.regions => Parts::Regions,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,

@@ -59,10 +59,14 @@ pub enum FaultKind {
     MoveLeases,
     /// See [`Fault::MoveReplicas`].
     MoveReplicas,
+    /// See [`Fault::LoseRegion`].
+    LoseRegion,
+    /// See [`Fault::IsolateRegion`].
+    IsolateRegion,
 }
 
 impl FaultKind {
-    /// Every kind.
+    /// Every kind that needs no regions.
     pub const ALL: [FaultKind; 25] = [
         FaultKind::Crash,
         FaultKind::CrashAll,
@@ -124,6 +128,8 @@ impl FaultKind {
             FaultKind::Drain => "drain",
             FaultKind::MoveLeases => "move-leases",
             FaultKind::MoveReplicas => "move-replicas",
+            FaultKind::LoseRegion => "lose-region",
+            FaultKind::IsolateRegion => "isolate-region",
         }
     }
 }
@@ -228,6 +234,10 @@ pub enum Fault {
     /// Moves replicas randomly among all nodes, including spares, one range at a time. Healed by
     /// moving them back.
     MoveReplicas,
+    /// All nodes of a region lose power at the same moment. Healed by restarting them.
+    LoseRegion(Vec<NodeId>),
+    /// Silently drops all messages between a region's nodes and the others.
+    IsolateRegion(Vec<NodeId>),
 }
 
 impl Fault {
@@ -259,6 +269,8 @@ impl Fault {
             Fault::Drain(_) => FaultKind::Drain,
             Fault::MoveLeases => FaultKind::MoveLeases,
             Fault::MoveReplicas => FaultKind::MoveReplicas,
+            Fault::LoseRegion(_) => FaultKind::LoseRegion,
+            Fault::IsolateRegion(_) => FaultKind::IsolateRegion,
         }
     }
 
@@ -270,7 +282,9 @@ impl Fault {
         let cut = |from: NodeId, to: NodeId| match self {
             Fault::Isolate(node) | Fault::BlackHole(node) => from == *node || to == *node,
             Fault::CutOneWay { from: f, to: t } => (from, to) == (*f, *t),
-            Fault::Partition { minority } => minority.contains(&from) != minority.contains(&to),
+            Fault::Partition { minority } | Fault::IsolateRegion(minority) => {
+                minority.contains(&from) != minority.contains(&to)
+            }
             Fault::MajorityRing { ring } => !are_neighbours(ring, from, to),
             _ => false,
         };
@@ -294,6 +308,7 @@ impl Fault {
             | Fault::RestoreStore(node)
             | Fault::Drain(node) => std::slice::from_ref(node),
             Fault::Partition { minority } => minority,
+            Fault::LoseRegion(nodes) | Fault::IsolateRegion(nodes) => nodes,
             _ => &[],
         }
     }
@@ -380,9 +395,10 @@ impl Fault {
                 Value::Nil
             }
             Fault::CutOneWay { from, to } => Value::List(vec![node(from), node(to)]),
-            Fault::Partition { minority: nodes } | Fault::MajorityRing { ring: nodes } => {
-                Value::List(nodes.iter().map(node).collect())
-            }
+            Fault::Partition { minority: nodes }
+            | Fault::MajorityRing { ring: nodes }
+            | Fault::LoseRegion(nodes)
+            | Fault::IsolateRegion(nodes) => Value::List(nodes.iter().map(node).collect()),
             Fault::SlowLinks { factor } => Value::Int(i64::from(*factor)),
             Fault::DuplicateAndReorder { duplicate_percent, reorder_percent, loss_percent } => {
                 let percent = |number: &u32| Value::Int(i64::from(*number));

@@ -12,7 +12,6 @@ use kv::version::Gate;
 
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
-use crate::sim::settings::ALL;
 use crate::sql_client::Servers;
 
 /// A block lies among this many of a range's first entries.
@@ -26,10 +25,10 @@ const WIDE_PERCENT: u64 = 15;
 pub(super) fn inflict(cluster: &Cluster, id: NodeId) {
     let (Some((node, _)), Some(engine)) = (cluster.node(id), cluster.engine(id)) else { return };
     let ranges = node.store().descriptors();
-    let is_repairable = cluster.growth.is_none()
+    let is_repairable = (cluster.growth.is_none() || cluster.has_regions())
         && node.env().version.is_active(Gate::DamageRepair)
         && ranges.iter().all(|range| range.voters().count() >= 3)
-        && ALL.into_iter().all(|other| other == id || is_intact(cluster, other));
+        && cluster.ids().into_iter().all(|other| other == id || is_intact(cluster, other));
     if ranges.is_empty() || !is_repairable {
         return;
     }

@@ -8,7 +8,6 @@ use kv::range::bootstrap::META_RANGE;
 use txn::db::TxnOptions;
 
 use crate::sim::cluster::{Cluster, EPOCH_MS, MAX_OFFSET};
-use crate::sim::settings::ALL;
 
 /// The rows of each range that [`push_commits_ahead`] covers.
 const PUSHED_ROWS: usize = 100;
@@ -17,11 +16,11 @@ const PUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Restarts all nodes with their clocks moved by `step_ms`.
 pub async fn step_across_restart(cluster: &Cluster, step_ms: i64) {
-    for node in ALL {
+    for node in cluster.ids() {
         cluster.crash(node).await;
     }
     cluster.clock_steps_ms.set(cluster.clock_steps_ms.get() + step_ms);
-    for node in ALL {
+    for node in cluster.ids() {
         let time = cluster.time(node);
         time.set_offset_ms(time.offset_ms() + step_ms);
         cluster.restart(node);
@@ -35,7 +34,7 @@ pub(super) fn push_commits_ahead(cluster: &Cluster) {
     // the fastest clock and within the offset of the slowest.
     let ahead_ms = EPOCH_MS + (cluster.age() + MAX_OFFSET * 3 / 5).as_millis() as u64;
     let ts = Timestamp::from_wall_ms(ahead_ms.saturating_add_signed(cluster.clock_steps_ms.get()));
-    for (node, scope) in ALL.into_iter().filter_map(|id| cluster.node(id)) {
+    for (node, scope) in cluster.ids().into_iter().filter_map(|id| cluster.node(id)) {
         for range in node.store().held_ranges().into_iter().filter(|range| range.id() != META_RANGE)
         {
             let (mut txn, clock) =

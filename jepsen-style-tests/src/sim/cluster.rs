@@ -151,7 +151,9 @@ impl Cluster {
     ) -> Cluster {
         let rng = Arc::new(SeedRng::stream(seed, "network", 0));
         let network = SimNetwork::new(rng, sink.clone());
-        if mutant_bias::keeps_clocks_apart(seed, mutant) {
+        if mutant_bias::keeps_clocks_apart(seed, mutant)
+            || growth.as_ref().is_some_and(|growth| growth.keeps_clocks_apart)
+        {
             network.keep_clocks_apart();
         }
         let start = Instant::now();
@@ -284,6 +286,11 @@ impl Cluster {
             let base = profile.base + distance;
             self.network.set_profile(from, to, LinkProfile { base, ..profile });
         }
+    }
+
+    /// Returns true if the nodes are in several regions.
+    pub(super) fn has_regions(&self) -> bool {
+        self.growth.as_ref().is_some_and(|growth| growth.has_regions)
     }
 
     /// Adds or removes the latency between the regions of [`Growth::in_regions`].
@@ -509,6 +516,7 @@ impl Servers for Cluster {
 
     fn nodes(&self) -> Vec<NodeId> {
         match self.growth {
+            Some(_) if self.has_regions() => self.ids(),
             // Some of the others have not joined yet.
             Some(_) => NODES.to_vec(),
             None => settings::gateways(self.seed, self.strict.get()).to_vec(),

@@ -52,6 +52,7 @@ mod recovery;
 pub mod regions;
 mod replicas;
 mod replication;
+mod reshaping;
 pub mod restore;
 pub mod scale;
 mod schedules;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::{self, ALL, NODES};
+use crate::sim::wan;
 
 /// Poll interval while replicas return to their original nodes.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -36,6 +37,9 @@ impl Cluster {
 
     /// Moves a random range to three random nodes, sometimes with a fourth, non-voting replica.
     pub fn move_replicas(&self) {
+        if self.has_regions() {
+            return self.move_within_region();
+        }
         if self.growth.is_some() {
             return self.change_membership();
         }
@@ -51,6 +55,23 @@ impl Cluster {
             nodes.into_iter().map(ReplicaTarget::first_of).collect();
         places.iter_mut().skip(NODES.len()).for_each(|place| place.follows = true);
         self.request_move(self.moves.pick(&ranges), places);
+    }
+
+    /// Moves a random replica to another node of its region, which keeps the survival goal.
+    fn move_within_region(&self) {
+        let ranges = self.ranges();
+        if ranges.is_empty() {
+            return;
+        }
+        let range = self.moves.pick(&ranges);
+        let from = self.moves.pick(&range.replicas).node();
+        let to = *self.moves.pick(&wan::nodes_in(wan::region_of(from)));
+        let is_settled = !range.is_joint() && range.voters().count() == range.replicas.len();
+        let nodes = || range.replicas.iter().map(Replica::node);
+        if is_settled && nodes().all(|node| node != to) {
+            let nodes = nodes().map(|node| if node == from { to } else { node });
+            self.request_move(range, nodes.map(ReplicaTarget::first_of).collect());
+        }
     }
 
     /// Starts moving one displaced range back. Returns true if all are on their original nodes.
@@ -99,7 +120,7 @@ impl Cluster {
 
     /// The ranges as their lease holders know them.
     fn ranges(&self) -> Vec<RangeDescriptor> {
-        let nodes = ALL.into_iter().filter_map(|id| self.node(id));
+        let nodes = self.ids().into_iter().filter_map(|id| self.node(id));
         nodes.flat_map(|(node, _)| node.store().held_ranges()).collect()
     }
 

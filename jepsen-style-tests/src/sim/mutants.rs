@@ -68,6 +68,7 @@ impl SearchQueue {
             DetectedBy::HotRows => Parts::HotRows,
             DetectedBy::SingleNode => Parts::SingleNode,
             DetectedBy::Replication => Parts::Replication,
+            DetectedBy::Regions => Parts::Regions,
             _ => Parts::All,
         };
         let (mutant, through) = (Some(mutant), Some(through));

@@ -13,7 +13,6 @@ use crate::observer::{Observer, Path};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::restore::Restore;
-use crate::sim::settings::ALL;
 use crate::sim::{bad_blocks, clock_faults};
 
 /// Poll interval for store failures, as in a real process.
@@ -65,7 +64,7 @@ pub async fn run(
                 clock_faults::push_commits_ahead(&cluster);
             }
             if in_force.0.contains(&Fault::MoveLeases) {
-                ALL.iter().for_each(|node| cluster.move_a_lease(*node));
+                cluster.ids().into_iter().for_each(|node| cluster.move_a_lease(node));
             }
             if in_force.0.contains(&Fault::MoveReplicas) {
                 cluster.move_replicas();
@@ -75,7 +74,7 @@ pub async fn run(
         }
         if let (Some(observer), Action::Inflict(fault)) = (&observer, &step.action) {
             if let Some(next) = steps.peek().filter(|_| aims.percent(50)) {
-                aim(observer, fault, (next.at - step.at) / 2).await;
+                aim(observer, fault, &cluster.ids(), (next.at - step.at) / 2).await;
             }
             if !is_planned_change(fault) {
                 observer.set_calm(false);
@@ -107,9 +106,10 @@ fn is_planned_change(fault: &Fault) -> bool {
 }
 
 /// Delays a sudden fault until its victim reaches a protocol step, for at most `limit`.
-async fn aim(observer: &Observer, fault: &Fault, limit: Duration) {
+async fn aim(observer: &Observer, fault: &Fault, all: &[NodeId], limit: Duration) {
     let victims = match fault {
-        Fault::CrashAll => &ALL[..],
+        Fault::CrashAll => all,
+        Fault::LoseRegion(nodes) | Fault::IsolateRegion(nodes) => &nodes[..],
         Fault::Crash(_) | Fault::Isolate(_) | Fault::BlackHole(_) | Fault::Pause(_) => {
             fault.struck()
         }
@@ -122,8 +122,13 @@ async fn inflict(cluster: &Cluster, fault: &Fault) {
     match fault {
         Fault::Crash(node) => cluster.crash(*node).await,
         Fault::CrashAll => {
-            for node in ALL {
+            for node in cluster.ids() {
                 cluster.crash(node).await;
+            }
+        }
+        Fault::LoseRegion(nodes) => {
+            for node in nodes {
+                cluster.crash(*node).await;
             }
         }
         Fault::ClockStep { step_ms } => clock_faults::step_across_restart(cluster, *step_ms).await,
@@ -184,7 +189,8 @@ async fn heal(cluster: &Cluster, fault: &Fault) {
             cluster.crash(*node).await;
             cluster.restart(*node);
         }
-        Fault::CrashAll => ALL.into_iter().for_each(|node| cluster.restart(node)),
+        Fault::LoseRegion(nodes) => nodes.iter().for_each(|node| cluster.restart(*node)),
+        Fault::CrashAll => cluster.ids().into_iter().for_each(|node| cluster.restart(node)),
         Fault::ClockOffset { node, .. } => cluster.set_clock_error(*node, 0),
         Fault::ClockRate { node, .. } => {
             cluster.time(*node).set_rate_ppm(RATE_TRUE_PPM);
@@ -244,13 +250,16 @@ impl ActiveFaults {
         }
         cluster.shape_links(profile);
         cluster.network.heal_all();
+        let all = cluster.ids();
         let cut: Vec<(NodeId, NodeId)> =
-            self.0.iter().flat_map(|fault| fault.cut_links(&ALL)).collect();
+            self.0.iter().flat_map(|fault| fault.cut_links(&all)).collect();
         for (from, to) in cut {
             cluster.network.cut(from, to);
         }
-        for fault in self.0.iter().filter(|fault| matches!(fault, Fault::BlackHole(_))) {
-            for (from, to) in fault.cut_links(&ALL) {
+        let is_silent =
+            |fault: &&Fault| matches!(fault, Fault::BlackHole(_) | Fault::IsolateRegion(_));
+        for fault in self.0.iter().filter(is_silent) {
+            for (from, to) in fault.cut_links(&all) {
                 cluster.network.black_hole(from, to);
             }
         }

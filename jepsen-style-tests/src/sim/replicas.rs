@@ -24,7 +24,8 @@ impl ReplicaCheck {
     /// Ranges that never converge appear in [`ReplicaCheck::missing`].
     pub(super) fn compare(&mut self, cluster: &Cluster) -> Vec<String> {
         let mut found = Vec::new();
-        let replicas: Vec<_> = NODES
+        let nodes = if cluster.has_regions() { cluster.ids() } else { NODES.to_vec() };
+        let replicas: Vec<_> = nodes
             .into_iter()
             .filter_map(|node| {
                 let snapshot = cluster.engine(node)?.snapshot();
@@ -34,11 +35,21 @@ impl ReplicaCheck {
         // A merged range is checked as part of the range that absorbed it.
         self.compared
             .retain(|range, _| replicas.iter().any(|(_, here, _)| here.contains_key(range)));
-        let Some(((first, ranges, snapshot), rest)) = replicas.split_first() else { return found };
-        for (range, machine) in ranges {
+        let all = replicas.iter().flat_map(|(node, ranges, snapshot)| {
+            ranges.iter().map(move |(range, machine)| (node, snapshot, range, machine))
+        });
+        for (first, snapshot, range, machine) in all {
             let done = self.compared.entry(*range).or_insert(false);
             let index = machine.applied.index;
-            let at_one_index = rest.len() + 1 == NODES.len()
+            let members: Vec<_> = match cluster.has_regions() {
+                true => machine.descriptor.replicas.iter().map(|member| member.node()).collect(),
+                false => NODES.to_vec(),
+            };
+            let rest: Vec<_> = replicas
+                .iter()
+                .filter(|(node, ..)| node != first && members.contains(node))
+                .collect();
+            let at_one_index = rest.len() + 1 == members.len()
                 && rest.iter().all(|(_, other, _)| {
                     other.get(range).is_some_and(|other| other.applied.index == index)
                 });

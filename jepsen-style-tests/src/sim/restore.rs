@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault};
 use crate::sim::cluster::Cluster;
-use crate::sim::settings::ALL;
 use crate::sql_client::Servers;
 
 /// The restored node must have stopped after this time: two rounds of keepalives.
@@ -45,7 +44,7 @@ impl Restore {
         let (store, image) = (running.store(), cluster.disk(node).image());
         let needs_peers = store.descriptors().iter().all(|range| range.voters().count() > 1);
         let announced = store.stamp().progress;
-        if needs_peers && announced > 0 {
+        if needs_peers && announced > 0 && matches!(self, Restore::Idle) {
             // The next stamp may be on the disk already.
             *self = Restore::Copied { node, image, progress: announced + 1 };
         }
@@ -83,7 +82,7 @@ impl Restore {
 
 /// Whether all other nodes are running and have seen `node` beyond `progress`.
 fn is_outdated(cluster: &Cluster, node: NodeId, progress: u64) -> bool {
-    ALL.into_iter().filter(|peer| *peer != node).all(|peer| {
+    cluster.ids().into_iter().filter(|peer| *peer != node).all(|peer| {
         let stamps = cluster.node(peer).map(|(peer, _)| peer.store().peer_stamps());
         stamps.into_iter().flatten().any(|(of, seen)| of == node && seen.progress > progress)
     })

@@ -9,7 +9,6 @@ use std::time::Duration;
 use crate::world::{LinkProfile, TraceSink};
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use kv::env::Rng;
 use kv::mutant::Mutant;
 use kv_sim::disk::SimDisk;
 use tokio::task::LocalSet;
@@ -36,12 +35,13 @@ use crate::sim::historical_reads::HistoricalReads;
 use crate::sim::kv_client::{self, KvClient};
 use crate::sim::library::Library;
 use crate::sim::replicas::ReplicaCheck;
-use crate::sim::settings::{self, ALL, NODES};
+use crate::sim::reshaping::{merge, split};
+use crate::sim::settings::{self, Growth, NODES};
 use crate::sim::tally::Tally;
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
     backup, bad_blocks, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night,
-    recovery, replication, schedules, schema, single_node, upgrade,
+    recovery, regions, replication, schedules, schema, single_node, upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -58,14 +58,6 @@ const MAX_AGREE: Duration = Duration::from_secs(180);
 const MAX_LOAD: Duration = Duration::from_secs(600);
 /// Time limit for clients to finish after the load. Exceeds every client timeout.
 const MAX_DRAIN: Duration = Duration::from_secs(120);
-/// Longest time between two splits.
-const SPLIT_PAUSE: Duration = Duration::from_secs(8);
-/// Longest time between two merges or re-splits.
-const MERGE_PAUSE: Duration = Duration::from_secs(5);
-/// Merges and such splits of a seed.
-const MAX_MERGES: usize = 20;
-/// Splits of a seed.
-const MAX_SPLITS: usize = 10;
 /// Time after the last fault until leases, and so the locks held by leaseholders, are stable.
 const LEASES_SETTLE: Duration = Duration::from_secs(5);
 /// Client multiplier under commit wait, where each commit waits for the maximum offset plus clock
@@ -108,6 +100,9 @@ pub enum Parts {
     /// Only the scenario of a single node that others join. It also follows the drills of every
     /// fourth seed.
     SingleNode,
+    /// Only the scenario of nine nodes in three regions. It also follows the drills of every
+    /// sixteenth seed.
+    Regions,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
 }
@@ -182,11 +177,15 @@ impl SeedOptions {
         ) || self.parts == Parts::All && is_whole
     }
 
-    fn adds_single_node(&self) -> bool {
-        self.has_drills()
-            && self.parts.drills() == Selection::All
-            && self.mutant.is_none()
-            && self.seed % 4 == 2
+    /// Returns the scenario that follows the drills.
+    fn added_scenario(&self) -> Option<Parts> {
+        if !self.has_drills() || self.parts.drills() != Selection::All || self.mutant.is_some() {
+            return None;
+        }
+        if self.seed % 16 == 11 && self.parts == Parts::All && self.is_plain() && !self.strict {
+            return Some(Parts::Regions);
+        }
+        (self.seed % 4 == 2).then_some(Parts::SingleNode)
     }
 
     fn chosen_workloads(&self) -> Vec<Workload> {
@@ -258,6 +257,7 @@ impl SeedOutcome {
     fn without_histories(
         options: &SeedOptions,
         cluster: &Cluster,
+        counts: Counts,
         violation: Option<String>,
     ) -> Self {
         let violations: Vec<String> = violation.into_iter().chain(cluster.faults.take()).collect();
@@ -266,7 +266,7 @@ impl SeedOutcome {
             seed: options.seed,
             through: options.through(),
             simulated: cluster.age(),
-            counts: Counts::default(),
+            counts,
             faults: injected.len(),
             kinds: injected.iter().collect::<BTreeSet<_>>().len(),
             snapshots: cluster.snapshots.get(),
@@ -332,8 +332,10 @@ async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     kv::mutant::take_reached();
     let mut disks = Vec::new();
     let mut outcome = run_part(options, options.has_drills(), &sink, &mut disks).await;
-    if options.adds_single_node() && outcome.report.verdict.is_valid() {
-        let scenario = SeedOptions { parts: Parts::SingleNode, ..options.clone() };
+    if let Some(parts) = options.added_scenario()
+        && outcome.report.verdict.is_valid()
+    {
+        let scenario = SeedOptions { parts, ..options.clone() };
         let drilled = outcome.paths;
         outcome = run_part(&scenario, false, &sink, &mut disks).await;
         outcome.paths.add(&drilled);
@@ -362,6 +364,11 @@ async fn run_part(
     let _log = options.log.map(|level| super::log::show(level, start));
     let (seed, growth) = match (options.parts, options.seed) {
         (Parts::SingleNode, seed) => (single_node::cluster_seed(seed), Some(single_node::growth())),
+        // The other seeds' election timeouts can be shorter than an election between regions.
+        (Parts::Regions, seed) => {
+            let growth = Growth { keeps_clocks_apart: seed % 2 == 1, ..Growth::in_regions() };
+            (settings::production_seed(seed), Some(growth))
+        }
         (Parts::HotRows, seed) => (single_node::cluster_seed(seed), None),
         (_, seed) => (seed, (options.grows && !is_drills).then(|| settings::growth_of(seed))),
     };
@@ -378,10 +385,13 @@ async fn run_part(
     cluster.strict.set(options.strict && options.parts != Parts::SingleNode);
     cluster.level.set(options.level);
     cluster.ends_at_violation.set(options.ends_at_violation);
-    cluster.distances.set(mutant_bias::distances_of(seed, options.mutant));
+    if !cluster.has_regions() {
+        cluster.distances.set(mutant_bias::distances_of(seed, options.mutant));
+    }
     cluster.shape_links(LinkProfile::default());
     let cluster = Rc::new(cluster);
-    disks.extend(ALL.map(|node| Arc::downgrade(&cluster.disk(node))));
+    disks.extend(cluster.ids().into_iter().map(|node| Arc::downgrade(&cluster.disk(node))));
+    let mut counts = Counts::default();
     let result = if options.parts == Parts::Recovery {
         let scenario = Box::pin(recovery::run(cluster.clone(), options.mutant));
         let result = observer.guard(scenario).await.flatten();
@@ -406,6 +416,11 @@ async fn run_part(
         let scenario = Box::pin(single_node::run(cluster.clone(), observer.clone()));
         let result = observer.guard(Box::pin(then_compare(&cluster, scenario))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --single-node"))
+    } else if options.parts == Parts::Regions {
+        let scenario =
+            Box::pin(async { regions::run(cluster.clone()).await.map(|all| counts = all) });
+        let result = observer.guard(Box::pin(then_compare(&cluster, scenario))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --regions"))
     } else if is_drills {
         let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), selection));
         let result = observer.guard(drills).await.flatten();
@@ -418,7 +433,7 @@ async fn run_part(
     cluster.stop().await;
     let outcome = match result {
         Ok(Some(outcome)) => outcome,
-        other => SeedOutcome::without_histories(options, &cluster, other.err()),
+        other => SeedOutcome::without_histories(options, &cluster, counts, other.err()),
     };
     SeedOutcome { paths: observer.paths(), ..outcome }
 }
@@ -429,7 +444,10 @@ pub(super) async fn then_compare(
     scenario: LocalBoxFuture<'_, anyhow::Result<()>>,
 ) -> Result<(), String> {
     scenario.await.map_err(|error| format!("{error:#}"))?;
-    let mut violations = Vec::from_iter(cluster.await_original_placement(MAX_SETTLE).await);
+    let mut violations = Vec::new();
+    if !cluster.has_regions() {
+        violations.extend(cluster.await_original_placement(MAX_SETTLE).await);
+    }
     violations.extend(compare_replicas(cluster).await);
     violations.into_iter().next().map_or(Ok(()), Err)
 }
@@ -651,56 +669,14 @@ async fn load_rows(
     }
 }
 
-/// Splits ranges at random during the load, regardless of faults.
-pub(super) async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
-    let rng = SeedRng::stream(seed, "splits", 0);
-    rng.shuffle(&mut keys);
-    keys.truncate(MAX_SPLITS);
-    for key in keys {
-        tokio::time::sleep(rng.duration_between(Duration::ZERO, SPLIT_PAUSE)).await;
-        if let Some((node, scope)) = cluster.node(NODES[rng.below(NODES.len() as u64) as usize]) {
-            let router = node.router().clone();
-            let work = async move {
-                // A split that fails for its faults leaves the range as it is; that is all right.
-                let _ = router.split(key).await;
-            };
-            kv::env::TaskScope::spawn(&scope, "split", Box::pin(work));
-        }
-    }
-}
-
-/// In two thirds of the seeds, randomly merges and re-splits ranges during faults.
-pub(super) async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration) {
-    let rng = SeedRng::stream(seed, "merges", 0);
-    if rng.below(3) == 0 || keys.is_empty() {
-        return;
-    }
-    for _ in 0..MAX_MERGES {
-        tokio::time::sleep(rng.duration_between(Duration::ZERO, MERGE_PAUSE)).await;
-        let (key, is_split) = (rng.pick(&keys).clone(), rng.below(3) == 0);
-        let node = cluster.node(NODES[rng.below(NODES.len() as u64) as usize]);
-        if cluster.age() > end {
-            return;
-        }
-        let Some((node, scope)) = node else { continue };
-        let router = node.router().clone();
-        let work = async move {
-            // The change may legitimately fail.
-            match is_split {
-                true => drop(router.split(key).await),
-                false => drop(router.merge(key).await),
-            }
-        };
-        kv::env::TaskScope::spawn(&scope, "merge", Box::pin(work));
-    }
-}
-
 async fn compare_replicas(cluster: &Cluster) -> Vec<String> {
     let mut check = ReplicaCheck::default();
     let mut found = Vec::new();
     let deadline = Instant::now() + MAX_AGREE;
     loop {
-        if let Some(node) = ALL.into_iter().find(|node| bad_blocks::is_damaged(cluster, *node)) {
+        if let Some(node) =
+            cluster.ids().into_iter().find(|node| bad_blocks::is_damaged(cluster, *node))
+        {
             if Instant::now() > deadline {
                 found.push(format!("the damage on {node} is not repaired"));
                 return found;

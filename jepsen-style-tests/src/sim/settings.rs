@@ -31,6 +31,11 @@ pub fn is_long(seed: u64) -> bool {
     seed % LONG_AMONG >= LONG_AMONG - 2
 }
 
+/// Maps each seed to a different one with production settings.
+pub(super) fn production_seed(seed: u64) -> u64 {
+    seed.wrapping_mul(LONG_AMONG) + (LONG_AMONG - 1)
+}
+
 /// Each node's latency to a central point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Distances([Duration; ALL.len()]);
@@ -277,6 +282,8 @@ pub struct Growth {
     pub(super) has_zones: bool,
     /// The nodes have the localities of [`wan`].
     pub(super) has_regions: bool,
+    /// Messages do not move clocks, whatever the seed says.
+    pub(super) keeps_clocks_apart: bool,
     /// The nodes that found the cluster.
     pub founders: &'static [NodeId],
     /// Only the founder runs at first, and it keeps a watermark as a real single node does.
@@ -307,6 +314,7 @@ pub fn growth_of(seed: u64) -> Growth {
         policy,
         has_zones,
         has_regions: false,
+        keeps_clocks_apart: false,
         founders,
         starts_alone: false,
         lost_at,
@@ -324,6 +332,7 @@ impl Growth {
             policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
             has_zones: false,
             has_regions: false,
+            keeps_clocks_apart: false,
             founders: if size < 3 { &NODES[..1] } else { &NODES[..] },
             starts_alone: false,
             lost_at: None,

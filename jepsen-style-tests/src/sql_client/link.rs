@@ -316,6 +316,12 @@ impl Link {
         self.run(text, &[]).await.map(|_| ())
     }
 
+    /// Begins a READ ONLY transaction.
+    pub(crate) async fn begin_read_only(&mut self) -> Result<(), AttemptError> {
+        (self.in_block, self.read_committed) = (true, false);
+        self.run("BEGIN READ ONLY", &[]).await.map(|_| ())
+    }
+
     /// Commits, or occasionally disconnects before sending COMMIT or receiving its response.
     pub async fn commit(&mut self) -> Result<(), AttemptError> {
         let roll = self.roll(1_000);

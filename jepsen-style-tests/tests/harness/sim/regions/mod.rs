@@ -1,10 +1,12 @@
 //! Nine nodes in three regions, with production settings.
 
+mod commits;
 mod counters;
 mod everyday;
 mod partitions;
 mod placement;
 mod reference_tables;
+mod survival;
 
 use std::rc::Rc;
 use std::time::Duration;
