@@ -707,6 +707,11 @@ pub trait Routing<P: Protocol>: Send + Sync {
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         Box::pin(std::future::ready(None))
     }
+    /// Polls the nodes of this node's region after the call. Returns, for each that answers in time,
+    /// a timestamp at or above both its clock and every write that it has proposed.
+    fn regional_horizon(&self) -> BoxFuture<'static, Vec<(NodeId, Timestamp)>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
     /// The range that holds `key`, as its lease holder has it.
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>>;
     /// Returns the default zone configuration.

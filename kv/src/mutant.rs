@@ -404,6 +404,10 @@ mutants! {
     HorizonFromClocks "horizon-from-clocks" Keys 10;
     /// A gathered report omits the writes of its branch (breaks H4 of `store::horizon`).
     HorizonOmitsBranch "horizon-omits-branch" Keys 60;
+    /// A poll of one region ends the uncertainty interval (breaks U3 of `coordinator::certainty`).
+    /// It takes a read within one network delay of a remote commit by a fast clock: see
+    /// `jepsen-style-tests/tests/harness/sim/regions/everyday.rs`.
+    RegionalHorizonTrusted "regional-horizon-trusted" Nowhere 0;
     /// A node that doubts a clock does not ask all nodes (breaks W2 of `store::large_cluster`). The
     /// seeds' clusters are too small: see the test `a_wrong_clock_stops_its_node_at_once`.
     DoubtUnresolved "doubt-unresolved" Nowhere 0;

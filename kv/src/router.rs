@@ -751,6 +751,10 @@ impl<P: Protocol> Routing<P> for Router<P> {
         Box::pin(async move { Router::nodes(&router, request).await })
     }
 
+    fn regional_horizon(&self) -> BoxFuture<'static, Vec<(NodeId, Timestamp)>> {
+        self.0.horizon.poll_region(&self.0.env, &self.0.shared)
+    }
+
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         let (inner, meta) = (self.0.clone(), self.meta());
         Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, meta).await })

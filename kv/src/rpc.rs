@@ -805,6 +805,10 @@ pub struct HorizonReport {
     /// Likewise replaces `silent_peers`, and includes the recent ones.
     #[prost(uint64, repeated, tag = "692")]
     pub known_runs: Vec<u64>,
+    /// The clock of a node that reports for itself in a cluster with several regions, or zero.
+    /// Requires `Gate::Regions`.
+    #[prost(fixed64, tag = "1530")]
+    pub clock: u64,
     /// The cross-region round trips that the sender waited for. Requires `Gate::Regions`.
     #[prost(uint32, tag = "761")]
     pub round_trips: u32,

@@ -128,9 +128,19 @@ impl WireClient {
 
     /// Like [`WireClient::open`], in the given database.
     pub async fn open_in(cluster: &Cluster, at: NodeId, database: &str) -> Option<WireClient> {
+        WireClient::open_as(cluster, at, "root", database).await
+    }
+
+    /// Like [`WireClient::open_in`], as the given role. Also returns `None` if the login is refused.
+    pub async fn open_as(
+        cluster: &Cluster,
+        at: NodeId,
+        role: &str,
+        database: &str,
+    ) -> Option<WireClient> {
         let pipe = cluster.dial(at).await?;
         let mut client = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
-        let body = format!("user\0root\0database\0{database}\0\0").into_bytes();
+        let body = format!("user\0{role}\0database\0{database}\0\0").into_bytes();
         client.out.extend((body.len() as u32 + 8).to_be_bytes());
         client.out.extend(PROTOCOL.to_be_bytes());
         client.out.extend(body);

@@ -17,6 +17,9 @@
 //!
 //! - H4. A gathered report covers every node of its branch, or lists it as missing.
 //! - H5. Each node on the way answers from a request that it sent later (R1 of `kv::rounds`).
+//!
+//! A poll of one region yields no horizon for the cluster. Each of its reports vouches only for the
+//! node that sent it, so any node may be left out.
 
 mod runs;
 
@@ -33,6 +36,7 @@ use crate::ids::NodeId;
 use crate::mutant::Mutant;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::nodes::MembershipStatus;
+use crate::regions::trips::Meter;
 use crate::rounds::Rounds;
 use crate::rpc::{Branch, HorizonReport, RequestBody, ResponseBody, RpcRequest};
 use crate::store::handle::StoreHandle;
@@ -45,6 +49,8 @@ use crate::version::Gate;
 const RECENT: Duration = Duration::from_secs(2);
 /// A node of the tree passes requests on at most this often, which bounds every node's cost.
 const SPACING: Duration = Duration::from_millis(10);
+/// How long a poll of the region waits for a node.
+const REGION_TIMEOUT: Duration = Duration::from_millis(50);
 /// The fan-out of a poll that asks every node itself.
 const DIRECT: usize = usize::MAX;
 
@@ -54,9 +60,12 @@ pub(crate) struct HorizonPoller {
     polls_started: AtomicU64,
     /// The number and result of the last completed poll. Locked while a poll runs.
     last: tokio::sync::Mutex<(u64, Option<Timestamp>)>,
+    /// Counts a direct poll for the callers that share it.
+    meter: Meter,
     /// When a gateway of a large cluster may poll directly again.
     direct_from: Mutex<Duration>,
     through_tree: Rounds<(), Timestamp>,
+    of_region: Rounds<(), Vec<(NodeId, Timestamp)>>,
 }
 
 impl HorizonPoller {
@@ -71,12 +80,29 @@ impl HorizonPoller {
             return self.find_through_tree(env, shared, meta).await;
         }
         let outdated = self.polls_started.load(Ordering::SeqCst);
+        let wait = self.meter.wait();
         let mut last = self.last.lock().await;
+        drop(wait);
         if last.0 <= outdated {
+            let _lead = self.meter.lead();
             let number = self.polls_started.fetch_add(1, Ordering::SeqCst) + 1;
             *last = (number, poll(env, shared, &meta, DIRECT).await);
         }
         last.1
+    }
+
+    /// See [`crate::api::Routing::regional_horizon`].
+    pub(crate) fn poll_region(
+        &self,
+        env: &Env,
+        shared: &SharedRef,
+    ) -> BoxFuture<'static, Vec<(NodeId, Timestamp)>> {
+        let spacing = if tree(env, shared).is_some() { SPACING } else { Duration::ZERO };
+        let (own, shared) = (env.clone(), shared.clone());
+        let round = self.of_region.join(env, spacing, (), move |_| {
+            Box::pin(async move { Some(ask_region(&own, &shared).await) })
+        });
+        Box::pin(async move { round.await.unwrap_or_default() })
     }
 
     /// A direct poll takes one round trip, where the tree takes several. Occasional readers keep
@@ -103,6 +129,29 @@ impl HorizonPoller {
         self.through_tree.join(env, SPACING, (), move |_| {
             Box::pin(async move { ask_parent_or_poll(&own, &shared, &meta).await })
         })
+    }
+}
+
+async fn ask_region(env: &Env, shared: &Shared) -> Vec<(NodeId, Timestamp)> {
+    let (region, mut calls) = (env.regions.own(), Vec::new());
+    for node in shared.nodes().iter() {
+        let is_live =
+            node.membership_status() != MembershipStatus::Removed && node.silent_since_ms == 0;
+        if is_live && node.id() != env.node_id && env.regions.of(node.id()) == region {
+            calls.push(ask_neighbour(env, node.id()));
+        }
+    }
+    let own = (env.node_id, env.clock.now().max(env.clock.latest_write()));
+    join_all(calls).await.into_iter().flatten().chain([own]).collect()
+}
+
+async fn ask_neighbour(env: &Env, node: NodeId) -> Option<(NodeId, Timestamp)> {
+    let call = env.transport.call(node, RpcRequest { body: Some(RequestBody::Horizon(())) });
+    match env.clock.timeout(REGION_TIMEOUT, call).await?.ok()?.body? {
+        ResponseBody::Horizon(report) if report.clock != 0 => {
+            Some((node, Timestamp::from_raw(report.latest.max(report.clock))))
+        }
+        _ => None,
     }
 }
 
@@ -264,7 +313,11 @@ fn largest_minority(shared: &Shared) -> Option<u64> {
 impl StoreHandle {
     /// Answers another node's poll.
     pub(crate) fn horizon_report(&self) -> Option<HorizonReport> {
-        report(&self.env, &self.shared).map(|report| self.for_wire(report))
+        let mut own = report(&self.env, &self.shared)?;
+        if self.env.regions.are_several() && self.env.version.is_active(Gate::Regions) {
+            own.clock = self.env.clock.now().raw();
+        }
+        Some(self.for_wire(own))
     }
 
     fn for_wire(&self, report: HorizonReport) -> HorizonReport {

@@ -201,6 +201,11 @@ pub(crate) fn children(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes(), &[1]])
 }
 
+/// Returns the span of all fences and markers of new children.
+pub(crate) fn markers() -> (Bytes, Bytes) {
+    (key(b'm', &[]), key(b'n', &[]))
+}
+
 /// The keys of all advisory locks.
 pub fn all_advisory() -> (Bytes, Bytes) {
     (key(b'a', &[]), key(b'b', &[]))

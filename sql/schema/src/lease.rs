@@ -71,9 +71,12 @@ use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
 use crate::statistics::Statistics;
 use crate::survey::Survey;
+use crate::warm_leases::WarmLeases;
 
 /// A lease in use is renewed when less is left.
 const RENEW_BELOW: Duration = Kind::SCHEMA_LEASE.renew_below();
+/// A warm lease is renewed earlier, because its renewal crosses regions.
+const RENEW_WARM_BELOW: Duration = RENEW_BELOW.saturating_add(Duration::from_secs(1));
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
 /// Interval between sweeps for state abandoned by dead nodes.
@@ -154,6 +157,7 @@ pub struct Leases {
     pub(crate) lock_notices: LockNotices,
     pub(crate) renewals: Renewals,
     survey: Survey,
+    warm: WarmLeases,
     state: Mutex<State>,
     /// See [`Held::withdrawals`].
     withdrawals: Arc<AtomicU64>,
@@ -180,6 +184,7 @@ impl Leases {
         let renewals = Renewals::new(&claims);
         Arc::new(Leases {
             survey: Survey::new(claims.clone()),
+            warm: WarmLeases::default(),
             claims,
             lock_notices,
             renewals,
@@ -263,6 +268,7 @@ impl Leases {
             (held.begin_use(cached, level)?, has_privileges)
         };
         let now = self.env().clock.now();
+        self.warm.note_use(self.env(), table, now);
         if now.saturating_add(RENEW_BELOW) >= lease.end {
             self.want(table);
         }
@@ -293,6 +299,7 @@ impl Leases {
         table: QualifiedTableId,
         now: Timestamp,
     ) -> Option<(Descriptor, Period)> {
+        self.warm.note_use(self.env(), table, now);
         let held = &self.state().held;
         let shared = held.shared(table)?;
         Some((shared.table.clone(), self.period_of(shared, now)?))
@@ -305,6 +312,7 @@ impl Leases {
         level: Level,
         now: Timestamp,
     ) -> Option<(Lease, Option<Lease>, Period)> {
+        self.warm.note_use(self.env(), table, now);
         let held = &self.state().held;
         let shared = held.shared(table)?;
         let period = self.period_of(shared, now)?;
@@ -358,6 +366,7 @@ impl Leases {
 
     /// Takes or renews a lease in the background, unless that is under way.
     pub fn want(self: &Arc<Self>, table: QualifiedTableId) {
+        self.warm.note_use(self.env(), table, self.env().clock.latest());
         self.in_background(table, None);
     }
 
@@ -551,6 +560,7 @@ impl Leases {
             for (table, level, epoch) in ending {
                 self.in_background(table, Some(Request { level, epoch: Some(epoch) }));
             }
+            self.renew_warm(now);
             let time = self.env().clock.monotonic();
             let period = self.db().reports().patrol_period(SWEEP);
             if time.saturating_sub(swept) >= period && Arc::strong_count(&sweeping) == 1 {
@@ -562,6 +572,17 @@ impl Leases {
                     drop(sweeping);
                 };
                 self.env().tasks.spawn("schema sweep", Box::pin(task));
+            }
+        }
+    }
+
+    /// Renews the leases that statements have used recently (`warm_leases`).
+    fn renew_warm(self: &Arc<Self>, now: Timestamp) {
+        let soon = now.saturating_add(RENEW_WARM_BELOW);
+        for table in self.warm.wanted(self.db(), self.env(), now) {
+            let is_due = self.state().held.shared(table).is_some_and(|lease| lease.end <= soon);
+            if is_due {
+                self.in_background(table, None);
             }
         }
     }

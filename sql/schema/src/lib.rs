@@ -50,6 +50,7 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
+pub mod nearby;
 pub mod sequence;
 pub mod sequence_queue;
 
@@ -65,6 +66,7 @@ pub mod statistics;
 
 mod lease_state;
 mod schema_lock_state;
+mod warm_leases;
 
 pub mod lease;
 

@@ -12,10 +12,12 @@
 //!   database found twice existed in between.
 //! - P5. A node looks for its eviction after a notice (`lock_notices`), and with each renewal. A lost
 //!   notice therefore only delays the drop.
+//! - P6. In a database with regions, the row outlasts the node's last session by [`KEEP_WARM`], so
+//!   that the next login writes nothing. A drop or rename keeps asking all nodes to release such rows.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -29,11 +31,13 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::Notify;
 use txn::Timestamp;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 
 use crate::claim::{self, Claim, Kind, Record};
 use crate::codec;
 use crate::descriptor_cache::DescriptorCache;
 use crate::lease::Leases;
+use crate::nearby::{self, KEEP_WARM};
 use crate::{databases, keys};
 
 /// Interval between checks for remaining sessions, and ticks between checks for a notice.
@@ -43,6 +47,10 @@ const TICKS: u32 = 5;
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum rows scanned per database: one per node, plus abandoned ones.
 const MAX_ROWS: usize = 10_000;
+/// The call that asks a node to release an unused row (P6), its interval and its time limit.
+const RELEASE: &str = "sql.release-presence";
+const RELEASE_INTERVAL: Duration = Duration::from_millis(250);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Row {
@@ -65,6 +73,8 @@ pub struct Presence {
     pub database: Database,
     claim: Arc<Claim>,
     is_over: AtomicBool,
+    /// The ticks since the last session left (P6).
+    idle_ticks: AtomicU32,
     /// See [`Presences::wake`].
     woken: Notify,
     /// Cache of the database's decoded descriptors.
@@ -141,7 +151,16 @@ impl Presence {
 impl Presences {
     /// Creates an empty set.
     pub fn new(leases: Arc<Leases>, sessions: Arc<dyn LocalSessions>) -> Arc<Self> {
-        Arc::new(Presences { leases, sessions, known: Mutex::default() })
+        let presences = Arc::new(Presences { leases, sessions, known: Mutex::default() });
+        let weak = Arc::downgrade(&presences);
+        presences.leases.db().reports().register(RELEASE, move |database| {
+            if let (Some(presences), Ok(id)) = (weak.upgrade(), <[u8; 4]>::try_from(&database[..]))
+            {
+                presences.wake(DatabaseId(u32::from_be_bytes(id)));
+            }
+            Box::pin(async { Ok(Bytes::new()) })
+        });
+        presences
     }
 
     /// Registers a new session. Fails with 3D000 if the database was dropped since its lookup.
@@ -151,6 +170,7 @@ impl Presences {
             && (&known.database.name, known.database.first_owner)
                 == (&database.name, database.first_owner)
         {
+            known.idle_ticks.store(0, Ordering::Relaxed);
             return Ok(known);
         }
         let owner = self.leases.env().rng.next_u64();
@@ -162,6 +182,7 @@ impl Presences {
             ),
             database,
             is_over: AtomicBool::new(false),
+            idle_ticks: AtomicU32::new(0),
             woken: Notify::new(),
             decoded: DescriptorCache::default(),
             roles: Mutex::default(),
@@ -184,6 +205,34 @@ impl Presences {
         if let Some(presence) = known.get(&database).and_then(Weak::upgrade) {
             presence.woken.notify_one();
         }
+    }
+
+    /// Wakes all nodes that may keep an unused row (P6), unless the next call is not `due` yet.
+    pub fn wake_others(&self, database: DatabaseId, due: &mut Duration) {
+        let env = self.leases.env();
+        let now = env.clock.monotonic();
+        if now < *due || !self.has_regions(database) || !env.version.is_active(Gate::Regions) {
+            return;
+        }
+        *due = now + RELEASE_INTERVAL;
+        let reports = self.leases.db().reports().clone();
+        let id = Bytes::copy_from_slice(&database.0.to_be_bytes());
+        // The next call makes up for a failure.
+        let task = async move { drop(reports.ask_all(RELEASE, id, RELEASE_TIMEOUT).await) };
+        env.tasks.spawn("presence release", Box::pin(task));
+    }
+
+    fn has_regions(&self, database: DatabaseId) -> bool {
+        nearby::regions_of(self.leases.db(), self.leases.env(), database).is_some()
+    }
+
+    /// Counts a tick without sessions, and returns whether to keep the row (P6).
+    fn lingers(&self, presence: &Presence) -> bool {
+        TICK * presence.idle_ticks.fetch_add(1, Ordering::Relaxed) < KEEP_WARM
+            // A new session could not commit under an expired row.
+            && presence.claim.is_alive()
+            && presence.lost().is_none()
+            && self.has_regions(presence.database.id)
     }
 
     /// Renews the row until no session remains, terminating sessions on eviction.
@@ -229,7 +278,7 @@ impl Presences {
                 (pin!(presence.woken.notified()), self.leases.env().clock.pace(TICK));
             let is_woken = matches!(select(woken, tick).await, Either::Left(_));
             let mut known = open(&self.known);
-            if Arc::strong_count(presence) == 1 {
+            if Arc::strong_count(presence) == 1 && (is_woken || !self.lingers(presence)) {
                 known.retain(|_, other| other.as_ptr() != Arc::as_ptr(presence));
                 return None;
             }

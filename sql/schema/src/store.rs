@@ -931,7 +931,7 @@ async fn find_name(
 /// Reads the committed roles, or `None` if only the bootstrap role exists.
 #[txn::boxed]
 pub async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
-    let mut txn = db.begin(TxnOptions::default());
+    let mut txn = crate::nearby::begin_for_login(db);
     match txn.get(keys::descriptor(DatabaseId::FIRST, ROLES)).await.or_sql()? {
         Some(bytes) => Ok(codec::read_table(&bytes, txn.version())?.roles().cloned()),
         None => Ok(None),
@@ -945,6 +945,9 @@ pub async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResu
         return Ok(true);
     }
     let mut txn = db.begin(TxnOptions::default());
+    if crate::regions::cached(db, database).is_some() {
+        crate::nearby::declare_catalog(&mut txn, database);
+    }
     Ok(match find_name(&mut txn, database, "", name).await? {
         Some(made) => made.oid != DROPPED,
         None => name == system::PUBLIC,

@@ -28,6 +28,7 @@ impl Session {
             self.engine.forget_typed_plans(&|_| true);
         }
         self.audit.failed(&error);
+        self.horizon.note_error(&self.engine, &self.state, &error);
         (self.running.procedure, self.running.wants_permit) = (None, false);
         nested_ddl::adopt_temporary(self);
         plpgsql::take_back_cursors(self);

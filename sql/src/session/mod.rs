@@ -38,6 +38,7 @@ mod explain;
 mod extended;
 mod fast_path;
 mod faults;
+mod horizon;
 mod job;
 mod nested_ddl;
 mod notify;
@@ -193,6 +194,7 @@ pub struct Session {
     /// Owns the types that the transaction and the cursors use.
     types: Holder,
     retry: RetryState,
+    horizon: horizon::HorizonChoice,
     /// Set for a client of a node that allows fault injection.
     faults: Option<Box<faults::SessionFaults>>,
     running: RunningStatement,
@@ -251,6 +253,7 @@ impl Session {
             copy: None,
             types: Holder::default(),
             retry: RetryState::default(),
+            horizon: horizon::HorizonChoice::default(),
             faults: None,
             running: RunningStatement { started, ..RunningStatement::default() },
             slots: replication::SessionSlots::new(audit_log.clone()),

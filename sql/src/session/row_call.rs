@@ -34,7 +34,7 @@ impl Session {
         let present = self.settings.present();
         DeferredRow::may_fit(plan)
             // A declined call skips a value, and only values from a node's block may have such gaps.
-            && (present.sequence_node_cache > 0 || !DeferredRow::draws_values(plan))
+            && (present.sequence_node_cache > Some(0) || !DeferredRow::draws_values(plan))
             // A repeated statement takes locks, so that it makes progress.
             && open.txn.failed_attempts() == 0
             && sink.can_discard()

@@ -218,6 +218,7 @@ impl Session {
         {
             entry.set_locks(locks);
         }
+        self.horizon.apply(&self.engine, open);
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }

@@ -11,16 +11,17 @@ use sql_parse::template::{SplitText, Template};
 use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
 use sql_rows::OrSql;
-use sql_schema::databases;
 use sql_schema::lease::Leases;
 use sql_schema::presence::{LocalSessions, Presence, Presences};
 use sql_schema::sequence_queue::SequenceQueues;
+use sql_schema::{databases, nearby};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use sql_values::temp::{TempFile, TempSpace};
 use txn::Env;
-use txn::db::{Db, SpillFile, SpillStorage, TxnOptions};
+use txn::db::{Db, SpillFile, SpillStorage};
+use txn::zone_config::RegionConfig;
 
 use crate::admission::{Admission, SessionScheduler};
 use crate::node_blocks::NodeBlocks;
@@ -183,8 +184,7 @@ impl SqlEngine {
         if name == FIRST_NAME {
             return self.within(Database::new(DatabaseId::FIRST, name)).await;
         }
-        let found =
-            databases::find(&mut self.db.begin(TxnOptions::default()), name).await.or_sql()?;
+        let found = databases::find(&mut nearby::begin_for_login(&self.db), name).await.or_sql()?;
         let found = found.ok_or_else(|| databases::unknown(name))?;
         if !found.allows_connections {
             let text = format!("database \"{name}\" is not currently accepting connections");
@@ -202,6 +202,11 @@ impl SqlEngine {
             _ => Some(self.presences.enter(found).await?),
         };
         Ok(Arc::new(SqlEngine { database, presence, ..SqlEngine::clone(self) }))
+    }
+
+    /// Returns the database's regions, if the cluster has several. The answer may lag by a second.
+    pub fn regions(&self) -> Option<Arc<RegionConfig>> {
+        nearby::regions_of(&self.db, &self.env, self.database)
     }
 
     /// Microseconds since 2000-01-01 UTC.

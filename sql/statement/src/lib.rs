@@ -30,6 +30,8 @@ pub mod snapshot;
 mod call_state;
 pub mod engine;
 
+mod block_upkeep;
+
 pub mod context;
 
 pub mod plpgsql;

@@ -168,8 +168,27 @@ pub(crate) fn take(txn: &mut Txn, request: Request) -> Outcome<'_, ReservedBlock
     })
 }
 
-/// Runs `setval`, or with a stamp returns unused values.
-pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
+/// Reserves a node's next block, unless the sequence is exhausted or has lost `mark`. After a
+/// `setval` or a restart, the first values must go to a caller.
+pub(crate) async fn take_ahead(
+    txn: &mut Txn,
+    request: Request,
+    mark: Mark,
+) -> Result<Option<ReservedBlock>, TxnError> {
+    let Some(known) = request.known else { return Ok(None) };
+    let place = request.place(known);
+    let found = sequence::lock_marked(txn, place, known.version).await?;
+    let Some((state, _)) = found.filter(|(_, stored)| *stored == mark) else { return Ok(None) };
+    let Ok((reserved, state)) = reserve(request, "", known, state, Some(mark)) else {
+        return Ok(None);
+    };
+    sequence::put_marked(txn, place, state, Some(mark))?;
+    Ok(Some(reserved))
+}
+
+/// Runs `setval`, or with a stamp returns unused values. Returns whether the state had a mark, under
+/// which nodes may hold blocks.
+pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, bool> {
     Box::pin(async move {
         let is_overtaken = |state: SequenceState, txn: &Txn| {
             request.stamp.is_some_and(|stamp| stamp != state.stamp)
@@ -187,7 +206,7 @@ pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
             if !is_overtaken(state, txn) {
                 sequence::put_marked(txn, place, next, keeps_mark.then_some(mark))?;
             }
-            return Ok(Ok(()));
+            return Ok(Ok(true));
         }
         let stored = sequence::lock(txn, request.database.place(request.id)).await?;
         let (stored, current, state) = match stored.and_then(|stored| found(stored, request.id)) {
@@ -195,13 +214,13 @@ pub(crate) fn set(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
             Err(error) => return Ok(Err(error)),
         };
         if is_overtaken(state, txn) {
-            return Ok(Ok(()));
+            return Ok(Ok(stored.mark.is_some()));
         }
         let next = current.definition.set(&stored.table.name, state, value, is_called);
         if let Ok(next) = next {
             let mark = stored.mark.filter(|_| keeps_mark);
             sequence::put_marked(txn, request.place(current), next, mark)?;
         }
-        Ok(next.map(drop))
+        Ok(next.map(|_| stored.mark.is_some()))
     })
 }

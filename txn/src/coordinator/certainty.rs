@@ -11,10 +11,19 @@
 //!   or while the caller can still restart the statement.
 //!
 //! Short statements do not pay for the round trip unless their first attempt fails.
+//!
+//! With several regions, that round trip leads to the farthest one. A transaction may therefore poll
+//! only the gateway's region, and move above the clocks and writes of its nodes.
+//!
+//! - U3. Such a poll never shrinks the interval. It only supplies observed timestamps (T3 of
+//!   `coordinator::state`), which rule out what those nodes write later. A version is still uncertain
+//!   on any other node, below the start of a newer lease, or if an earlier intent commits later.
+//! - U4. After [`REGIONAL_ATTEMPTS`] failures, a transaction moves to the cluster's horizon.
 
 use std::time::Duration;
 
 use kv::clock::Timestamp;
+use kv::mutant::Mutant;
 
 use super::error::TxnError;
 use super::{Isolation, Phase, Txn};
@@ -23,6 +32,8 @@ use crate::observer::{self, TxnEvent};
 /// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
 /// is still cheap.
 const LONG_SCAN_ROWS: usize = 1_000;
+/// The first attempt of a long scan moves late and often fails, so the second is regional too.
+const REGIONAL_ATTEMPTS: u32 = 2;
 
 /// Decides when a transaction ends its uncertainty.
 #[derive(Default)]
@@ -33,6 +44,10 @@ pub(super) struct Certainty {
     is_read_only: bool,
     /// See [`Txn::set_restartable`].
     is_restartable: bool,
+    /// See [`Txn::prefer_region`].
+    prefers_region: bool,
+    /// Whether all of the statement's plans read within the region, once one has begun.
+    reads_locally: Option<bool>,
     /// Rows that the current statement has scanned.
     pub(super) scanned_rows: usize,
 }
@@ -55,6 +70,23 @@ impl Txn {
     /// are sent. It must call [`Txn::resolve_uncertainty`] before it sends them.
     pub fn set_restartable(&mut self, is_restartable: bool) {
         (self.certainty.is_restartable, self.certainty.scanned_rows) = (is_restartable, 0);
+        self.certainty.reads_locally = None;
+    }
+
+    /// Sets whether read-only work may poll only the gateway's region (U3). Its reads are as current
+    /// as otherwise, but those of a stable snapshot can then ask for a retry.
+    pub fn prefer_region(&mut self, is_preferred: bool) {
+        self.certainty.prefers_region = is_preferred;
+    }
+
+    /// Declares whether a plan of the running statement expects its data in the gateway's region.
+    pub fn expect_local_reads(&mut self, are_local: bool) {
+        *self.certainty.reads_locally.get_or_insert(true) &= are_local;
+    }
+
+    /// True if read-only work has polled only its region, and so can still meet uncertain versions.
+    pub fn has_regional_snapshot(&self) -> bool {
+        self.state.has_observed_region() && self.state.is_uncertain() && self.has_only_read()
     }
 
     /// True if the transaction has neither locked nor written anything.
@@ -81,6 +113,14 @@ impl Txn {
     /// Above READ COMMITTED, this applies only to a transaction that has only read.
     #[kv::boxed]
     pub async fn resolve_uncertainty(&mut self) -> Result<(), TxnError> {
+        // Remote rows under steady writes would fail the statement on every attempt.
+        let is_local = self.certainty.reads_locally == Some(true);
+        if self.certainty.is_restartable && is_local && self.stays_in_region() {
+            self.ensure_open()?;
+            self.select_snapshot();
+            let moved = self.observe_region().await;
+            return self.settle(moved);
+        }
         if self.certainty.is_restartable && self.has_snapshot() {
             self.resolve_snapshot().await?;
         }
@@ -93,11 +133,42 @@ impl Txn {
         self.settle(moved)
     }
 
-    /// True if [`Txn::end_uncertainty`] must precede the next read.
+    /// True if [`Txn::reduce_uncertainty`] must precede the next read.
     pub(super) fn must_end_uncertainty(&self) -> bool {
         let Certainty { is_restartable, scanned_rows, .. } = self.certainty;
         let is_long = is_restartable && scanned_rows >= LONG_SCAN_ROWS && self.has_only_read();
-        (is_long || self.is_stable()) && self.state.is_uncertain()
+        (is_long || self.is_stable())
+            && self.state.is_uncertain()
+            && !(self.state.has_observed_region() && self.stays_in_region())
+    }
+
+    fn stays_in_region(&self) -> bool {
+        self.certainty.prefers_region
+            && self.has_only_read()
+            && self.failed_attempts() < REGIONAL_ATTEMPTS
+    }
+
+    /// Moves to the horizon of the region or of the cluster.
+    pub(super) async fn reduce_uncertainty(&mut self) -> Result<(), TxnError> {
+        match self.stays_in_region() {
+            true => self.observe_region().await,
+            false => self.end_uncertainty().await,
+        }
+    }
+
+    /// Moves above everything that the nodes of the gateway's region have written (U3).
+    async fn observe_region(&mut self) -> Result<(), TxnError> {
+        if self.state.has_observed_region() || !self.state.is_uncertain() {
+            return Ok(());
+        }
+        let readings = self.sender.routing().regional_horizon().await;
+        let highest = readings.iter().map(|(_, ts)| *ts).max().unwrap_or_default();
+        let horizon = highest.min(self.state.global_limit());
+        self.state.observe_region(readings);
+        if self.mutation(Mutant::RegionalHorizonTrusted) {
+            self.state.limit_uncertainty(horizon);
+        }
+        self.refresh_reads(horizon, self.op_deadline()).await
     }
 
     pub(super) async fn end_uncertainty(&mut self) -> Result<(), TxnError> {
@@ -120,7 +191,7 @@ impl Txn {
         self.certainty.is_read_only
             && self.is_stable()
             && !self.state.is_historical
-            && !self.state.is_uncertain()
+            && (!self.state.is_uncertain() || self.state.has_observed_region())
             && !self.has_read()
     }
 

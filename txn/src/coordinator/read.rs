@@ -549,7 +549,7 @@ impl Txn {
         read_on: impl Fn(&RangeDescriptor) -> Vec<RequestKind>,
     ) -> Result<(Vec<Response>, RangeDescriptor), TxnError> {
         if self.must_end_uncertainty() {
-            Box::pin(self.end_uncertainty()).await?;
+            Box::pin(self.reduce_uncertainty()).await?;
         }
         let mut deadline = self.op_deadline();
         let mut wait = LockWait::default();

@@ -154,7 +154,7 @@ impl ScanStream {
     ) -> Result<Option<Output>, TxnError> {
         while let Some(start) = self.resume_key().cloned() {
             if txn.must_end_uncertainty() {
-                Box::pin(txn.end_uncertainty()).await?;
+                Box::pin(txn.reduce_uncertainty()).await?;
             }
             self.reading.take_if(|reading| {
                 !reading.is_at(&txn.state.meta) && !txn.mutation(Mutant::ReadAheadSurvivesRefresh)

@@ -26,11 +26,13 @@ use crate::api::{BatchRequest, ObservedTs, Request, SequenceRange, TxnMeta};
 struct Observed {
     own: (NodeId, Timestamp),
     others: Vec<(NodeId, Timestamp)>,
+    /// The gateway's region has been polled for readings (U3 of `coordinator::certainty`).
+    has_region: bool,
 }
 
 impl Observed {
     fn new(env: &Env, now: Timestamp) -> Self {
-        Observed { own: (env.node_id, now), others: Vec::new() }
+        Observed { own: (env.node_id, now), others: Vec::new(), has_region: false }
     }
 
     fn iter(&self) -> impl Iterator<Item = (NodeId, Timestamp)> {
@@ -138,6 +140,7 @@ impl TxnState {
         if other.global_limit < self.meta.global_limit {
             self.limit_uncertainty(Timestamp::from_raw(other.global_limit));
         }
+        self.observed.has_region |= other.observed.has_region;
         for (node, ts) in other.observed.iter() {
             self.observed.add(node, ts);
         }
@@ -208,6 +211,16 @@ impl TxnState {
     /// Ends the uncertainty interval at `horizon` (U1 of `coordinator::certainty`).
     pub(crate) fn limit_uncertainty(&mut self, horizon: Timestamp) {
         self.meta.global_limit = horizon.raw().max(self.meta.read_ts);
+    }
+
+    /// Records upper bounds on the clocks of the gateway's region. A later reading only rules out less.
+    pub(crate) fn observe_region(&mut self, readings: Vec<(NodeId, Timestamp)>) {
+        readings.into_iter().for_each(|(node, ts)| self.observed.add(node, ts));
+        self.observed.has_region = true;
+    }
+
+    pub(crate) fn has_observed_region(&self) -> bool {
+        self.observed.has_region
     }
 
     pub(crate) fn is_uncertain(&self) -> bool {

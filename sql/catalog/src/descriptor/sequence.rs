@@ -79,6 +79,11 @@ impl Block {
         self.left == 0
     }
 
+    /// Returns the number of values left.
+    pub fn remaining(&self) -> u64 {
+        self.left
+    }
+
     /// Removes and returns the first `count` values, or all if there are fewer.
     pub fn split_off_front(&mut self, count: u64) -> Block {
         let front = Block { left: count.min(self.left), ..*self };

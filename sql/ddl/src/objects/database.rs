@@ -299,6 +299,7 @@ async fn wait_until_unused(
     let give_up =
         clock.monotonic() + if force { FORCED_DISCONNECT_TIMEOUT } else { DISCONNECT_TIMEOUT };
     let (mut notice_due, mut interval) = (Duration::ZERO, FIRST_POLL_INTERVAL);
+    let mut wake_due = Duration::ZERO;
     loop {
         let evicts = force && prepare_eviction(cx, database.id).await?;
         if is_unused_now(&cx.session.engine.db, database.id, evicts).await? {
@@ -313,6 +314,7 @@ async fn wait_until_unused(
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, text).detail(detail));
         }
         cx.session.engine.presences.wake(database.id);
+        cx.session.engine.presences.wake_others(database.id, &mut wake_due);
         clock.sleep(interval).await;
         interval = MAX_POLL_INTERVAL.min(2 * interval);
     }

@@ -28,7 +28,7 @@ use crate::level::{Level, differ_in_domains, generation, keeps_interfaces, reads
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::held_lock;
 use crate::table_lock::TableLocks;
-use crate::{codec, keys, staging};
+use crate::{codec, keys, nearby, staging};
 
 /// Maximum lookups of a name whose table changes concurrently.
 const MAX_NAMESAKES: usize = 10;
@@ -357,6 +357,9 @@ impl TxnCatalog {
     /// who wait for its row locks, leases, schema locks or advisory locks.
     pub(super) fn begin_beside(&self, txn: &Txn, options: TxnOptions) -> Txn {
         let mut beside = self.leases.db().begin(options);
+        if nearby::regions_of(self.leases.db(), self.leases.env(), self.database).is_some() {
+            nearby::declare_catalog(&mut beside, self.database);
+        }
         beside.set_lock_timeout(self.lock_timeout);
         beside.observe_lock_waits(self.holder.clone());
         beside.run_beside(txn);

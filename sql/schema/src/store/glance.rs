@@ -47,6 +47,11 @@ impl TxnCatalog {
             && self.used.get(&id).is_none_or(|used| used.is_browsed)
     }
 
+    /// Returns whether the statement has only glanced at a table, and so accesses none of its rows.
+    pub fn is_glanced(&self, id: TableId) -> bool {
+        self.used.get(&id).is_some_and(|used| used.is_glanced)
+    }
+
     /// Returns whether changes of a table's structure or rules wait for the transaction.
     pub fn has_write_lease(&self, id: TableId) -> bool {
         self.used.get(&id).is_some_and(|used| used.write_lease.is_some())

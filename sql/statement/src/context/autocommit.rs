@@ -94,6 +94,7 @@ impl Permit {
         txn.set_connection(session.connection_id);
         txn.set_lock_timeout(present.lock_timeout);
         txn.set_restartable(true);
+        txn.prefer_region(engine.regions().is_some());
         session.resources.advisory.bind(&mut txn, true);
         let rows = {
             let needs_snapshot = isolation == Isolation::ReadCommitted && !query.is_point();

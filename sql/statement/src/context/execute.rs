@@ -92,6 +92,7 @@ impl StatementContext<'_> {
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
         }
+        snapshots::note_locality(self.session.engine, self.open, plan);
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
             let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
@@ -224,6 +225,7 @@ impl StatementContext<'_> {
         };
         let done = run_as(mode, authorized, (txn, snapshot), &context, &view).await;
         sequences.return_unused().await;
+        sequences.await_resets().await;
         let inner = routines.end(txn);
         open.copy_clock = open.copy_clock.max(last_time.load(Ordering::Relaxed));
         if let Some(inner) = inner {

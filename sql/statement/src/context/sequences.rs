@@ -19,11 +19,14 @@
 //! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
 //! - N7. With `sequence_node_cache`, a node's sessions share a block ([`crate::node_blocks`]). Its
 //!   values are unique but unordered across nodes. Other sessions never receive them.
+//! - N8. A database with regions uses such blocks by default ([`crate::block_upkeep`]). A statement
+//!   whose `setval` voids blocks there ends only when no node trusts them any more.
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -48,11 +51,11 @@ use super::SessionContext;
 use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
-use crate::node_blocks;
 use crate::sequence_reserve::{IDLE, Reserves};
 use crate::sequence_steps::{
     Known, Request, ReservedBlock, Step, found, missing, read_mark, read_revision, set, take,
 };
+use crate::{block_upkeep, node_blocks};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
@@ -141,7 +144,9 @@ pub(crate) struct StatementSequences<'a> {
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
     /// The setting `sequence_node_cache` (N7).
-    node_cache: u64,
+    node_cache: Option<u64>,
+    /// The statement must wait for other nodes to notice a `setval` (N8).
+    has_voided_blocks: AtomicBool,
     /// Privilege context; `None` for a superuser.
     bound: Option<Bound>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
@@ -204,6 +209,7 @@ impl<'a> StatementSequences<'a> {
             read_only: outer.modes.read_only,
             lock_timeout: session.settings.present().lock_timeout,
             node_cache: session.settings.present().sequence_node_cache,
+            has_voided_blocks: AtomicBool::new(false),
             bound,
             taken: Mutex::default(),
             announced: Mutex::default(),
@@ -386,14 +392,18 @@ impl<'a> StatementSequences<'a> {
             return Ok(value);
         }
         if let Some(known) = request.known
-            && self.node_cache > 0
+            && let Some(size) = self.node_block_size(id, known)
             && txn.version().is_active(Gate::SystemSplits)
         {
+            let request = Request { size, is_for_node: true, ..request };
             let now = self.engine.env.clock.monotonic();
             let value = match self.engine.node_blocks.issue(id, known.version, now) {
                 Some(value) => value,
                 None => Box::pin(self.renew_node_block(txn, request, known)).await?,
             };
+            if self.engine.regions().is_some() {
+                block_upkeep::after_use(self.engine, request, known);
+            }
             return self.session.took(id, value, None).map(|()| value);
         }
         let is_own = self.is_changed(id);
@@ -434,6 +444,16 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
+    /// Returns the size of the node's blocks, if the statement takes its values from them (N7, N8).
+    fn node_block_size(&self, id: TableId, known: Known) -> Option<u64> {
+        let setting = self.node_cache.or_else(|| {
+            self.engine.regions()?;
+            self.catalog.known_by_id(id).filter(|sequence| !sequence.is_temporary())?;
+            Some(node_blocks::regional_default(&known.definition))
+        })?;
+        (setting > 0).then(|| node_blocks::size(&known.definition, setting))
+    }
+
     /// Takes a value from the node's block after checking or refilling it (N7).
     async fn renew_node_block(
         &self,
@@ -460,14 +480,12 @@ impl<'a> StatementSequences<'a> {
                 return Ok(value);
             }
         }
-        let size = node_blocks::size(&known.definition, self.node_cache);
-        let request = Request { size, is_for_node: true, ..request };
-        let ReservedBlock { mut block, mark, .. } = self.step(txn, request, take).await?;
+        let ReservedBlock { mut block, mark, revision, .. } = self.step(txn, request, take).await?;
         let whole = block;
         let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
         if let Some(mark) = mark {
             let rest = if env.mutation(Mutant::NodeBlockRepeats) { whole } else { block };
-            blocks.refill(id, check, mark, rest);
+            blocks.refill(id, check, mark, revision.stamp, rest);
         }
         Ok(value)
     }
@@ -530,7 +548,9 @@ impl<'a> StatementSequences<'a> {
     async fn set(&self, txn: &mut Txn, request: Request) -> SqlResult<i64> {
         self.check_may_write(request.id, "setval")?;
         self.taken().remove(&request.id);
-        self.step(txn, request, set).await?;
+        if self.step(txn, request, set).await? && self.engine.regions().is_some() {
+            self.has_voided_blocks.store(true, Ordering::Relaxed);
+        }
         self.engine.node_blocks.note_reset();
         let mut known = self.session.known();
         let used = known.entry(request.id)?;
@@ -566,6 +586,13 @@ impl<'a> StatementSequences<'a> {
             SqlState::INTERNAL_ERROR => undefined(),
             _ => error,
         })
+    }
+
+    /// Waits at statement end until its `setval` calls apply on all nodes (N8).
+    pub(crate) async fn await_resets(&self) {
+        if self.has_voided_blocks.load(Ordering::Relaxed) {
+            self.engine.env.clock.sleep(node_blocks::TRUSTED).await;
+        }
     }
 
     /// Returns unused values at statement end (N2). A failure leaves a gap.

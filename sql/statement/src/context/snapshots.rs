@@ -1,6 +1,7 @@
 //! Chooses the snapshot at which a READ COMMITTED statement reads its tables
 //! (`coordinator::snapshot` of `txn`).
 
+use sql_catalog::descriptor::locality::TableLocality;
 use sql_exec::Execution;
 use sql_plan::Plan;
 use sql_rows::OrSql;
@@ -9,6 +10,7 @@ use txn::Timestamp;
 use txn::db::{StatementSnapshot, Txn};
 
 use super::transaction::OpenTxn;
+use crate::engine::SqlEngine;
 
 /// Where a statement's snapshot comes from.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -78,4 +80,22 @@ async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResu
 pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> SqlResult<()> {
     let scope = txn.enter_snapshot(Some(&mut execution.snapshot));
     scope.txn.resolve_uncertainty().await.or_sql()
+}
+
+/// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
+/// nodes it polls before it sends rows (U3 of `coordinator::certainty`).
+pub(super) fn note_locality(engine: &SqlEngine, open: &mut OpenTxn, plan: &Plan) {
+    let Some(regions) = engine.regions() else { return };
+    let (own, catalog) = (engine.env.regions.own(), &open.catalog);
+    let accessed = plan.tables.iter().filter(|(id, _)| !catalog.is_glanced(*id));
+    let mut objects = accessed.filter_map(|(id, _)| catalog.known_by_id(*id));
+    let are_local = objects.all(|object| match object.relation() {
+        Some(table) if table.is_stored() && !table.is_partitioned() => {
+            matches!(table.locality(), TableLocality::Global)
+                || own.as_deref() == Some(regions.home(table.locality().region()))
+        }
+        // A function may read any table.
+        _ => !object.is_routine_group(),
+    });
+    open.txn.expect_local_reads(are_local);
 }

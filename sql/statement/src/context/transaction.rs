@@ -237,6 +237,9 @@ impl OpenTxn {
             ..TxnOptions::default()
         };
         let mut txn = engine.db.begin(options);
+        if engine.regions().is_some() {
+            sql_schema::nearby::declare_catalog(&mut txn, engine.database);
+        }
         if restarts >= STABLE_AFTER_RESTARTS {
             txn.require_stable_snapshot();
         }

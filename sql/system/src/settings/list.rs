@@ -295,7 +295,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("seq_page_cost", "1", COST),
     // Meridian-specific: the most sequence values that a node issues from one reservation without
     // keeping the order across nodes. Zero keeps the order.
-    known("sequence_node_cache", "0", Kind::Integer(0, 2_048)),
+    known("sequence_node_cache", "-1", Kind::Integer(-1, 2_048)),
     reported("server_encoding", "UTF8", Kind::Internal),
     reported("server_version", "15.0", Kind::Internal),
     known("server_version_num", "150000", Kind::Internal),

@@ -125,7 +125,8 @@ pub struct ParsedSettings {
     /// The number of rows from which bulk work is ingested. Zero means never.
     pub ingest_threshold: usize,
     /// The largest block of sequence values that a node keeps for itself. Zero means none.
-    pub sequence_node_cache: u64,
+    /// `None`, for -1, leaves the choice to the database.
+    pub sequence_node_cache: Option<u64>,
     /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
     /// How long a transaction may take.
@@ -460,8 +461,7 @@ impl Settings {
                 .unwrap_or(0),
             sequence_node_cache: self
                 .get("sequence_node_cache")
-                .and_then(|values| values.parse().ok())
-                .unwrap_or(0),
+                .and_then(|values| values.parse().ok()),
             statement_timeout: self.time("statement_timeout"),
             transaction_timeout: self.time("transaction_timeout"),
             lock_timeout: self.time("lock_timeout"),

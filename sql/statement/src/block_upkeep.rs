@@ -1,0 +1,65 @@
+//! Maintains a node's blocks of sequence values in the background, in a database with regions.
+//!
+//! The sequence's state may be in another region. One task therefore reads its mark often enough to
+//! keep the block trusted (C1 of `node_blocks`), and another reserves the next block when half of the
+//! current one is used. If either fails, a statement makes the request itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use txn::Clock;
+use txn::db::{Db, TxnOptions};
+
+use crate::engine::SqlEngine;
+use crate::node_blocks::{self, NodeBlocks, TRUSTED};
+use crate::sequence_steps::{Known, Request, read_mark, take_ahead};
+
+/// The time between the starts of two checks. The rest of [`TRUSTED`] is left for the read.
+const CHECK_INTERVAL: Duration = Duration::from_millis(400);
+/// The time limit of a reservation ahead, during which statements without values wait for it.
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Starts the work that is due after a value was issued from a block of `request.size` values.
+pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {
+    let (blocks, env) = (&engine.node_blocks, &engine.env);
+    let request = Request { lock_timeout: None, ..request };
+    // A large CACHE on a short sequence must not be doubled.
+    let is_plentiful = request.size <= node_blocks::fair_share(&known.definition);
+    let low = if is_plentiful { request.size / 2 } else { 0 };
+    let upkeep = blocks.note_use(request.id, low, env.clock.monotonic());
+    if upkeep.must_watch {
+        let task = watch(engine.db.clone(), env.clock.clone(), blocks.clone(), request);
+        env.tasks.spawn("sequence block check", Box::pin(task));
+    }
+    let Some((mark, stamp)) = upkeep.extend else { return };
+    // A clone of the engine would count as a session, and so delay DROP DATABASE.
+    let (db, blocks, queues) = (engine.db.clone(), blocks.clone(), engine.sequence_queues.clone());
+    let options = within(&env.clock, RESERVE_TIMEOUT);
+    let task = async move {
+        let _head = queues.wait(request.database, request.id).await;
+        // A statement that exhausts the block without yielding reaches the queue first.
+        if !blocks.is_current(request.id, (mark, stamp)) {
+            return;
+        }
+        let taken = db.run(options, move |txn| Box::pin(take_ahead(txn, request, mark))).await;
+        if let Ok(Some(reserved)) = taken {
+            blocks.extend(request.id, (mark, stamp), reserved.block);
+        }
+    };
+    env.tasks.spawn("sequence block ahead", Box::pin(task));
+}
+
+fn within(clock: &Clock, limit: Duration) -> TxnOptions {
+    TxnOptions { deadline: Some(clock.monotonic() + limit), ..TxnOptions::default() }
+}
+
+async fn watch(db: Db, clock: Clock, blocks: Arc<NodeBlocks>, request: Request) {
+    while let Some(check) = blocks.next_check(request.id, clock.monotonic()) {
+        let next = clock.monotonic() + CHECK_INTERVAL;
+        let read = read_mark(&mut db.begin(within(&clock, TRUSTED)), request).await;
+        if let Ok(Ok(stored)) = read {
+            blocks.finish_check(request.id, check, stored);
+        }
+        clock.sleep(next.saturating_sub(clock.monotonic())).await;
+    }
+}
