@@ -19,12 +19,14 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::api::Ranges;
 use kv::env::Env;
+pub use kv::node_status::Condition;
 pub use kv::placement::survival::{MAX_REGIONS, RegionConfig, SurvivalGoal};
 pub use kv::placement::zone_config::{MAX_ZONE_CONFIGS, ParseConstraintError};
 pub use kv::placement::{
     Constraint, ConstraintGroup, ConstraintGroups, Locality, ResolvedZoneConfig, ZoneConfig,
+    ZoneConfigMap,
 };
-use kv::range::bootstrap::SYSTEM_PREFIX;
+use kv::range::bootstrap::{DATA_PREFIX, META_PREFIX, SYSTEM_PREFIX};
 use kv::report::SharedPoll;
 use prost::Message;
 
@@ -89,6 +91,11 @@ fn row_key(start: &[u8]) -> Bytes {
 fn span_config(key: &Bytes, value: &Bytes) -> Result<SpanConfig, TxnError> {
     let Row { end, rule } = decode(value)?;
     Ok((key.slice(RULES[0].len()..)..end, rule.unwrap_or_default()))
+}
+
+/// The keys of the meta range and the system ranges.
+pub fn system_span() -> Range<Bytes> {
+    Bytes::from_static(&[META_PREFIX])..Bytes::from_static(&[DATA_PREFIX])
 }
 
 impl Db {

@@ -55,6 +55,9 @@ pub(crate) enum Backup {
         /// Restore a cluster without its cluster settings.
         #[arg(long)]
         skip_cluster_settings: bool,
+        /// Restore databases without their regions and survival goals.
+        #[arg(long)]
+        remove_regions: bool,
     },
     /// List the backups in a destination.
     List {

@@ -86,6 +86,7 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
             skip_missing_foreign_keys,
             resume_schedules,
             skip_cluster_settings,
+            remove_regions,
         } => {
             let id = backup_id.map_or("LATEST".to_owned(), |id| escape_literal(&id));
             statement.head = format!("RESTORE {} FROM {id} IN", statement.transfer(transfer)?);
@@ -95,6 +96,7 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
             statement.flag("skip_missing_foreign_keys", skip_missing_foreign_keys);
             statement.flag("resume_schedules", resume_schedules);
             statement.flag("skip_cluster_settings", skip_cluster_settings);
+            statement.flag("remove_regions", remove_regions);
             destination
         }
         Backup::List { destination } => {

@@ -44,6 +44,10 @@ struct Group {
     place: Locality,
     /// Numbers of its tiers, the widest first; zero where it has none.
     tiers: [u32; TIERS_MAX],
+    /// The number of the first group in its region.
+    region: Option<usize>,
+    /// The number of the first group in its zone.
+    zone: Option<usize>,
     /// Weight and index of each eligible node, lightest first. Empty until [`Fleet::settle`].
     takers: BTreeSet<(u64, usize)>,
 }
@@ -62,6 +66,36 @@ pub(super) struct Fit {
     pub(super) takers: usize,
     /// The best score that replicas could have.
     pub(super) ideal: Score,
+    /// For each voter constraint, the required voters and the matching groups.
+    voter_shares: Vec<(usize, Vec<bool>)>,
+    must_survive_region: bool,
+    must_survive_zone: bool,
+    /// With voter constraints, the lowest cost that replicas could have.
+    pub(super) ideal_cost: Cost,
+}
+
+impl Fit {
+    /// Returns true if voters have constraints of their own.
+    pub(super) fn has_roles(&self) -> bool {
+        !self.voter_shares.is_empty()
+    }
+}
+
+/// The faults of a placement with voter constraints, most serious first. Lower is better.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Cost {
+    /// Voters beyond a minority in one region.
+    pub(super) region_majority: usize,
+    /// Voters that must leave their nodes. A dead one counts twice.
+    departing_voters: usize,
+    /// Voters beyond a minority in one zone.
+    zone_majority: usize,
+    /// Voters that are missing where they are demanded.
+    voter_deficit: usize,
+    departing: usize,
+    deficit: usize,
+    voter_crowd: u64,
+    crowd: u64,
 }
 
 /// The quality of a placement. Lower is better.
@@ -108,6 +142,7 @@ impl Fleet {
         let mut numbers: BTreeMap<&str, u32> = BTreeMap::new();
         let mut by_place: BTreeMap<&Locality, usize> = BTreeMap::new();
         let mut groups = Vec::new();
+        let (mut regions, mut zones) = (BTreeMap::new(), BTreeMap::new());
         let mut candidates = Vec::with_capacity(hosts.len());
         for host in hosts {
             let group = *by_place.entry(&host.locality).or_insert_with(|| {
@@ -117,7 +152,11 @@ impl Fleet {
                     *number = *numbers.entry(tier).or_insert(next);
                 }
                 let (place, takers) = (host.locality.clone(), BTreeSet::new());
-                groups.push(Group { place, tiers, takers });
+                let own = groups.len();
+                let region = host.locality.region().map(|name| *regions.entry(name).or_insert(own));
+                let zone =
+                    host.locality.zone().map(|name| *zones.entry((region, name)).or_insert(own));
+                groups.push(Group { place, tiers, region, zone, takers });
                 groups.len() - 1
             });
             let (node, is_up, stays) = (host.node, host.is_up, host.stays);
@@ -185,9 +224,7 @@ impl Fleet {
     /// Evaluates a zone configuration against these nodes.
     pub(super) fn fit(&self, terms: &ResolvedZoneConfig) -> Fit {
         let places = || self.groups.iter().map(|group| &group.place);
-        let for_all = || terms.constraints.iter().filter(|demand| demand.replicas == 0);
-        let allowed: Vec<bool> =
-            places().map(|place| for_all().all(|demand| demand.is_met_by(place))).collect();
+        let allowed: Vec<bool> = places().map(|place| terms.allows(place)).collect();
         let some = terms.constraints.iter().filter(|demand| demand.replicas > 0);
         let share = |demand: &super::ConstraintGroup| {
             let met = places().map(|place| demand.is_met_by(place)).collect();
@@ -197,7 +234,21 @@ impl Fleet {
         let takers = self.groups.iter().zip(&allowed).filter(|(_, allowed)| **allowed);
         let takers = takers.map(|(group, _)| group.takers.len()).sum();
         let (replicas, voters) = (terms.replicas, terms.votes());
-        let mut fit = Fit { replicas, voters, allowed, shares, takers, ideal: Score::default() };
+        let mut fit = Fit {
+            replicas,
+            voters,
+            allowed,
+            shares,
+            takers,
+            ideal: Score::default(),
+            voter_shares: terms
+                .voter_demands()
+                .map(|(wanted, demand)| (wanted, share(demand).1))
+                .collect(),
+            must_survive_region: terms.must_survive_region(),
+            must_survive_zone: terms.is_derived,
+            ideal_cost: Cost::default(),
+        };
         let mut chosen = Vec::with_capacity(terms.replicas);
         while chosen.len() < terms.replicas
             && let Some(best) = self.taker(&fit, &chosen, &[], false)
@@ -227,6 +278,53 @@ impl Fleet {
             )
         });
         Score { deficit: missing.sum(), crowd }
+    }
+
+    /// Rates a possibly incomplete placement whose first `voters` nodes vote.
+    pub(super) fn cost(&self, fit: &Fit, nodes: &[usize], voters: usize) -> Cost {
+        let voting = &nodes[..voters.min(nodes.len())];
+        let group = |node: &usize| self.candidates[*node].group;
+        let minority = (voters.saturating_sub(1) / 2).max(1);
+        let majority = |domain: fn(&Group) -> Option<usize>| {
+            let of = |node: &usize| domain(&self.groups[group(node)]);
+            let is_beyond = |at: &usize| {
+                let own = of(&voting[*at]);
+                own.is_some() && voting[..*at].iter().filter(|it| of(it) == own).count() >= minority
+            };
+            (0..voting.len()).filter(is_beyond).count()
+        };
+        let departs = |node: &usize| {
+            let host = &self.candidates[*node];
+            if host.stays && fit.allowed[host.group] { 0 } else { 1 + usize::from(!host.is_up) }
+        };
+        let missing = fit.voter_shares.iter().map(|(wanted, there)| {
+            wanted.saturating_sub(voting.iter().filter(|node| there[group(node)]).count())
+        });
+        let Score { deficit, crowd } = self.score(fit, nodes);
+        Cost {
+            region_majority: if fit.must_survive_region { majority(|it| it.region) } else { 0 },
+            departing_voters: voting.iter().map(departs).sum(),
+            zone_majority: if fit.must_survive_zone { majority(|it| it.zone) } else { 0 },
+            voter_deficit: missing.sum(),
+            departing: nodes.iter().map(departs).sum(),
+            deficit,
+            voter_crowd: self.score(fit, voting).crowd,
+            crowd,
+        }
+    }
+
+    /// Returns true if a node is at its limit of incoming replicas.
+    pub(super) fn is_busy(&self, node: usize) -> bool {
+        self.candidates[node].takes >= TAKES_MAX
+    }
+
+    /// Returns the best node outside `members` of each allowed group, even if it is busy.
+    pub(super) fn newcomers(&self, fit: &Fit, members: &[usize]) -> Vec<usize> {
+        let allowed = self.groups.iter().zip(&fit.allowed).filter(|(_, allowed)| **allowed);
+        let best = allowed.filter_map(|(group, _)| {
+            self.lightest(group, members, true).or_else(|| self.lightest(group, members, false))
+        });
+        best.map(|(_, node)| node).collect()
     }
 
     /// Returns true if moving a replica from `from` to `to` does not worsen the score.

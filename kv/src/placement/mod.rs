@@ -24,6 +24,10 @@
 //!   average load is a last resort.
 //! - D9. The zone configuration sets the voter count ([`zone_config::ResolvedZoneConfig::votes`]).
 //!   Voters are spread too, and are all added before any non-voter.
+//! - D10. Voter constraints select the voters (`voters`). A live voter elsewhere is better than a
+//!   dead one that satisfies them.
+//! - D11. If a range must survive a region, no move gives one region a majority of its voters. It
+//!   keeps a dead or decommissioning voter instead.
 //!
 //! A round visits each range once, and each locality for ranges that move, so its cost is linear in
 //! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement, [`load`] for the
@@ -44,6 +48,7 @@ pub mod planner;
 mod rebalance;
 mod replicas;
 pub mod survival;
+mod voters;
 pub mod zone_config;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -290,7 +295,10 @@ pub fn plan(
         resting.push((view, terms.len() - 1, weight, share, first..candidates.len()));
     }
     let average = fleet.settle();
-    let fits: Vec<Fit> = terms.iter().map(|terms| fleet.fit(terms)).collect();
+    let mut fits: Vec<Fit> = terms.iter().map(|terms| fleet.fit(terms)).collect();
+    for fit in fits.iter_mut().filter(|fit| fit.has_roles()) {
+        fit.ideal_cost = fleet.ideal_cost(fit);
+    }
     let cases = resting.into_iter().map(|(view, terms, weight, share, own)| RangeInputs {
         range: view.range,
         fit: &fits[terms],

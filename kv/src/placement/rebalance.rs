@@ -180,9 +180,11 @@ impl<'r> Rebalance<'r> {
         let best_of = |nodes: &Vec<(u64, usize)>| {
             // The nodes of a group share a locality, so one of them answers for all.
             let (_, first) = nodes[0];
-            if !fleet.is_allowed(case.fit, first)
-                || !fleet.keeps_score(case.fit, case.candidates, from, first)
-            {
+            let is_as_good = || match case.fit.has_roles() {
+                true => fleet.keeps_cost(case, from, first),
+                false => fleet.keeps_score(case.fit, case.candidates, from, first),
+            };
+            if !fleet.is_allowed(case.fit, first) || !is_as_good() {
                 return None;
             }
             let others = nodes.iter().filter(|(_, node)| !case.candidates.contains(node));
@@ -201,6 +203,9 @@ impl<'r> Rebalance<'r> {
 impl Fleet {
     /// Returns the range's targets after replacing `from` with `to`.
     fn exchanged(&self, case: &RangeInputs<'_>, from: usize, to: usize) -> Vec<ReplicaTarget> {
+        if case.fit.has_roles() {
+            return self.exchanged_by_role(case, from, to);
+        }
         let candidates = case
             .candidates
             .iter()

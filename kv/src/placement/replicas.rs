@@ -49,7 +49,7 @@ pub(super) fn will_vote(member: &Replica) -> bool {
 }
 
 impl RangeInputs<'_> {
-    fn members(&self) -> impl Iterator<Item = (&Replica, usize)> + Clone {
+    pub(super) fn members(&self) -> impl Iterator<Item = (&Replica, usize)> + Clone {
         self.range.replicas.iter().zip(self.candidates.iter().copied())
     }
 
@@ -90,6 +90,9 @@ impl Fleet {
         // A lost replica reduces fault tolerance, so it comes before every other reason.
         if gone().any(|candidate| !candidate.is_up) {
             return Some(MoveReason::Lost);
+        }
+        if case.fit.has_roles() {
+            return self.need_by_role(case);
         }
         let (voters, followers) = self.size(case);
         let vote = case.voters();
@@ -201,6 +204,9 @@ impl Fleet {
         case: &RangeInputs<'_>,
         why: MoveReason,
     ) -> Option<Vec<ReplicaTarget>> {
+        if case.fit.has_roles() {
+            return self.places_by_role(case);
+        }
         let (fit, (voters, followers)) = (case.fit, self.size(case));
         let size = voters + followers;
         let remains = |(member, candidate): &(&Replica, usize)| {

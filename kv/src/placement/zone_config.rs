@@ -153,6 +153,13 @@ pub struct ZoneConfig {
     pub home: Option<String>,
 }
 
+impl ZoneConfig {
+    /// Returns the explicit fields, without the regions and the home.
+    pub fn explicit(&self) -> ZoneConfig {
+        ZoneConfig { regions: None, home: None, ..self.clone() }
+    }
+}
+
 /// A fully resolved zone configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedZoneConfig {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::family::Strategy;
+use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::SequenceState;
@@ -17,19 +18,19 @@ use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::system::{
     LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, check_oid, checked_table, part_oids, short_id,
 };
-use sql_parse::{ConfigureZone, ZoneTarget, ZoneValue};
+use sql_parse::{ConfigureZone, RegionClauses, ZoneTarget, ZoneValue};
 use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, Place, SHARED};
 use sql_schema::image::{self, Contents, Image};
 use sql_schema::zone::PARAMETERS;
-use sql_schema::{databases, schedules};
+use sql_schema::{databases, regions, schedules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 use txn::cluster_settings::Values;
-use txn::db::Txn;
-use txn::zone_config::{self, ZoneConfig};
+use txn::db::{Db, Txn};
+use txn::zone_config::{self, RegionConfig, ZoneConfig};
 
-use crate::errors::refused;
+use crate::errors::{refused, warning};
 use crate::rewrite::{Rewriter, allocated_id, ids_in};
 use crate::roles::RoleMerge;
 use crate::schedules::{PlacedSchedules, ScheduleMerge};
@@ -59,6 +60,8 @@ struct PlacedDatabase {
     contents: Contents,
     /// The comment and the zone configuration of the database itself.
     comments: BTreeMap<Place, Comment>,
+    /// The regions that the database gets from the source.
+    regions: Option<RegionConfig>,
 }
 
 /// Reads the part of the source's catalog that a plan needs.
@@ -134,11 +137,29 @@ impl Placement {
             roles.add_database((from, &database), has_schema, &mut rewriter);
             let comments = shared
                 .range((from.id.0, 0)..=(from.id.0, u16::MAX))
+                .filter(|((_, column), _)| *column != REGIONS_LABEL)
                 .filter(|_| is_whole && plan.copy.is_none())
                 .map(|((_, column), comment)| ((target.target, *column), comment.clone()))
                 .collect();
+            let mut regions = None;
+            // An existing database keeps its own regions.
+            if let Some(label) = shared.get(&(from.id.0, REGIONS_LABEL))
+                && (is_whole || target.is_new)
+                && !plan.removes_regions
+                && regions::read(txn, database.id).await?.is_none()
+            {
+                regions =
+                    Some(regions::with_clauses(None, &RegionClauses::from_label(&label.text)?)?);
+            }
             let (is_new, originals) = (target.is_new, source.descriptors);
-            databases.push(PlacedDatabase { database, is_new, originals, contents, comments });
+            databases.push(PlacedDatabase {
+                database,
+                is_new,
+                originals,
+                contents,
+                comments,
+                regions,
+            });
         }
         let roles = roles.finish(&mut rewriter)?;
         let lacks_id = rewriter.seen.iter().any(|id| !rewriter.ids.contains_key(id));
@@ -166,7 +187,63 @@ impl Placement {
         tables
     }
 
-    /// Writes everything except the roles.
+    /// Fails if the cluster cannot give a database its regions. Returns a warning for each home
+    /// region of tables that their database will lack.
+    pub(crate) async fn check_regions(
+        &self,
+        db: &Db,
+        txn: &mut Txn,
+        plan: &RestorePlan,
+    ) -> SqlResult<Vec<SqlError>> {
+        let mut warnings = Vec::new();
+        for placed in &self.databases {
+            let (name, homes) = (&placed.database.name, regions::homes(placed.originals.values()));
+            let mut config = placed.regions.clone();
+            match &config {
+                // Any role may copy a database, so a copy never moves the system ranges.
+                Some(new) if plan.copy.is_some() => check_copied_regions(txn, new).await?,
+                Some(new) => {
+                    let nodes = regions::localities(db).await?;
+                    let checked = regions::check_known(None, new, &nodes)
+                        .and_then(|()| regions::check_goal(new, &homes, &nodes));
+                    checked.map_err(|error| {
+                        refused(format!("cannot restore database \"{name}\": {}", error.message))
+                            .hint("Restore it WITH remove_regions.")
+                    })?;
+                }
+                None if homes.is_empty() => {}
+                None => config = regions::read(txn, placed.database.id).await?,
+            }
+            let config = config.unwrap_or_default();
+            for region in homes.keys().filter(|region| !config.contains(region)) {
+                let text = format!("database \"{name}\" has no region \"{region}\"");
+                let detail = "The tables of that region move there when it is added.";
+                warnings.push(warning(text).detail(detail));
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// Writes the regions of the published databases.
+    pub(crate) async fn publish_regions(
+        &self,
+        db: &Db,
+        txn: &mut Txn,
+        plan: &RestorePlan,
+    ) -> SqlResult<()> {
+        for placed in &self.databases {
+            let Some(config) = &placed.regions else { continue };
+            regions::write(txn, placed.database.id, Some(config.clone())).await?;
+            if plan.copy.is_some() {
+                check_copied_regions(txn, config).await?;
+            } else if !regions::system_covers(txn, config).await? {
+                regions::update_system(txn, &regions::localities(db).await?).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes everything except the roles and the regions of databases.
     pub(crate) async fn publish(&self, txn: &mut Txn, now: i64) -> SqlResult<()> {
         for PlacedDatabase { database, is_new, contents, comments, .. } in &self.databases {
             if *is_new {
@@ -175,6 +252,9 @@ impl Placement {
             contents.write(txn, database.id).await?;
             for table in selection::relations(&contents.descriptors) {
                 schedules::sync_ttl(txn, table, now).await?;
+                if table.locality().region().is_some() {
+                    regions::write_home(txn, table).await?;
+                }
             }
             for (place, comment) in comments {
                 comments::put(txn, SHARED, *place, Some(comment.clone()))?;
@@ -183,7 +263,7 @@ impl Placement {
                 if *column == ZONE_LABEL
                     && let Some(span) = span_of(database.id, contents, *oid)
                 {
-                    txn.set_zone_config(span, Some(parse_zone(&label.text)?)).await.or_sql()?;
+                    regions::write_explicit(txn, span, parse_zone(&label.text)?).await?;
                 }
             }
         }
@@ -195,6 +275,14 @@ impl Placement {
         }
         self.schedules.publish(txn, now).await
     }
+}
+
+async fn check_copied_regions(txn: &mut Txn, config: &RegionConfig) -> SqlResult<()> {
+    if regions::system_covers(txn, config).await? {
+        return Ok(());
+    }
+    Err(refused("the template had a region that the cluster no longer uses")
+        .hint("Add the region to a database, or use BACKUP and RESTORE WITH remove_regions."))
 }
 
 /// Returns the image's cluster settings, without those that the cluster has set itself.

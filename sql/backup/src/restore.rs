@@ -51,7 +51,8 @@ pub(crate) async fn prepare(
             )));
         }
     }
-    let mut preview = Preview { tables: placement.tables().len(), notices: Vec::new() };
+    let notices = Box::pin(placement.check_regions(db, &mut txn, plan)).await?;
+    let mut preview = Preview { tables: placement.tables().len(), notices };
     for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
         preview
             .notices
@@ -93,7 +94,8 @@ pub(crate) async fn complete(
         }))
         .await?;
     }
-    Box::pin(placement.publish(&mut cx.open.txn, state.engine.now())).await
+    Box::pin(placement.publish(&mut cx.open.txn, state.engine.now())).await?;
+    Box::pin(placement.publish_regions(&state.engine.db, &mut cx.open.txn, plan)).await
 }
 
 /// Deletes the ingested rows. Large objects stay in an existing database, whose sessions may have

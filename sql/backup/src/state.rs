@@ -91,6 +91,8 @@ pub(crate) struct RestorePlan {
     pub(crate) resumes_schedules: bool,
     #[prost(bool, tag = "241")]
     pub(crate) skips_settings: bool,
+    #[prost(bool, tag = "242")]
+    pub(crate) removes_regions: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -43,6 +43,7 @@ mod rows;
 
 mod ingestion;
 mod recursion;
+pub mod regions;
 pub mod zone;
 
 mod index_values;

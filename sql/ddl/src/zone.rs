@@ -9,11 +9,11 @@ use sql_catalog::system::ZONE_LABEL;
 use sql_parse::{ConfigureZone, Name, ZoneTarget, ZoneValue};
 use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, PG_CLASS, PG_DATABASE};
+use sql_schema::regions;
 use sql_schema::zone::{PARAMETERS, invalid};
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::TxnError;
-use txn::zone_config::{MAX_ZONE_CONFIGS, ResolvedZoneConfig, ZoneConfig};
+use txn::zone_config::{ResolvedZoneConfig, ZoneConfig};
 
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
@@ -40,8 +40,10 @@ impl Run for ConfigureZone {
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         cx.check_superuser("configure zones")?;
         let zone = resolve(cx, &self.of).await?;
-        let old = config_at(cx, &zone.span.start).await?;
-        let mut rule = old.clone().filter(|_| !self.replaces).unwrap_or_default();
+        let mut rule = config_at(cx, &zone.span.start).await?.unwrap_or_default();
+        if self.replaces {
+            rule = ZoneConfig { regions: rule.regions, home: rule.home, ..ZoneConfig::default() };
+        }
         for (name, value) in self.parameters.iter().flatten() {
             let known = PARAMETERS.iter().find(|known| known.name == name);
             let known = known.ok_or_else(|| {
@@ -65,23 +67,29 @@ impl Run for ConfigureZone {
             );
             return Err(invalid(text));
         }
-        let rule = (rule != ZoneConfig::default()).then_some(rule);
+        if rule.voter_constraints.is_some() {
+            regions::check_available(&cx.open.txn)?;
+            let demanded: u32 = terms.voter_constraints.iter().map(|demand| demand.replicas).sum();
+            let voters = terms.votes();
+            if demanded as usize > voters {
+                let text =
+                    format!("voter_constraints ask for {demanded} voters, and there are {voters}");
+                return Err(invalid(text));
+            }
+        }
         if let Some(object) = zone.object {
-            publish(&mut Catalog::of(cx), object, rule.as_ref())?;
+            publish(&mut Catalog::of(cx), object, &rule)?;
         }
-        if rule != old {
-            let set = cx.open.txn.set_zone_config(zone.span.clone(), rule).await;
-            set.map_err(|error| match error {
-                TxnError::TooLarge => {
-                    let text = format!("more than {MAX_ZONE_CONFIGS} zone configurations");
-                    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
-                }
-                error => sql_rows::from_txn(error),
-            })?;
-        }
+        let overrides = terms.regions.is_some()
+            && (!terms.is_derived || rule.replicas.or(rule.voters).is_some());
+        let warning = overrides.then(|| {
+            let text = "the zone configuration overrides the placement of the database's regions";
+            SqlError::new(SqlState::WARNING, text).hint("Check the result with SHOW SURVIVAL GOAL.")
+        });
+        regions::write_explicit(&mut cx.open.txn, zone.span.clone(), rule).await?;
         let unmet = unmet(cx, &terms).await;
         let notices = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
-        Ok(("CONFIGURE ZONE".into(), notices.into_iter().collect()))
+        Ok(("CONFIGURE ZONE".into(), warning.into_iter().chain(notices).collect()))
     }
 }
 
@@ -89,9 +97,9 @@ impl Run for ConfigureZone {
 fn publish(
     catalog: &mut Catalog<'_>,
     (class, oid): (u32, u32),
-    rule: Option<&ZoneConfig>,
+    rule: &ZoneConfig,
 ) -> SqlResult<()> {
-    let label = rule.map(|rule| {
+    let label = (rule.explicit() != ZoneConfig::default()).then(|| {
         let set = PARAMETERS
             .iter()
             .filter_map(|one| Some(format!("{} = {}", one.name, (one.show)(rule)?)));
@@ -119,7 +127,7 @@ pub(crate) async fn publish_existing(
     );
     for (object, start) in spans {
         if let Some(rule) = catalog.txn.zone_config(&start).await.or_sql()? {
-            publish(catalog, object, Some(&rule))?;
+            publish(catalog, object, &rule)?;
         }
     }
     Ok(())

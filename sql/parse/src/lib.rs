@@ -182,6 +182,9 @@ fn statement(
                 None => unsupported::object(&mut cursor, &word),
             }
         }
+        "security" if cursor.is_at(3, REGIONS_PROVIDER) => {
+            Ok(Statement::Ddl(Ddl::AlterRegions(AlterRegions::parse_label(&mut cursor)?)))
+        }
         "security" if cursor.is_at(3, ZONE_PROVIDER) => {
             Ok(Statement::Ddl(Ddl::ConfigureZone(ConfigureZone::parse_label(&mut cursor)?)))
         }

@@ -37,7 +37,6 @@
 
 pub mod codec;
 pub mod keys;
-pub mod regions;
 pub mod share;
 pub mod table_lock;
 pub mod zone;
@@ -50,6 +49,7 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
+pub mod regions;
 pub mod nearby;
 pub mod sequence;
 pub mod sequence_queue;

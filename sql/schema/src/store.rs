@@ -823,6 +823,7 @@ impl TxnCatalog {
         if self.is_changing() || !self.role_changes.named.is_empty() {
             Box::pin(self.finish_commit_marks(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
+            Box::pin(self.write_homes(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }
         while let Some((id, then)) = self.unleased_writes.pop_first() {

@@ -5,11 +5,18 @@
 //!  num_voters = 3                                     voter count; the rest are learners
 //!  constraints = '[+region=eu,-zone=a]'               applies to all replicas
 //!  constraints = '{"+region=eu": 2, "+region=us": 1}' replica counts; the rest go anywhere
+//!  voter_constraints = '[+region=eu]'                 the same two forms, for the voters
 //!  lease_preferences = '[[+zone=a], [+region=eu]]'    leaseholder locations, best first
 //! ```
 
+use std::ops::Range;
+
+use bytes::Bytes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::zone_config::{Constraint, ConstraintGroup, ConstraintGroups, ZoneConfig};
+use txn::db::{Txn, TxnError};
+use txn::zone_config::{
+    Constraint, ConstraintGroup, ConstraintGroups, MAX_ZONE_CONFIGS, ZoneConfig,
+};
 
 /// Maximum bytes per value, since every node keeps all zone configurations in memory.
 const MAX_VALUE: usize = 2_000;
@@ -29,7 +36,7 @@ pub struct Parameter {
 }
 
 /// All zone configuration parameters.
-pub const PARAMETERS: [Parameter; 6] = [
+pub const PARAMETERS: [Parameter; 7] = [
     Parameter {
         name: "range_max_bytes",
         set: |rule, value| {
@@ -73,6 +80,14 @@ pub const PARAMETERS: [Parameter; 6] = [
         show: |rule| rule.constraints.as_ref().map(show_constraints),
     },
     Parameter {
+        name: "voter_constraints",
+        set: |rule, value| {
+            rule.voter_constraints = value.map(constraints).transpose()?;
+            Ok(())
+        },
+        show: |rule| rule.voter_constraints.as_ref().map(show_constraints),
+    },
+    Parameter {
         name: "lease_preferences",
         set: |rule, value| {
             rule.lease_preferences = value.map(lease_preferences).transpose()?;
@@ -81,6 +96,18 @@ pub const PARAMETERS: [Parameter; 6] = [
         show: |rule| rule.lease_preferences.as_ref().map(show_lease_preferences),
     },
 ];
+
+/// Stores a span's configuration, or removes it if it sets nothing.
+pub(crate) async fn store(txn: &mut Txn, span: Range<Bytes>, rule: ZoneConfig) -> SqlResult<()> {
+    let rule = (rule != ZoneConfig::default()).then_some(rule);
+    txn.set_zone_config(span, rule).await.map_err(|error| match error {
+        TxnError::TooLarge => {
+            let text = format!("more than {MAX_ZONE_CONFIGS} zone configurations");
+            SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+        }
+        error => sql_rows::from_txn(error),
+    })
+}
 
 /// Returns an invalid parameter error (22023).
 pub fn invalid(text: impl Into<String>) -> SqlError {

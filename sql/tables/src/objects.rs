@@ -5,6 +5,7 @@ mod publications;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
+use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastMethod, EvalContext, Function};
@@ -544,16 +545,19 @@ fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
     }
 }
 
-/// Shows the zone configurations of tables and databases as security labels, which `pg_dump` saves.
+/// Shows zone configurations and the regions of databases as security labels, which `pg_dump` saves.
 fn zone_labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    for (class, object, _, label) in
-        ctx.catalog.comments().into_iter().filter(|one| one.2 == ZONE_LABEL)
-    {
+    for (class, object, column, label) in ctx.catalog.comments() {
+        let provider = match column {
+            ZONE_LABEL => sql_parse::ZONE_PROVIDER,
+            REGIONS_LABEL => sql_parse::REGIONS_PROVIDER,
+            _ => continue,
+        };
         let mut values = vec![
             ("objoid", Datum::Oid(object)),
             ("classoid", Datum::Oid(class)),
             ("objsubid", Datum::Int4(0)),
-            ("provider", text(sql_parse::ZONE_PROVIDER)),
+            ("provider", text(provider)),
             ("label", text(label)),
         ];
         match (class == PG_DATABASE, rows.table.name.as_str()) {

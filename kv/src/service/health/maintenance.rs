@@ -173,8 +173,14 @@ pub(in crate::service) async fn check_removal(
         let has_followers = terms.votes() < terms.replicas;
         let is_free =
             |id| kind_on(id).is_none_or(|kind| kind == ReplicaKind::Learner && !has_followers);
-        let is_allowed =
-            |place| terms.constraints.iter().all(|one| one.replicas != 0 || one.is_met_by(place));
+        // No region may get a majority of the voters (D11 of `placement`).
+        let is_capped = terms.must_survive_region() && kind_on(node) == Some(ReplicaKind::Voter);
+        let is_allowed = |place: &Locality| {
+            let voters = others.iter().filter(|(other, there)| {
+                there.region() == place.region() && kind_on(other.id()) == Some(ReplicaKind::Voter)
+            });
+            terms.allows(place) && (!is_capped || voters.count() < (terms.votes() / 2).max(1))
+        };
         let targets =
             others.iter().filter(|(other, place)| is_free(other.id()) && is_allowed(place));
         let problem = |target: &NodeDescriptor| match assessment.answers.contains_key(&target.id())

@@ -148,6 +148,7 @@ async fn resolve(
         skips_foreign_keys: command.option("skip_missing_foreign_keys").is_some(),
         resumes_schedules: command.option("resume_schedules").is_some(),
         skips_settings: command.option("skip_cluster_settings").is_some(),
+        removes_regions: command.option("remove_regions").is_some(),
         is_cluster: backed_up.is_cluster() && matches!(command.targets, BackupTargets::All),
         ..RestorePlan::default()
     };

@@ -8,6 +8,10 @@ use super::ttl::parameter;
 /// The storage parameter that holds the locality.
 pub const PARAMETER: &str = "meridian_locality";
 
+/// The column number under which a database's regions are stored among its comments. A dump lists
+/// them before the zone configuration (`system::ZONE_LABEL`), which may depend on them.
+pub const REGIONS_LABEL: u16 = u16::MAX - 3;
+
 /// Where a table's rows are read and written without leaving the region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableLocality<'t> {

@@ -94,7 +94,7 @@ pub struct TableDescriptor {
     pub next_column: u16,
     /// Next index number.
     pub next_index: u32,
-    /// Storage parameters. Only those of [`super::ttl`] have an effect; dumps keep the others.
+    /// Storage parameters. Only those of [`super::ttl`] and [`super::locality`] have an effect.
     pub options: Vec<(String, String)>,
     /// The OID of the CLUSTER ON index, which may have been dropped. Recorded only.
     pub clustered_index: Option<u32>,

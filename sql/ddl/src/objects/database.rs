@@ -26,7 +26,7 @@ use crate::change::{self, Done, Run};
 use crate::errors::{
     invalid_value, not_supported, skipping, syntax_error, undefined_object, wrong_type,
 };
-use crate::{lookup, rights};
+use crate::{lookup, regions, rights};
 
 /// How long to wait for sessions to disconnect, as in PostgreSQL.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,6 +45,10 @@ impl Run for CreateDatabase {
         }
         let (new, notices) = prepare(cx, self).await?;
         databases::put(&mut cx.open.txn, &new)?;
+        if !self.regions.is_empty() {
+            let config = sql_schema::regions::with_clauses(None, &self.regions)?;
+            Box::pin(regions::set(cx, new.id, None, Some(config))).await?;
+        }
         Ok((Self::NAME.into(), notices))
     }
 
@@ -116,6 +120,10 @@ pub async fn prepare_copy(
     let cx = &mut cx.as_role(None);
     cx.check_not_read_only(CreateDatabase::NAME)?;
     change::enter(cx).await?;
+    if !create.regions.is_empty() {
+        return Err(SqlError::unsupported("naming regions for a copy of a database")
+            .hint("The copy has the regions of its template. Change them with ALTER DATABASE."));
+    }
     let (new, notices) = prepare(cx, create).await?;
     let name = create.template().unwrap_or_default();
     let Some(template) = lookup::find_database(cx, name).await? else {
@@ -217,6 +225,7 @@ impl Run for DropDatabase {
         crate::access::schedule::drop_all_in(cx, database.id.0).await?;
         sql_schema::slots::drop_all_in(&mut cx.open.txn, database.id).await?;
         cx.open.catalog.drop_database(&mut cx.open.txn, &database)?;
+        Box::pin(regions::forget(cx, database.id)).await?;
         cx.session.engine.forget_database(database.id);
         Ok((Self::NAME.into(), Vec::new()))
     }

@@ -25,8 +25,8 @@ use super::foreign_key::{self, deferral_of};
 use super::generated::{self, check_no_identity, check_spec};
 use super::index::{self, change_options};
 use super::{
-    action_order, alter_constraint, column_type, detach, index_marks, inherit, online, partition,
-    propagate, sequence, statistics_object, storage_parameters, temporary, trigger, ttl,
+    action_order, alter_constraint, column_type, detach, index_marks, inherit, locality, online,
+    partition, propagate, sequence, statistics_object, storage_parameters, temporary, trigger, ttl,
 };
 use crate::access::owner;
 use crate::catalog::Catalog;
@@ -332,6 +332,9 @@ impl Alter for StatementContext<'_> {
                     storage_parameters::check_table(options, old.is_partitioned())?;
                 }
                 change_options(&mut table.options, options, *is_reset);
+                if options.iter().any(|(name, _)| locality::is_parameter(name)) {
+                    notices.extend(Box::pin(locality::apply(self, &mut table)).await?);
+                }
                 Catalog::of(self).update(&old, table)
             }
             AlterAction::Owner(to) => owner::give_to(self, old.id, to).await,
@@ -545,6 +548,9 @@ pub(crate) async fn take_actions(
         matches!(action, AlterAction::AddConstraint(_) | AlterAction::AddColumn { .. })
     }) {
         zone::apply_index_options(cx, found.id).await?;
+    }
+    if !alter.only {
+        Box::pin(locality::propagate(cx, found)).await?;
     }
     Box::pin(ttl::apply(cx, found.id, Some(found))).await?;
     type_users::renew_rows(cx, found).await?;

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::generated::{self, check_spec};
 use super::inherit::{self, Inherited};
-use super::{column_type, constraint, exclusion, foreign_key, like, partition, ttl};
+use super::{column_type, constraint, exclusion, foreign_key, like, locality, partition, ttl};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
 use crate::columns::{MAX_COLUMNS, is_pseudo, of_column};
@@ -62,10 +62,14 @@ pub(crate) async fn create_table(
             );
             return Err(wrong_type(text));
         }
+        locality::inherit(&mut table, &parent);
         partition = Some((parent.id, bound));
         sources.push(parent);
     }
-    let Inherited { parents, mut columns, mut constraints, only, checks, notices } = inherited;
+    let Inherited { parents, mut columns, mut constraints, only, checks, mut notices } = inherited;
+    if table.options.iter().any(|(name, _)| locality::is_parameter(name)) {
+        notices.extend(Box::pin(locality::apply(cx, &mut table)).await?);
+    }
     for (name, constraint) in &create.not_null {
         let Some(column) = columns.iter_mut().find(|column| column.name == *name) else {
             let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);

@@ -19,6 +19,7 @@ mod index_method;
 pub(crate) mod inherit;
 mod key;
 mod like;
+mod locality;
 mod not_null_names;
 pub(crate) mod online;
 mod partition;

@@ -142,7 +142,8 @@ fn find_in(known: &[(&str, Values)], name: &str) -> Option<Values> {
 
 /// Checks parameters of a table or materialized view.
 pub(super) fn check_table(parameters: &[(String, String)], is_partitioned: bool) -> SqlResult<()> {
-    check(parameters, is_reserved, |name| match name.strip_prefix("toast.") {
+    let is_own = |name: &str| is_reserved(name) || super::locality::is_parameter(name);
+    check(parameters, is_own, |name| match name.strip_prefix("toast.") {
         Some(name) => find_in(VACUUM, name),
         None if is_partitioned => None,
         None => find_in(TABLE, name).or_else(|| find_in(VACUUM, name)),

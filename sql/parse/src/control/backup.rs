@@ -12,8 +12,13 @@ use crate::cursor::Cursor;
 use crate::statement::Name;
 
 /// The options that take no value.
-const FLAGS: [&str; 4] =
-    ["detached", "skip_missing_foreign_keys", "resume_schedules", "skip_cluster_settings"];
+const FLAGS: [&str; 5] = [
+    "detached",
+    "remove_regions",
+    "skip_missing_foreign_keys",
+    "resume_schedules",
+    "skip_cluster_settings",
+];
 
 /// What a [`BackupCommand`] does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +91,7 @@ impl BackupAction {
                 "skip_missing_foreign_keys",
                 "resume_schedules",
                 "skip_cluster_settings",
+                "remove_regions",
             ],
             Self::List => &[],
             Self::Verify => &["encryption_passphrase"],

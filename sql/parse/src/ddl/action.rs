@@ -289,6 +289,11 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         cursor.finish()?;
         return Ok(Some(AlterAction::Options { options, is_reset }));
     }
+    if cursor.eat("set locality") {
+        let options = vec![super::regions::locality(cursor)?];
+        cursor.finish()?;
+        return Ok(Some(AlterAction::Options { options, is_reset: false }));
+    }
     if cursor.eat("owner to") {
         let role = RoleSpec::parse(cursor)?;
         cursor.finish()?;

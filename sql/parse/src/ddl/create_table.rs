@@ -9,6 +9,7 @@ use super::identity::{self, ExtractedClauses};
 use super::like::{self, Like};
 use super::partition::{self, PartitionBy, PartitionOf};
 use super::persistence::{CommitAction, PersistenceSpec};
+use super::regions;
 use crate::Name;
 use crate::cursor::Cursor;
 use crate::name::object;
@@ -47,7 +48,14 @@ impl CreateTable {
         if !cursor.is("table") {
             return Ok(None);
         }
-        let (tokens, taken) = partition::taken(cursor)?;
+        let (mut locality, mut head) = (None, Cursor { ..*cursor });
+        if let Some(at) = regions::find_locality(cursor) {
+            let mut clause = Cursor { index: at + 1, ..*cursor };
+            locality = Some(regions::locality(&mut clause)?);
+            clause.finish()?;
+            head.tokens = &cursor.tokens[..at];
+        }
+        let (tokens, taken) = partition::taken(&head)?;
         if taken.of.is_none() && tokens.iter().all(|token| token.token != Token::LParen) {
             let mut rest = Cursor { index: cursor.index + 1, ..*cursor };
             rest.eat("if not exists");
@@ -67,6 +75,7 @@ impl CreateTable {
                 create.not_null = not_null;
                 create.likes = likes;
                 create.options = options;
+                create.options.extend(locality);
                 create.partition_by = taken.by;
                 create.partition_of = taken.of;
                 create.inherits = taken.inherits;

@@ -3,6 +3,7 @@
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
+use super::regions::RegionClauses;
 use super::role::RoleSpec;
 use crate::cursor::Cursor;
 
@@ -18,10 +19,18 @@ pub struct DatabaseOption {
 }
 
 /// `[WITH] name [=] value …`, to the statement's end.
-fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<DatabaseOption>> {
+fn options(
+    cursor: &mut Cursor<'_>,
+    mut regions: Option<&mut RegionClauses>,
+) -> SqlResult<Vec<DatabaseOption>> {
     cursor.eat("with");
     let mut all: Vec<DatabaseOption> = Vec::new();
     while !cursor.at_end() {
+        if let Some(regions) = &mut regions
+            && regions.parse_one(cursor)?
+        {
+            continue;
+        }
         let position = cursor.position();
         let name = match cursor.eat("connection limit") {
             true => "connection_limit".to_owned(),
@@ -51,6 +60,8 @@ pub struct CreateDatabase {
     pub name: String,
     /// The options.
     pub options: Vec<DatabaseOption>,
+    /// The regions and the survival goal.
+    pub regions: RegionClauses,
 }
 
 impl CreateDatabase {
@@ -64,7 +75,9 @@ impl CreateDatabase {
         if !cursor.eat("database") {
             return Ok(None);
         }
-        Ok(Some(CreateDatabase { name: cursor.ident()?, options: options(cursor)? }))
+        let (name, mut regions) = (cursor.ident()?, RegionClauses::default());
+        let options = options(cursor, Some(&mut regions))?;
+        Ok(Some(CreateDatabase { name, options, regions }))
     }
 }
 
@@ -129,7 +142,7 @@ impl AlterDatabase {
         } else if cursor.eat("refresh collation version") {
             AlterDatabaseAction::Options(Vec::new())
         } else {
-            AlterDatabaseAction::Options(options(cursor)?)
+            AlterDatabaseAction::Options(options(cursor, None)?)
         };
         Ok(Some(AlterDatabase { name, action }))
     }

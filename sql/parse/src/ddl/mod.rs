@@ -29,6 +29,7 @@ mod persistence;
 mod policy;
 mod publication;
 mod range;
+mod regions;
 pub(crate) mod reindex;
 mod role;
 mod routine;
@@ -86,6 +87,7 @@ pub use publication::{
     PublishedTableSpec,
 };
 pub use range::NewRange;
+pub use regions::{AlterRegions, LOCALITY_CLAUSE, REGIONS_PROVIDER, RegionChange, RegionClauses};
 pub use reindex::{Cluster, FullVacuum, Maintained, Reindex, ReindexTarget};
 pub use role::{
     AlterRole, AlterRoleAction, CreateRole, DropOwned, DropRole, ReassignOwned, RoleOptionsSpec,
@@ -162,6 +164,7 @@ macro_rules! changes {
             AlterSearchObject: "alter";
             DropSearchObject: "drop";
             CreateDatabase: "create";
+            AlterRegions: "alter";
             AlterDatabaseSettings: "alter";
             AlterDatabase: "alter";
             DropDatabase: "drop";

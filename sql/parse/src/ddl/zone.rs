@@ -90,14 +90,7 @@ impl ConfigureZone {
 
     /// Parses a complete configuration, such as `num_replicas = 5, num_voters = 3`.
     pub fn from_label(of: ZoneTarget, label: &str) -> SqlResult<Self> {
-        let parse = || {
-            let mut text = Text::read(label, 0, &mut Pool::new(usize::MAX).reserve()).ok()?;
-            let (mut tokens, _) = text.pieces.pop().filter(|_| text.pieces.is_empty())?;
-            let source = text.source(&mut tokens).ok()?;
-            let mut cursor = Cursor { source: &source, tokens: &tokens, end: None, index: 0 };
-            Self::parameters(&mut cursor).ok().filter(|_| cursor.at_end())
-        };
-        let parameters = parse().ok_or_else(|| {
+        let parameters = parse_label_text(label, Self::parameters).ok_or_else(|| {
             let text = format!("invalid zone configuration \"{label}\"");
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
         })?;
@@ -118,4 +111,16 @@ impl ConfigureZone {
             Ok((name, ZoneValue::Is(value.ok_or_else(|| cursor.error())?)))
         })
     }
+}
+
+/// Parses the whole text of a security label.
+pub(super) fn parse_label_text<T>(
+    label: &str,
+    parse: fn(&mut Cursor<'_>) -> SqlResult<T>,
+) -> Option<T> {
+    let mut text = Text::read(label, 0, &mut Pool::new(usize::MAX).reserve()).ok()?;
+    let (mut tokens, _) = text.pieces.pop().filter(|_| text.pieces.is_empty())?;
+    let source = text.source(&mut tokens).ok()?;
+    let mut cursor = Cursor { source: &source, tokens: &tokens, end: None, index: 0 };
+    parse(&mut cursor).ok().filter(|_| cursor.at_end())
 }

@@ -25,6 +25,8 @@ pub struct Staged {
     published: Vec<Arc<Staging>>,
     /// The tables whose commit marks the transaction may have written.
     marked: BTreeSet<TableId>,
+    /// The tables whose locality the transaction may have changed.
+    rehomed: BTreeSet<TableId>,
 }
 
 impl TxnCatalog {
@@ -128,6 +130,25 @@ impl TxnCatalog {
     ) -> SqlResult<()> {
         self.staged.marked.insert(id);
         commit_mark::unpublish(txn, self.place(id), descriptors, self.statistics.writes(id)).await
+    }
+
+    /// Makes the commit store the table's home region. Doing so earlier would let any table owner
+    /// keep the cluster's zone configurations and settings locked.
+    pub fn note_new_home(&mut self, id: TableId) {
+        self.staged.rehomed.insert(id);
+    }
+
+    /// Stores the home regions of the tables that still exist.
+    pub(super) async fn write_homes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        for id in self.staged.rehomed.clone() {
+            let stored = txn.get(crate::keys::descriptor(self.database, id)).await.or_sql()?;
+            let Some(stored) = stored else { continue };
+            let found = crate::codec::read_table(&stored, txn.version())?;
+            if let Some(table) = found.relation() {
+                crate::regions::write_home(txn, table).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Corrects the marks of tables that were rewritten in place and also written, and refuses

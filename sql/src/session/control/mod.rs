@@ -11,6 +11,7 @@ mod notification;
 pub mod overview;
 mod prepared;
 mod ranges;
+mod regions;
 mod schedules;
 mod settings;
 mod transaction;

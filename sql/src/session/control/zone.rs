@@ -41,7 +41,9 @@ impl Run for ShowZone {
                 for (span, rule) in cx.open.txn.zone_configs(all).await.or_sql()? {
                     // A dropped object keeps its configuration until its rows are deleted.
                     let Some(name) = names.get(&span.start) else { continue };
-                    rows.push((name.clone(), rule, None));
+                    if rule.explicit() != ZoneConfig::default() {
+                        rows.push((name.clone(), rule, None));
+                    }
                 }
             }
         }
