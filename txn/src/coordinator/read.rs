@@ -12,6 +12,8 @@
 //! may advance during or after the peek. A caller that needs one consistent state compares
 //! [`Txn::read_ts`] before and after.
 
+mod concurrent;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
