@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::ids::{RangeId, ReplicaId};
+use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::members::{NextStep, ReplicaTarget};
@@ -18,6 +18,18 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl StoreHandle {
+    /// Returns a remaining voter that should take the lease before this node loses its vote.
+    /// Otherwise this node would vote beside its replacement for one step, and the loss of a region
+    /// with three of those six voters would stop the range.
+    fn early_heir(&self, range: &RangeDescriptor, places: &[ReplicaTarget]) -> Option<NodeId> {
+        let stays = |node: &NodeId| places.iter().any(|it| it.node_id == node.0 && !it.follows);
+        if stays(&self.env.node_id) || !self.shared.zone_configs()?.of(&range.start).is_derived {
+            return None;
+        }
+        let voters = range.voters().map(|voter| voter.node());
+        voters.filter(stays).min_by_key(|node| self.shared.rank(range, *node))
+    }
+
     /// Moves a locally leased range's replicas to exactly `places` and returns the new descriptor.
     ///
     /// # Errors
@@ -43,6 +55,12 @@ impl StoreHandle {
                 // The core leaves joint configurations automatically.
                 NextStep::Step(_) if descriptor.is_joint() => {}
                 NextStep::Step(next) => {
+                    if next.is_joint()
+                        && let Some(heir) = self.early_heir(descriptor, places)
+                        && self.transfer_lease_to(range, Some(heir)).await.is_ok()
+                    {
+                        continue;
+                    }
                     let change = CommandKind::ChangeReplicas(next);
                     if self.propose_command(range, change).await.is_ok() {
                         continue;

@@ -51,10 +51,8 @@ pub(super) async fn apply(
     let is_clause = clause.is_some();
     let Some(value) = clause.or(stored(table)).map(str::to_owned) else { return Ok(None) };
     regions::check_available(&cx.open.txn)?;
-    if table.is_temporary() || table.view().is_some() {
-        return Err(SqlError::unsupported(
-            "the locality of a temporary table or materialized view",
-        ));
+    if table.is_temporary() {
+        return Err(SqlError::unsupported("the locality of a temporary table"));
     }
     let locality = TableLocality::parse(&value)
         .filter(|it| it.region().is_none_or(|region| region.len() <= MAX_REGION_BYTES))

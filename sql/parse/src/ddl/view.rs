@@ -129,6 +129,9 @@ impl CreateTableAs {
         let mut parameters = options(cursor)?;
         let persistence = persistence.on_commit(cursor)?;
         parameters.extend(options(cursor)?);
+        if cursor.eat("locality") {
+            parameters.push(super::regions::locality(cursor)?);
+        }
         if !cursor.eat("as") {
             return Ok(None);
         }
