@@ -435,6 +435,10 @@ pub trait Ranges: Send + Sync {
     ) -> Result<Option<RangeSnapshot>, RangeError> {
         Ok(None)
     }
+    /// Returns the access to followers that read leases need, if the ranges have any.
+    fn replicas(&self) -> Option<&dyn Replicas> {
+        None
+    }
     /// The ranges that this replica's node may serve now, by id.
     fn held(&self) -> Vec<HeldRange>;
     /// Returns the zone configurations, or `None` before they are loaded. GC and placement must
@@ -493,6 +497,31 @@ pub trait Ranges: Send + Sync {
         write_ts: Timestamp,
         callbacks: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>>;
+}
+
+/// What a local replica has applied.
+pub struct ReplicaState {
+    /// Bounds and members.
+    pub descriptor: Arc<RangeDescriptor>,
+    /// The node of the latest lease, which may have expired.
+    pub lease_holder: NodeId,
+    /// The applied index.
+    pub applied_index: u64,
+}
+
+/// The local replicas, with or without their ranges' leases.
+pub trait Replicas: Send + Sync {
+    /// Returns `None` if the range has no replica here, or has never had a lease.
+    fn state(&self, range: RangeId) -> Option<ReplicaState>;
+    /// Returns a snapshot for reads from `oldest` on, if the replica is intact, contains the span
+    /// and has applied `index`. Never blocks.
+    fn view(
+        &self,
+        range: RangeId,
+        span: (&[u8], &[u8]),
+        index: u64,
+        oldest: Timestamp,
+    ) -> Result<Option<RangeSnapshot>, RangeError>;
 }
 
 /// One range's arguments to [`Ranges::propose_jointly`].

@@ -66,6 +66,8 @@ pub enum DetectedBy {
     HotRows,
     /// The scenario of logical replication.
     Replication,
+    /// The scenario of nine nodes in three regions.
+    Regions,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -661,4 +663,22 @@ mutants! {
     LoadNotDecoded "load-not-decoded" Replication 5;
     /// The decoder keeps following replaced indexes (breaks R2 of `sql_replication::reader`).
     FeedNotRestarted "feed-not-restarted" Replication 5;
+    /// A write does not revoke read leases (breaks R2 of `server::read_lease`).
+    WriteSkipsRevocation "write-skips-revocation" Regions 10;
+    /// A revocation leaves the timestamp cache unchanged (breaks R3 of `server::read_lease`).
+    RevocationForgetsReads "revocation-forgets-reads" Regions 20;
+    /// A holder serves after its read lease has expired (breaks R4 of `server::read_lease`).
+    ReadLeaseOutlivesExpiry "read-lease-outlives-expiry" Regions 30;
+    /// A holder serves before it has applied the grant's index (breaks R1 of `server::read_lease`).
+    /// This and the next four need an exact schedule, which the harness's `regions` tests arrange.
+    ReadLeaseBeforeApplied "read-lease-before-applied" Nowhere 0;
+    /// A restarted holder confirms a revocation (breaks R3 of `server::read_lease`).
+    RestartedHolderConfirms "restarted-holder-confirms" Nowhere 0;
+    /// A holder takes a grant that a revocation has overtaken (breaks R5 of `server::read_lease`).
+    LateGrantAccepted "late-grant-accepted" Nowhere 0;
+    /// A lease transfer leaves read leases in force (breaks R6 of `server::read_lease`).
+    TransferKeepsReadLeases "transfer-keeps-read-leases" Nowhere 0;
+    /// The removal of a reference table's key does not validate its check at READ COMMITTED (breaks
+    /// R5 of `context::constraints`).
+    ReferenceRemovalUnchecked "reference-removal-unchecked" Nowhere 0;
 }

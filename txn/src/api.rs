@@ -22,6 +22,8 @@ pub use self::amend::Amend;
 pub use self::hand_off::HandOff;
 pub use self::provisional::{CheckVersion, Provisional};
 pub use self::put_run::{PutRun, RunWrite};
+pub(crate) use self::read_lease::spans_covering;
+pub use self::read_lease::{ReadLease, ReadLeaseCall};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
 use crate::processor::ModifyRow;
 pub use crate::rows::Row;
@@ -71,7 +73,7 @@ impl Protocol for BatchProtocol {
     type Response = BatchResponse;
 
     fn is_for_any(request: &BatchRequest) -> bool {
-        request.of_past
+        request.of_past || !request.leased_spans.is_empty() || request.read_leases.is_some()
     }
 
     fn round_trips(response: &mut BatchResponse) -> Option<&mut u32> {
@@ -269,6 +271,9 @@ pub struct BatchRequest {
     /// serve the batch. Requires `Gate::ReadLeases`.
     #[prost(message, repeated, tag = "940")]
     pub leased_spans: Vec<Span>,
+    /// Replaces all other fields. Requires `Gate::ReadLeases`.
+    #[prost(message, optional, boxed, tag = "941")]
+    pub read_leases: Option<Box<ReadLeaseCall>>,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.

@@ -19,6 +19,8 @@ pub enum TxnEvent {
     Evaluated(Box<Evaluated>),
     /// A replica answered a batch at a closed timestamp.
     ReadPast(Box<BatchRequest>, Vec<Response>),
+    /// A replica answered a batch under read leases.
+    ReadLeased(Box<BatchRequest>, Vec<Response>),
     /// A lease holder read one key without latches.
     Glanced {
         /// The reader.
@@ -101,7 +103,7 @@ pub enum Outcome {
 
 /// Read-only access to the state that a lease holder keeps only in memory.
 pub trait ServerMemory {
-    /// The timestamp cache's entry for a key.
+    /// The timestamp cache's entry for a key, or the expiry of a later read lease on it.
     fn last_read(&self, key: &Bytes) -> Timestamp;
     /// Whether the lock table has a lock of the transaction on the key.
     fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool;

@@ -39,7 +39,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
                 model.reach(node, Path::CachedChunkRead);
             }
         }
-        TxnEvent::ReadPast(request, responses) => {
+        TxnEvent::ReadPast(request, responses) | TxnEvent::ReadLeased(request, responses) => {
             let txn = request.txn.as_ref().ok_or("a read has no transaction")?;
             let batch = Batch {
                 node,
@@ -48,7 +48,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
                 now: 0,
                 is_one_phase: false,
                 is_current: false,
-                is_closed: true,
+                is_closed: matches!(event, TxnEvent::ReadPast(..)),
             };
             let kinds = request.requests.iter().flat_map(|request| &request.kind);
             for (kind, response) in kinds.zip(responses) {

@@ -22,10 +22,8 @@
 //!   versions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 
 use crate::api::RangeSnapshot;
@@ -33,7 +31,6 @@ use crate::clock::Timestamp;
 use crate::env::{Env, Event};
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
-use crate::range::state::RangeState;
 use crate::rpc::{
     ClosedTimestamps, IdleRange, RangeError, RangeErrorReason, RequestBody, ResponseBody,
     RpcRequest,
@@ -77,43 +74,14 @@ impl StoreHandle {
         (start, end): (&[u8], &[u8]),
         ts: Timestamp,
     ) -> Result<Option<RangeSnapshot>, RangeError> {
-        // Read the counter first, so that the recheck below detects a replica that was removed or
-        // replaced meanwhile (S7 of `store::snapshot`).
-        let hidden = self.shared.hidden();
-        let has_span = |shown: &Arc<Published>| shown.descriptor.contains_span(start, end);
-        let published = self.shared.published(range).filter(has_span);
-        let Some(published) = published.filter(|_| self.shared.failure.get().is_none()) else {
-            return Ok(None);
+        let is_closed = |published: &Published| {
+            ts <= self.shared.closed_through(published)
+                || self.env.mutation(Mutant::ReadAboveClosed)
         };
-        // The leaseholder may have what this replica has lost.
-        if self.shared.is_damaged(&published.descriptor) {
-            return Ok(None);
-        }
-        if ts > self.shared.closed_through(&published)
-            && !self.env.mutation(Mutant::ReadAboveClosed)
-        {
-            return Ok(None);
-        }
-        let view = self.engine.snapshot();
-        // Recheck: a split-off span has its own GC threshold, and the replica may have been
-        // removed.
-        let is_same = self.shared.published(range).is_some_and(|shown| has_span(&shown));
-        if !is_same || self.shared.hidden() != hidden {
-            return Ok(None);
-        }
-        let applied = RangeState::applied_in(&*view, range).map_err(|error| {
-            self.shared.read_failed(&error);
-            self.refuse(range, Some(&published), RangeErrorReason::Unavailable)
-        })?;
-        if ts.raw() <= applied.gc_threshold {
-            return Err(self.refuse(range, Some(&published), RangeErrorReason::BelowFloor));
-        }
-        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-        let spans = published.spans.clone();
-        self.env.observe(|| Event::ReadClosed { range, index: published.applied_index, ts });
-        // The published bound would miss an intent that was resolved just before the snapshot.
-        let bound = applied.write_bound.map(Timestamp::from_raw);
-        Ok(Some(RangeSnapshot::new(view, start, end).with_spans(spans).with_write_bound(bound)))
+        let view = self.replica_view(range, (start, end), ts, is_closed)?;
+        let Some((snapshot, index)) = view else { return Ok(None) };
+        self.env.observe(|| Event::ReadClosed { range, index, ts });
+        Ok(Some(snapshot))
     }
 }
 

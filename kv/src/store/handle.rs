@@ -880,6 +880,10 @@ impl Ranges for StoreHandle {
         self.historical_view(range, span, ts)
     }
 
+    fn replicas(&self) -> Option<&dyn crate::api::Replicas> {
+        Some(self)
+    }
+
     fn held(&self) -> Vec<HeldRange> {
         let held = self.all_held().into_iter();
         held.map(|replica| HeldRange {

@@ -78,6 +78,7 @@ mod readable;
 mod reclaim;
 mod removal;
 mod repair;
+mod replica_view;
 pub mod salvage;
 mod scanner;
 mod scrub;

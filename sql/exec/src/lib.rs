@@ -508,6 +508,7 @@ impl Execution {
     ) -> SqlResult<Output> {
         ctx.eval.interrupt.check()?;
         let program = Program::of(plan);
+        program.reference_tables.declare(txn);
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
         let state = match std::mem::replace(&mut self.state, State::Ended) {
             State::New if !is_direct => State::Operators(Op::open(&plan.root)),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Change, IngestResult, LockInfo, Provisional, Ticket, TxnRecord, Wait};
+use super::{Change, IngestResult, LockInfo, Provisional, ReadLease, Ticket, TxnRecord, Wait};
 use crate::processor::Processed;
 use crate::rows::{Row, Rows};
 
@@ -35,6 +35,9 @@ pub struct BatchResponse {
     /// [`HandOff`](super::HandOff).
     #[prost(bool, tag = "422")]
     pub has_waiters: bool,
+    /// The answer to a [`ReadLeaseCall`](super::ReadLeaseCall).
+    #[prost(message, repeated, tag = "941")]
+    pub read_leases: Vec<ReadLease>,
     /// The cross-region round trips that the server waited for. Requires `Gate::Regions`.
     #[prost(uint32, tag = "761")]
     pub round_trips: u32,

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::api::{BatchRequest, Request, Span};
+use crate::api::{BatchRequest, Span, spans_covering};
 
 /// The most spans per transaction. Further ones are read from their leaseholders.
 const MAX_SPANS: usize = 256;
@@ -24,24 +24,12 @@ impl LeasedSpans {
     /// Lets the nearest replica serve `batch`, if it only reads declared spans without locks.
     pub(crate) fn mark(&self, mut batch: BatchRequest) -> BatchRequest {
         if !self.0.is_empty() {
-            batch.leased_spans = self.covering(&batch.requests).unwrap_or_default();
+            batch.leased_spans = spans_covering(&self.0, &batch.requests).unwrap_or_default();
         }
         batch
     }
 
-    fn covering(&self, requests: &[Request]) -> Option<Vec<Span>> {
-        let mut used: Vec<Span> = Vec::new();
-        for request in requests {
-            let Span { mut start, end } = request.plain_read()?;
-            // The read set joins the reads of adjacent spans.
-            while start < end {
-                let span = self.0.iter().find(|span| span.start <= start && start < span.end)?;
-                if !used.contains(span) {
-                    used.push(span.clone());
-                }
-                start = span.end.clone();
-            }
-        }
-        Some(used)
+    pub(crate) fn contains(&self, key: &Bytes) -> bool {
+        self.0.iter().any(|span| span.start <= *key && *key < span.end)
     }
 }

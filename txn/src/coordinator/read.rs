@@ -389,7 +389,7 @@ impl Txn {
                     self.request_page((&start, &end), order, page, (lock, mode)).await?
                 }
             };
-            self.certainty.scanned_rows += found.len();
+            self.note_scanned(&covered.start, found.len());
             if lock.is_some() {
                 for (key, _) in found.iter() {
                     self.locks.keys.entry(Bytes::copy_from_slice(key)).or_insert(number);
@@ -424,6 +424,14 @@ impl Txn {
             }
         }
         Ok(rows.finish())
+    }
+
+    /// Counts the rows of a scan from `start`, for `certainty`. A span under read leases is rarely
+    /// written, so its scans are not worth a poll of other regions.
+    pub(super) fn note_scanned(&mut self, start: &Bytes, rows: usize) {
+        if !self.state.leased.contains(start) {
+            self.certainty.scanned_rows += rows;
+        }
     }
 
     /// Asks the range at one end of a span for a page. Returns its rows and the part that they cover.
@@ -466,7 +474,7 @@ impl Txn {
     /// Overlays the stored rows of the start of a span with buffered writes, and records the read.
     fn page_of(&mut self, found: Rows, covered: Span, span_end: &Bytes, limit: u32) -> SpanPage {
         let Span { start, end } = covered;
-        self.certainty.scanned_rows += found.len();
+        self.note_scanned(&start, found.len());
         // The limit also applies to buffered writes.
         let excess = self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
         let end = excess.map_or(&end, |(key, _)| key).clone();

@@ -185,7 +185,7 @@ impl ScanStream {
             let is_search = self.scan.max_chunks == RANGE_CHUNKS;
             for piece in &processed.pieces {
                 let exempt = if is_search { piece.cached_rows } else { 0 };
-                txn.certainty.scanned_rows += piece.rows.saturating_sub(exempt) as usize;
+                txn.note_scanned(&start, piece.rows.saturating_sub(exempt) as usize);
             }
             (reading.pieces, reading.is_declined) =
                 (processed.pieces.into(), processed.is_declined);

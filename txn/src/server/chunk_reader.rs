@@ -19,6 +19,7 @@ use super::ServerState;
 use super::column_cache::{
     CHUNK_BYTES, Chunk, Epoch, Lookup, MAX_GROWTH, Patch, Sight, max_patches,
 };
+use super::read_lease;
 use crate::api::{BatchRequest, Span, TxnMeta};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty, intent, versions_above};
@@ -51,6 +52,16 @@ impl ChunkReader<'_> {
             let outcome = self.scan(&snapshot, (start, end), 1, Uncertainty::NONE, &[], true)?;
             let chunks = Vec::from_iter(self.chunk(outcome, end));
             self.report(start, &chunks, true);
+            return Ok(chunks);
+        }
+        // Only the leaseholder keeps its column cache up to date, so a holder reads the engine.
+        let batch = (self.request, self.txn);
+        if let Some(snapshot) = read_lease::view(server, self.range, batch, (start, end), read_ts)?
+        {
+            let uncertainty = read_lease::uncertainty(self.txn);
+            let outcome = self.scan(&snapshot, (start, end), 1, uncertainty, &[], true)?;
+            let chunks = Vec::from_iter(self.chunk(outcome, end));
+            self.report(start, &chunks, false);
             return Ok(chunks);
         }
         let mut lookup = self.lookup;

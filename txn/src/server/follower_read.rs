@@ -4,6 +4,9 @@
 //! no write can occur at or below it, so the read needs no latches, timestamp cache entry or lease.
 //! If it is not closed, or an intent conflicts, the batch takes the normal path on the leaseholder.
 //!
+//! A batch under [read leases](super::read_lease) is evaluated in the same way. It also leaves an
+//! uncertain version or a failed refresh to the leaseholder.
+//!
 //! - H1. All reads at that timestamp return the same data, at any time and on any replica. The
 //!   batch has no uncertainty interval and never changes its timestamp.
 
@@ -20,23 +23,35 @@ use super::ServerState;
 use super::command::{MAX_ANSWER_BYTES, answer_changes, find_changes, rows_limit};
 use super::plan::Plan;
 use super::read::answer;
+use super::read_lease;
 use crate::api::{BatchRequest, Changes, RequestKind, Response, TxnMeta};
-use crate::mvcc::{Candidates, ChangeQuery, Order, Outcome, Owners, Reader, Uncertainty};
+use crate::mvcc::{
+    self, Candidates, ChangeQuery, Order, Outcome, Owners, Reader, Refreshed, Uncertainty,
+};
 use crate::observer::{self, TxnEvent};
 
 impl ServerState {
-    /// Serves a historical batch if this replica can answer all of it alone.
-    pub(super) fn look_back(
+    /// Serves a batch at a closed timestamp or under read leases, if this replica can answer all of
+    /// it alone.
+    pub(super) fn read_as_follower(
         &self,
         range: RangeId,
         request: &BatchRequest,
         plan: &Plan,
     ) -> Result<Option<Vec<Response>>, RangeError> {
-        let (Some(txn), true) = (&request.txn, request.of_past) else { return Ok(None) };
-        let ts = Timestamp::from_raw(txn.read_ts);
-        let Some(view) = self.ranges.look_back(range, (&plan.start, &plan.end), ts)? else {
+        let Some(txn) = &request.txn else { return Ok(None) };
+        let (ts, span) = (Timestamp::from_raw(txn.read_ts), (&plan.start[..], &plan.end[..]));
+        let oldest = plan.refreshes_from.map_or(ts, |from| from.min(ts));
+        let (view, is_closed) = if request.of_past
+            && let Some(view) = self.ranges.look_back(range, span, ts)?
+        {
+            (view, true)
+        } else if let Some(view) = read_lease::view(self, range, (request, txn), span, oldest)? {
+            (view, false)
+        } else {
             return Ok(None);
         };
+        let uncertainty = if is_closed { Uncertainty::NONE } else { read_lease::uncertainty(txn) };
         let mut answers = Vec::with_capacity(request.requests.len());
         let mut bytes = 0;
         for one in &request.requests {
@@ -57,7 +72,18 @@ impl ServerState {
                 answers.push(answer);
                 continue;
             }
-            match self.report_damage(read(&view, txn, kind))? {
+            if let (RequestKind::Refresh(refresh), false) = (kind, is_closed) {
+                let span = (&refresh.span.start[..], &refresh.span.end[..]);
+                let (owners, from) = (Owners::default(), Timestamp::from_raw(refresh.from_ts));
+                let refreshed = mvcc::refresh(&view, (&txn.id, &owners), (span, &[]), from, ts);
+                if !matches!(self.report_damage(refreshed)?, Refreshed::Unchanged) {
+                    return Ok(None);
+                }
+                answers.push(Response::default());
+                continue;
+            }
+            match self.report_damage(read(&view, txn, uncertainty, kind))? {
+                Some(outcome) if outcome.uncertain.is_some() => return Ok(None),
                 Some(outcome)
                     if outcome.conflicts.is_empty()
                         || self.env.mutation(Mutant::PastOverIntents) =>
@@ -70,7 +96,8 @@ impl ServerState {
             }
         }
         observer::report(&self.env, || {
-            TxnEvent::ReadPast(Box::new(request.clone()), answers.clone())
+            let event = if is_closed { TxnEvent::ReadPast } else { TxnEvent::ReadLeased };
+            event(Box::new(request.clone()), answers.clone())
         });
         Ok(Some(answers))
     }
@@ -104,6 +131,7 @@ impl ServerState {
 fn read(
     view: &RangeSnapshot,
     txn: &TxnMeta,
+    uncertainty: Uncertainty,
     kind: &RequestKind,
 ) -> Result<Option<Outcome>, kv::engine::EngineError> {
     let reader = Reader {
@@ -112,10 +140,10 @@ fn read(
         overlay: &BTreeMap::new(),
         txn_id: &txn.id,
         sequence: txn.sequence,
-        ignored: &[],
+        ignored: &txn.ignored,
         owners: &Owners::default(),
         read_ts: Timestamp::from_raw(txn.read_ts),
-        uncertainty: Uncertainty::NONE,
+        uncertainty,
         dead: &[],
         dead_min: usize::MAX,
         locking: false,

@@ -34,7 +34,8 @@
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
 //! [`handoff`]), and a commit on a single node may cover several ranges ([`joint`]). The next
 //! writer of a row may pass the latches of its last commit ([`provisional`]). A feed reads only the
-//! keys that were written ([`recent_writes`]), on all its ranges at once ([`node_feed`]).
+//! keys that were written ([`recent_writes`]), on all its ranges at once ([`node_feed`]). A replica
+//! in another region serves current reads under a [`read_lease`], which writes revoke first.
 
 mod backpressure;
 mod batch;
@@ -65,6 +66,7 @@ mod propose;
 mod provisional;
 mod quarantine;
 mod read;
+mod read_lease;
 mod receipts;
 mod recent_writes;
 mod records;
@@ -111,6 +113,7 @@ use self::newest::NewestVersions;
 use self::plan::Plan;
 use self::provisional::{Release, Succession};
 use self::quarantine::Quarantine;
+use self::read_lease::{Grants, HeldLeases};
 use self::receipts::Receipts;
 use self::recent_writes::RecentWrites;
 use self::replicated::UnloadedRanges;
@@ -161,6 +164,8 @@ struct ServerState {
     ended: EndedTxns,
     watchers: Watchers,
     reads: TimestampCache,
+    grants: Grants,
+    held: HeldLeases,
     dead: DeadSpans,
     columns: ColumnCache,
     processor: OnceLock<Arc<dyn ScanProcessor>>,
@@ -238,6 +243,8 @@ impl Server {
             ended: EndedTxns::default(),
             watchers: Watchers::default(),
             reads: TimestampCache::new(memory.read_spans).silent(is_silent),
+            grants: Grants::default(),
+            held: HeldLeases::default(),
             dead: DeadSpans::default(),
             columns,
             processor: OnceLock::new(),
@@ -311,6 +318,9 @@ impl RangeService<BatchProtocol> for Server {
             if request.encoded_len() > MAX_REQUEST_BYTES {
                 return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
             }
+            if let Some(call) = &request.read_leases {
+                return Ok(read_lease::serve(&inner, call));
+            }
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             let response = match deferred::concerns(&request) {
                 true => Box::pin(inner.run_or_defer(range, &request)).await?,
@@ -333,7 +343,14 @@ impl RangeObserver for Server {
             let keys = (range.start.clone(), range.end.clone());
             let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
             let whole = |(start, end)| vec![LatchSpan { start, end, write: true }];
-            let latches = inner.latches.acquire(whole(keys)).await;
+            let latches = inner.latches.acquire(whole(keys.clone())).await;
+            // The summary must include the holders' reads (R6 of `server::read_lease`).
+            if let Some(grants) =
+                read_lease::conflicts(&inner, (&range.start, &range.end), &whole(keys))
+                && !inner.env.mutation(Mutant::TransferKeepsReadLeases)
+            {
+                read_lease::revoke(&inner, grants).await;
+            }
             let records = inner.record_latches.acquire(whole((records.start, records.end))).await;
             let (summary, is_whole) =
                 summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks);
@@ -509,7 +526,7 @@ impl ServerState {
             Ok(_) if let Some(scan) = processed_scan::sole_request(request) => {
                 Ok(Box::pin(processed_scan::serve(self, range, (request, &txn), scan)).await?)
             }
-            Ok(plan) => match self.look_back(range, request, &plan)? {
+            Ok(plan) => match self.read_as_follower(range, request, &plan)? {
                 Some(responses) => Ok(responses),
                 None => self.attempts(range, request, &txn, &plan, &mut attempt).await?,
             },
@@ -532,9 +549,7 @@ impl ServerState {
             responses,
             error,
             locked,
-            may_defer: false,
-            has_waiters: false,
-            round_trips: 0,
+            ..BatchResponse::default()
         })
     }
 
@@ -557,6 +572,17 @@ impl ServerState {
             let near = if tries_near { self.near_part(request) } else { None };
             let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
             let guards = self.latch(its_plan, passes).await?;
+            // Every write passes here, and its latches exclude new grants (R2 of `server::read_lease`).
+            if plan.puts
+                && let Some(grants) =
+                    read_lease::conflicts(self, (&plan.start, &plan.end), &plan.spans)
+                && !self.env.mutation(Mutant::WriteSkipsRevocation)
+            {
+                // Readers need not wait for the revocation.
+                drop(guards);
+                Box::pin(read_lease::revoke(self, grants)).await;
+                continue;
+            }
             self.env.preemption().await;
             let evaluated = match request.is_joint {
                 true => {

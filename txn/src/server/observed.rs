@@ -45,7 +45,7 @@ impl ServerState {
 
 impl ServerMemory for ServerState {
     fn last_read(&self, key: &Bytes) -> Timestamp {
-        self.reads.max(key).0
+        self.reads.max(key).0.max(self.grants.read_bound(key))
     }
 
     fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt};
+use kv::api::Protocol;
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::rpc::RangeError;
@@ -21,7 +22,9 @@ use kv::rpc::RangeError;
 use super::ServerState;
 use super::chunk_reader::ChunkReader;
 use super::column_cache::{Assembler, CHUNK_BYTES, Chunk, Lookup};
-use crate::api::{BatchRequest, ProcessScan, Request, RequestKind, Response, TxnMeta};
+use crate::api::{
+    BatchProtocol, BatchRequest, ProcessScan, Request, RequestKind, Response, TxnMeta,
+};
 use crate::processor::{Output, Processed, ScanPiece, ScanProgram};
 use crate::task::spawn_owned;
 
@@ -95,8 +98,8 @@ async fn process(
                         server.env.throttle().await;
                     }
                     unassigned.extend(reader.step((&next, end), chunks_left).await?);
-                    // A read of the past may need no evaluation.
-                    if next != scan.span.start && !reader.request.of_past {
+                    // A follower needs no evaluation.
+                    if next != scan.span.start && !BatchProtocol::is_for_any(reader.request) {
                         server.ranges.note_continued(reader.range);
                     }
                     // The reader has declined. Return the pieces so far, and leave the rest to an

@@ -21,6 +21,7 @@ mod index_read;
 mod join;
 mod pipeline;
 mod reduce;
+mod reference_tables;
 mod rows;
 
 use std::sync::OnceLock;
@@ -35,6 +36,7 @@ use self::compile::Query;
 use self::frame::{Frame, Stop};
 pub use self::frame::{Inputs, MAX_SHORT_BYTES};
 pub(crate) use self::index_read::MAX_ROWS as MAX_SHORT_ROWS;
+use self::reference_tables::ReferenceTables;
 pub use self::rows::RowList;
 use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
@@ -57,6 +59,7 @@ pub(crate) struct Program {
     /// The scan of that chain.
     pub(crate) scan: Option<PointScan>,
     pub(crate) pace: BatchPolicy,
+    pub(crate) reference_tables: ReferenceTables,
     query: Option<Query>,
     /// How often in a row the query has met many rows.
     misses: AtomicU32,
@@ -79,6 +82,7 @@ impl Program {
                 is_pure: is_single_row && plan.root.effects() == Effects::None,
                 fits_row_call: OnceLock::new(),
                 pace: BatchPolicy::of(plan),
+                reference_tables: ReferenceTables::of(plan),
                 query,
                 misses: AtomicU32::new(0),
                 skips: AtomicU32::new(0),
@@ -132,6 +136,7 @@ impl<'p> ShortQuery<'p> {
         count: &(dyn Fn(AccessKey, Access) + Sync),
     ) -> SqlResult<Option<RowList>> {
         let ShortQuery { program, query } = self;
+        program.reference_tables.declare(txn);
         let mut frame = Frame::new(txn, inputs, query.is_point);
         let misses = program.misses.load(Ordering::Relaxed);
         match query.root.run(wanted, &mut frame).await {

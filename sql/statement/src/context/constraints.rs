@@ -15,11 +15,15 @@
 //!   written as an intent, and referencing rows are read at a later timestamp
 //!   (V5 of `coordinator::isolation`). If that is impossible, the commit validates that none
 //!   remain, even after an action.
+//! - R5. A key of a reference table is not locked, because that would leave the region. Both sides'
+//!   commits validate their checks instead, at every isolation level. A change of locality waits
+//!   for the table's readers, so both sides agree on the method.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
+use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
@@ -198,6 +202,13 @@ struct Link {
     key: ForeignKeyDescriptor,
     referring: Columns,
     referred: Columns,
+}
+
+impl Link {
+    /// Returns false if references take no lock on their keys (R5).
+    fn uses_locks(&self) -> bool {
+        self.referred.table.locality() != TableLocality::Global
+    }
 }
 
 type Key = [Datum];
@@ -384,7 +395,7 @@ impl StatementContext<'_> {
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
-            let is_safe = self.shut_out_referring().await?;
+            let is_safe = self.shut_out_referring(&link).await?;
             let restriction = match action {
                 ReferentialAction::NoAction | ReferentialAction::Restrict => None,
                 _ => {
@@ -406,14 +417,14 @@ impl StatementContext<'_> {
     }
 
     /// Returns true if no row unseen by later reads can commit a reference to a removed key (R4).
-    async fn shut_out_referring(&mut self) -> SqlResult<bool> {
+    async fn shut_out_referring(&mut self, link: &Link) -> SqlResult<bool> {
         let txn = &mut self.open.txn;
         match txn.isolation() {
             Isolation::Serializable => Ok(true),
             Isolation::Snapshot => Ok(false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
-                txn.try_catch_up().await.or_sql()
+                Ok(txn.try_catch_up().await.or_sql()? && link.uses_locks())
             }
         }
     }
@@ -536,18 +547,20 @@ impl StatementContext<'_> {
     ) -> SqlResult<()> {
         let types = link.referred.types();
         let referring = own(&link.referring.table);
+        let is_held =
+            link.uses_locks() || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
         for keys in gone.chunks(BATCH_ROWS) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
             {
                 let among = link.referring.among();
                 let text = format!("select 1 from {referring} where {among} limit 1");
-                if self.ask_held(&text, &types, &values).await?.is_empty() {
+                if self.ask_with(&text, &types, &values, is_held).await?.is_empty() {
                     continue;
                 }
             }
             for key in keys {
-                if !self.has(&link.referring, &types, key, true).await?
+                if !self.has(&link.referring, &types, key, is_held).await?
                     || !at_any_rate && self.has(&link.referred, &types, key, false).await?
                 {
                     continue;
@@ -592,7 +605,7 @@ impl StatementContext<'_> {
         self.require_referred(&link, &keys, holds).await
     }
 
-    /// Fails with 23503 if a referenced key is missing. Locks the existing ones if `holds`.
+    /// Fails with 23503 if a referenced key is missing. Protects the existing ones if `holds`.
     async fn require_referred(&mut self, link: &Link, keys: &[&Key], holds: bool) -> SqlResult<()> {
         let types = link.referring.types();
         let mut seen = BTreeSet::new();
@@ -610,7 +623,11 @@ impl StatementContext<'_> {
             }
         }
         let referred = own(&link.referred.table);
-        let lock = match !holds || self.session.engine.env.mutation(Mutant::ReferredKeyUnlocked) {
+        let validates = holds && !link.uses_locks();
+        let lock = match !holds
+            || validates
+            || self.session.engine.env.mutation(Mutant::ReferredKeyUnlocked)
+        {
             true => "",
             false => " for key share",
         };
@@ -622,15 +639,15 @@ impl StatementContext<'_> {
             {
                 let among = link.referred.among();
                 let text = format!("select 1 from {referred} where {among}{lock}");
-                if self.look(&text, &types, &values).await?.len() == keys.len() {
+                if self.count_referred(&text, &types, &values, validates).await? == keys.len() {
                     continue;
                 }
             }
             for key in keys {
-                if !self.look(&one, &types, key).await?.is_empty()
+                if self.count_referred(&one, &types, key, validates).await? > 0
                     || !self.has(&link.referring, &types, key, false).await?
                     // The statement's snapshot may be newer than the first look was.
-                    || self.open.is_read_committed() && !self.look(&one, &types, key).await?.is_empty()
+                    || self.open.is_read_committed() && self.count_referred(&one, &types, key, validates).await? > 0
                 {
                     continue;
                 }
@@ -641,6 +658,20 @@ impl StatementContext<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Counts the rows of a query for referenced keys. With `validates`, the commit checks them (R5).
+    async fn count_referred(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        values: &[Datum],
+        validates: bool,
+    ) -> SqlResult<usize> {
+        Ok(match validates {
+            true => Box::pin(self.ask_with(text, types, values, false)).await?.len(),
+            false => self.look(text, types, values).await?.len(),
+        })
     }
 
     /// Fails with 23P01 if a row with one of these keys conflicts with another row. `is_new` says
