@@ -413,6 +413,9 @@ pub(crate) struct Demo {
     /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: u64,
+    /// Start nine nodes in the regions us, eu and ap, with realistic delays between the regions.
+    #[arg(long, value_name = "NUMBER", value_parser = ["3"], conflicts_with = "nodes")]
+    pub regions: Option<String>,
     /// The directory for the stores. [default: a temporary directory, deleted on exit]
     #[arg(long, value_name = "DIR")]
     pub store: Option<PathBuf>,

@@ -159,6 +159,11 @@ fn include(shell: &mut Shell<'_>, file: &str, is_relative: bool) -> anyhow::Resu
 
 fn demo(shell: &mut Shell<'_>, words: &[&str]) -> anyhow::Result<()> {
     let demo = shell.demo.as_mut().context("\\demo works only in \"meridian demo\"")?;
+    if let ["connect", target] = words {
+        let address = demo.address(target)?;
+        let (host, port) = (address.ip().to_string(), address.port().to_string());
+        return login::connect_to(shell, &["-", "-", &host, &port]);
+    }
     let (text, servers) = (demo.command(words)?, demo.servers());
     pager::show(shell, &text)?;
     if servers.contains(&(shell.client.server.clone(), false)) {

@@ -46,6 +46,8 @@ use source::{Item, Source};
 pub(crate) trait DemoCluster {
     /// Runs a `\demo` command and returns its output.
     fn command(&mut self, words: &[&str]) -> anyhow::Result<String>;
+    /// Returns the SQL address of a running node, given by its number or its region.
+    fn address(&self, target: &str) -> anyhow::Result<std::net::SocketAddr>;
     /// Returns each node's SQL address, and whether the node is running.
     fn servers(&self) -> Vec<(Server, bool)>;
 }

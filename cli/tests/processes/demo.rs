@@ -20,3 +20,24 @@ fn the_sample_survives_a_kill_a_restart_and_a_new_node() {
         assert!(all.contains(expected), "{expected}: {all}");
     }
 }
+
+#[test]
+fn regions_can_be_visited_killed_and_restarted() {
+    let [sql] = free();
+    let script = "SELECT 'in ' || gateway_region();\n\\demo connect eu\nSELECT 'in ' || gateway_region();\n\
+                  \\demo kill ap\n\\demo ls\n\\demo restart ap\n\\demo kill mars";
+    let output = run(&["demo", "--regions", "3", "--sql-addr", &sql, "-e", script]);
+    let all = text(&output.stdout) + &text(&output.stderr);
+    for expected in [
+        "\nin us\n",
+        "\nin eu\n",
+        "Killed region ap.",
+        "n6    running",
+        "n7    killed",
+        "n9    killed",
+        "n9 is running",
+        "the regions us, eu and ap",
+    ] {
+        assert!(all.contains(expected), "{expected}: {all}");
+    }
+}

@@ -53,3 +53,12 @@ export const plural = (amount, noun) => `${count(amount)} ${noun}${amount === 1 
  */
 export const list = (items) =>
   items.slice(0, 3).join(', ') + (items.length > 3 ? ` and ${items.length - 3} more` : '');
+
+/**
+ * Returns the heading for the nodes of a locality's region, if it has one.
+ * @param {string} locality
+ */
+export function regionTitle(locality) {
+  const region = /(?:^|,)region=([^,]+)/.exec(locality)?.[1];
+  return region && `Region ${region}`;
+}

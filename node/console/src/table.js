@@ -70,7 +70,7 @@ export class Table {
   }
 
   #draw() {
-    const { columns, empty } = this.#options;
+    const { columns, empty, group } = this.#options;
     if (!this.#rows) return patch(this.#body, el('p', 'empty loading', 'Loading…'));
     const text = this.#filter.value.trim().toLowerCase();
     const rows = this.#rows.filter((row) =>
@@ -86,6 +86,7 @@ export class Table {
     const key = columns[this.#sort.column]?.value;
     if (key) rows.sort((a, b) => compare(key(a), key(b)) * (this.#sort.descending ? -1 : 1));
     this.#shown = rows.slice(0, this.#limit);
+    if (group) this.#shown.sort((a, b) => compare(group(a), group(b)));
     const hidden = rows.length - this.#shown.length;
     const head = el(
       'thead',
@@ -105,7 +106,7 @@ export class Table {
         el(
           'tbody',
           '',
-          this.#shown.map((row, index) => this.#row(row, index)),
+          this.#shown.map((row, index) => [this.#groupHeading(index), this.#row(row, index)]),
         ),
       ),
       hidden > 0 &&
@@ -124,6 +125,17 @@ export class Table {
       'aria-sort': this.#sort.column === index ? direction : 'none',
     };
     return el('th', attributes, el('button', { name: 'sort', value: index }, title));
+  }
+
+  /**
+   * Returns the heading above a row, if it is the first of its group.
+   * @param {number} index
+   */
+  #groupHeading(index) {
+    const { columns, group } = this.#options;
+    const title = group?.(this.#shown[index]);
+    if (!title || (index > 0 && title === group?.(this.#shown[index - 1]))) return null;
+    return el('tr', 'group', el('th', { colspan: columns.length }, title));
   }
 
   /**

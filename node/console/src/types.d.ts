@@ -244,6 +244,8 @@ interface TableOptions<Row> {
   details?(row: Row): Content;
   /** Makes the main column a link to this address. */
   link?(row: Row): string;
+  /** Shows the rows under these headings. Rows without one come first. */
+  group?(row: Row): string | undefined;
 }
 
 interface Check {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { imbalances } from '../src/balance.js';
+import { regionTitle } from '../src/format.js';
 import { linesOf, merge } from '../src/series.js';
 import { clusterOf, point } from './fixtures.js';
 
@@ -68,4 +69,9 @@ test('a chart of 100 nodes shows the highest and the median', () => {
     [3, 97, 98, 99, 100, null],
   );
   assert.deepEqual(lines[5].values[0], { time: 2, value: 50 });
+});
+
+test('only the region tier of a locality names a group of nodes', () => {
+  const localities = ['region=eu,zone=a', 'cloud=x,region=us', 'subregion=eu', ''];
+  assert.deepEqual(localities.map(regionTitle), ['Region eu', 'Region us', undefined, undefined]);
 });

@@ -28,7 +28,7 @@ use super::files::FileBudget;
 use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{Access, Membership, verify_store};
-use super::transport::{ClusterId, RealTransport, TransportConfig};
+use super::transport::{ClusterId, LinkDelay, RealTransport, TransportConfig};
 use super::unsynced_log::UnsyncedLog;
 use super::watermark_file::WatermarkFile;
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
@@ -60,6 +60,8 @@ pub struct RealOptions {
     pub files: FileBudget,
     /// The node's certificates. `None` disables TLS.
     pub tls: Option<Arc<NodeTls>>,
+    /// Slows the links to other nodes.
+    pub link_delay: Option<LinkDelay>,
 }
 
 /// Why a node does not start.
@@ -228,6 +230,7 @@ impl RealNode {
         config.address = options.members.get(&options.node_id).copied();
         config.membership = options.membership;
         config.tls = options.tls;
+        config.link_delay = options.link_delay;
         config.work = work.handle();
         config.side_connections = options.files.side_connections;
         let transport = RealTransport::new(config, clock.clone(), rng.clone(), scope.handle());

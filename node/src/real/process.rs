@@ -37,6 +37,7 @@ use super::setup::{
     check_mode, probe_peers, wait_for_membership,
 };
 use super::store_lock::StoreLock;
+use super::transport::LinkDelay;
 use super::unix_socket::{self, SocketFile};
 use super::{alone, audit_file, isolation, os_rng, ports, revocation};
 use crate::node::{Node, NodeConfig};
@@ -111,6 +112,8 @@ pub struct RangeOptions {
     pub engine: FjallOptions,
     /// See [`NodeConfig::skips_fsync`].
     pub skips_fsync: bool,
+    /// Slows the links to other nodes.
+    pub link_delay: Option<LinkDelay>,
 }
 
 impl Default for RangeOptions {
@@ -126,6 +129,7 @@ impl Default for RangeOptions {
             column_cache_bytes,
             engine: FjallOptions::default(),
             skips_fsync: false,
+link_delay: None,
         }
     }
 }
@@ -287,7 +291,7 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             sessions(node)
         };
         let store = (options.store, file, lock);
-        start(store, place, (rpc, sql, tls), config, options.files, prepare).await
+        start(store, place, (rpc, sql, tls), config, options.files, options.range_options.link_delay, prepare).await
     }
 
     /// Accepts clients on a Unix socket in `directory`, or in one that the node chooses. Returns
@@ -396,13 +400,14 @@ fn check_needs_no_ports(file: &StoreFile, store: &Path) -> Result<(), SetupError
     )))
 }
 
-/// Starts an in-process cluster. Each node gets a store under `directory`, free ports and its own
-/// zone. The first uses `sql_address` if available.
+/// Starts an in-process cluster. Each node gets a store under `directory`, free ports and its
+/// `locality`. The first uses `sql_address` if available.
 pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
     directory: &Path,
     nodes: u64,
     sql_address: SocketAddr,
     range_options: &RangeOptions,
+    locality: impl Fn(u64) -> String,
     sessions: impl Fn(&Node) -> F,
 ) -> Result<Vec<Process<F>>, ProcessError> {
     let rng = os_rng()?;
@@ -438,10 +443,10 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
         let store = (directory.join(id.to_string()), file, lock);
         let (place, mut config) =
             ((id, membership.clone(), BTreeSet::new()), range_options.config());
-        config.own.locality = format!("zone=z{}", id.0);
+        config.own.locality = locality(id.0);
         let prepare = async |node: &Node| sessions(node);
         let process =
-            start(store, place, (Some(rpc), Some(sql), None), config, budget, prepare).await?;
+            start(store, place, (Some(rpc), Some(sql), None), config, budget, range_options.link_delay, prepare).await?;
         processes.push(process);
     }
     Ok(processes)
@@ -489,6 +494,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     (rpc, sql, tls): (Option<TcpListener>, Option<TcpListener>, Option<Arc<NodeTls>>),
     mut config: NodeConfig,
     files: FileBudget,
+    link_delay: Option<LinkDelay>,
     sessions: impl AsyncFnOnce(&Node) -> F,
 ) -> Result<Process<F>, ProcessError> {
     let listens = rpc.as_ref().map_or(Ok(NO_PORT), TcpListener::local_addr)?;
@@ -513,6 +519,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
         config,
         files,
         tls: tls.clone(),
+link_delay,
     };
     let node = RealNode::start(options, rpc)
         .await

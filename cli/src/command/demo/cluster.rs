@@ -14,9 +14,11 @@ use node::real::setup::node_infos;
 use node::real::{isolation, temp_files};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::bank::{self, Workload};
+use super::regions;
 use crate::args::Demo;
 use crate::client::Server;
 use crate::command::resolve;
@@ -36,11 +38,21 @@ struct Member {
     process: Option<Process<Sessions>>,
 }
 
+/// The nodes that a command names.
+struct Target {
+    /// Their name in messages.
+    name: String,
+    /// Their name in commands.
+    word: String,
+    ids: Vec<u64>,
+}
+
 /// A cluster inside this process.
 pub(super) struct Cluster<'a> {
     runtime: &'a Runtime,
     directory: &'a Path,
     ranges: RangeOptions,
+    has_regions: bool,
     /// The address of `--sql-addr`, with port zero.
     any_port: SocketAddr,
     members: BTreeMap<u64, Member>,
@@ -54,6 +66,10 @@ fn sessions(node: &Node, store: &Path) -> Sessions {
         .with_object_stores(node::real::object_stores())
 }
 
+fn locality(has_regions: bool, id: u64) -> String {
+    if has_regions { regions::locality(id) } else { format!("zone=z{id}") }
+}
+
 impl<'a> Cluster<'a> {
     /// Starts the founding nodes, and those that an earlier `\demo add` left in the directory.
     pub(super) fn start(
@@ -61,16 +77,21 @@ impl<'a> Cluster<'a> {
         directory: &'a Path,
         demo: &Demo,
     ) -> anyhow::Result<Self> {
-        let (sql, ranges) =
+        let (sql, mut ranges) =
             (runtime.block_on(resolve(&demo.sql_addr))?, RangeOptions::from(demo.range_options));
+        let has_regions = demo.regions.is_some();
+        let nodes = if has_regions { regions::NODES } else { demo.nodes };
+        ranges.link_delay = has_regions.then_some(regions::LINK_DELAY);
+        let place = |id| locality(has_regions, id);
         let open = |node: &Node| sessions(node, &directory.join(node.env().node_id.to_string()));
         let processes =
-            runtime.block_on(start_cluster(directory, demo.nodes, sql, &ranges, open))?;
+            runtime.block_on(start_cluster(directory, nodes, sql, &ranges, place, open))?;
         let (any_port, members) = (SocketAddr::new(sql.ip(), 0), BTreeMap::new());
         let mut cluster = Cluster {
             runtime,
             directory,
             ranges,
+            has_regions,
             any_port,
             members,
             console: None,
@@ -83,6 +104,16 @@ impl<'a> Cluster<'a> {
             cluster.start_node(cluster.members.len() as u64 + 1)?;
         }
         Ok(cluster)
+    }
+
+    /// Waits until databases can name the demo's regions, if it has any.
+    pub(super) fn await_regions(&self) -> anyhow::Result<()> {
+        let Some(process) = self.running().next().filter(|_| self.has_regions) else {
+            return Ok(());
+        };
+        let known = Box::pin(regions::await_members(process.node().node()));
+        let known = self.runtime.block_on(async { timeout(START_TIMEOUT, known).await });
+        known.context("the nodes did not report their regions in time")
     }
 
     /// Makes `level` the default on every node, unless the cluster has one.
@@ -121,8 +152,12 @@ impl<'a> Cluster<'a> {
     }
 
     /// Stops the workload and all nodes.
-    pub(super) fn stop(self) {
-        drop((self.workload, self.console));
+    pub(super) fn stop(mut self) {
+        (self.workload, self.console) = (None, None);
+        if self.has_regions {
+            // One node after the other would wait to pass on its leases, and report lost quorums.
+            self.kill(&Vec::from_iter(1..=regions::NODES));
+        }
         for process in self.members.into_values().filter_map(|member| member.process) {
             self.runtime.block_on(process.stop());
         }
@@ -173,7 +208,7 @@ impl<'a> Cluster<'a> {
             }),
             advertised: None,
             join: Some(self.running().map(Process::rpc_address).collect::<BTreeSet<_>>()),
-            locality: format!("zone=z{id}").parse()?,
+            locality: locality(self.has_regions, id).parse()?,
             range_options: self.ranges.clone(),
             files: FileBudget::acquire(self.members.len() + 1)?,
             security: None,
@@ -188,18 +223,31 @@ impl<'a> Cluster<'a> {
         Ok(message)
     }
 
-    /// Stops a node as a crash would. Returns false if it was not running.
-    fn kill(&mut self, id: u64) -> bool {
-        let process = self.members.get_mut(&id).and_then(|member| member.process.take());
+    /// Stops nodes together, as a crash would. Returns false if none was running.
+    fn kill(&mut self, ids: &[u64]) -> bool {
+        let processes: Vec<_> =
+            ids.iter().filter_map(|id| self.members.get_mut(id)?.process.take()).collect();
         self.redirect();
-        process.map(|process| self.runtime.block_on(process.kill())).is_some()
+        let mut kills = JoinSet::new();
+        for process in processes {
+            kills.spawn_on(Box::pin(process.kill()), self.runtime.handle());
+        }
+        !self.runtime.block_on(kills.join_all()).is_empty()
     }
 
-    fn id(&self, text: &str) -> anyhow::Result<u64> {
-        let id = text.strip_prefix('n').unwrap_or(text).parse().ok();
-        id.filter(|id| self.members.contains_key(id)).with_context(|| {
-            format!("no node \"{text}\": the nodes are 1 to {}", self.members.len())
-        })
+    /// Resolves a node's number or a region's name.
+    fn target(&self, text: &str) -> anyhow::Result<Target> {
+        let is_in_region = |id: &u64| self.has_regions && regions::region_of(*id) == text;
+        let ids: Vec<u64> = self.members.keys().copied().filter(is_in_region).collect();
+        if !ids.is_empty() {
+            return Ok(Target { name: format!("region {text}"), word: text.to_owned(), ids });
+        }
+        let id = text.strip_prefix('n').unwrap_or(text).parse::<u64>().ok();
+        let id = id.filter(|id| self.members.contains_key(id)).with_context(|| {
+            let regions = if self.has_regions { ", and the regions us, eu and ap" } else { "" };
+            format!("no node \"{text}\": the nodes are 1 to {}{regions}", self.members.len())
+        })?;
+        Ok(Target { name: format!("n{id}"), word: id.to_string(), ids: vec![id] })
     }
 
     fn has_majority(&self) -> bool {
@@ -211,8 +259,11 @@ impl<'a> Cluster<'a> {
             let address = self.running().next()?.rpc_address();
             timeout(STATUS_TIMEOUT, Box::pin(node_infos(address, None))).await.ok()?.ok()
         });
-        let mut rows =
-            vec![["node", "status", "sql", "rpc", "replicas", "leases"].map(String::from)];
+        let region = |text: &'static str| if self.has_regions { text } else { "" };
+        let mut rows = vec![
+            ["node", "status", "sql", "rpc", "replicas", "leases", region("region")]
+                .map(String::from),
+        ];
         for (id, member) in &self.members {
             let info =
                 infos.iter().flatten().find(|info| info.id == *id && member.process.is_some());
@@ -223,6 +274,7 @@ impl<'a> Cluster<'a> {
                 member.rpc.to_string(),
                 info.map_or("-".to_owned(), |info| info.replicas.to_string()),
                 info.map_or("-".to_owned(), |info| info.leases.to_string()),
+                region(regions::region_of(*id)).to_owned(),
             ]);
         }
         let mut text = align(&rows);
@@ -243,20 +295,24 @@ impl DemoCluster for Cluster<'_> {
         }
         Ok(match words {
             [] | ["ls"] => self.list(),
-            ["kill", node] => {
-                let id = self.id(node)?;
-                ensure!(self.kill(id), "n{id} is not running");
+            ["kill", target] => {
+                let Target { name, word, ids } = self.target(target)?;
+                ensure!(self.kill(&ids), "{name} is not running");
                 let effect =
                     if self.has_majority() { "" } else { " Statements now wait for a majority." };
-                format!("Killed n{id}.{effect} \\demo restart {id} brings it back.\n")
+                format!("Killed {name}.{effect} \\demo restart {word} brings it back.\n")
             }
-            ["restart", node] => {
-                let id = self.id(node)?;
-                ensure!(
-                    self.members[&id].process.is_none(),
-                    "n{id} is running: use \\demo kill {id} first"
-                );
-                self.start_node(id)?
+            ["restart", target] => {
+                let Target { name, word, mut ids } = self.target(target)?;
+                ids.retain(|id| self.members[id].process.is_none());
+                ensure!(!ids.is_empty(), "{name} is running: use \\demo kill {word} first");
+                ids.into_iter().map(|id| self.start_node(id)).collect::<anyhow::Result<String>>()?
+            }
+            ["wait", database] => {
+                ensure!(self.has_regions, "\\demo wait needs \"meridian demo --regions 3\"");
+                let is_whole = self.running().count() == self.members.len();
+                ensure!(is_whole, "some nodes are down: use \\demo restart first");
+                self.runtime.block_on(regions::await_placement(&self.urls()[0], database))?
             }
             ["add"] => {
                 ensure!(self.members.len() < MAX_NODES, "a demo has at most {MAX_NODES} nodes");
@@ -272,8 +328,17 @@ impl DemoCluster for Cluster<'_> {
             ["workload", "off"] => {
                 self.workload.take().context("no workload is running")?.summary()
             }
-            _ => bail!("usage: \\demo ls | kill N | restart N | add | load | workload on|off"),
+            _ => bail!(
+                "usage: \\demo ls | kill N | restart N | add | load | workload on|off \
+                 | connect N | wait DATABASE"
+            ),
         })
+    }
+
+    fn address(&self, target: &str) -> anyhow::Result<SocketAddr> {
+        let Target { name, ids, .. } = self.target(target)?;
+        let running = ids.iter().find_map(|id| self.members[id].process.as_ref());
+        running.map(Process::sql_address).with_context(|| format!("{name} is not running"))
     }
 
     fn servers(&self) -> Vec<(Server, bool)> {

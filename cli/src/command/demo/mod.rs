@@ -2,6 +2,7 @@
 
 mod bank;
 mod cluster;
+mod regions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -64,8 +65,9 @@ fn open_shell(
     if let Some(level) = cluster.isolation() {
         eprintln!("{}", isolation_line(&level));
     }
+    cluster.await_regions()?;
     if is_interactive {
-        eprintln!("{GUIDE}");
+        eprintln!("{}", if demo.regions.is_some() { regions::GUIDE } else { GUIDE });
         if urls.len() < 3 {
             eprintln!("A failover needs three nodes, so use \\demo add first.");
         }

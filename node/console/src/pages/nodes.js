@@ -3,7 +3,7 @@ import { TOLERANCE, imbalances, meanOf } from '../balance.js';
 import { Charts } from '../chart.js';
 import { DISK_WARNING, diskUsed } from '../checks.js';
 import { el, patch, svg } from '../dom.js';
-import { bytes, compact, duration, list, nodeName, percent } from '../format.js';
+import { bytes, compact, duration, list, nodeName, percent, regionTitle } from '../format.js';
 import { Table, numeric } from '../table.js';
 import { card, meter, nodeLabel, notice, status } from '../widgets.js';
 
@@ -33,6 +33,7 @@ export const NODES = {
   title: 'Nodes',
   empty: 'No node is known.',
   link: (node) => `#nodes/${node.id}`,
+  group: (node) => regionTitle(node.locality),
   columns: [
     {
       title: 'Node',

@@ -9,6 +9,7 @@ use kv::ids::NodeId;
 use tokio::sync::watch;
 
 use super::Shared;
+use super::delay::delayed;
 use super::frame::{FrameReader, LinkError, MAX_CHUNK_BYTES, encode};
 use super::link::Link;
 use super::proto::peer_client::PeerClient;
@@ -137,6 +138,10 @@ pub async fn dial(
     shared.check_certificate(certified.as_ref().map(|certified| &certified.peer), peer)?;
     let serial = certified.and_then(|certified| certified.serial);
     shared.check_not_revoked(serial.as_ref())?;
+    let io = match shared.link_delay.map(|delay| delay(shared.node_id, peer)) {
+        Some(delay) if !delay.is_zero() => delayed(io, delay, shared.scope_for(purpose)),
+        _ => io,
+    };
     let (mut link, opened) = open_link(shared, peer, io, purpose, bytes_max).await?;
     link.serial = serial;
     Ok((link, opened))

@@ -34,6 +34,7 @@
 //! - I7. A removed node cannot open a link, and its open links are closed.
 
 mod calls;
+mod delay;
 pub mod dialer;
 mod frame;
 mod link;
@@ -75,6 +76,9 @@ use crate::scope::ScopeHandle;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterId(pub u128);
 
+/// Returns the time to add to a round trip between two nodes. Only the demo has one.
+pub type LinkDelay = fn(NodeId, NodeId) -> std::time::Duration;
+
 /// Initial transport settings.
 #[derive(Clone, Debug)]
 pub struct TransportConfig {
@@ -94,6 +98,8 @@ pub struct TransportConfig {
     pub side_connections: usize,
     /// The node's certificates. `None` disables TLS.
     pub tls: Option<Arc<NodeTls>>,
+    /// Slows the links that this node dials.
+    pub link_delay: Option<LinkDelay>,
 }
 
 impl TransportConfig {
@@ -111,6 +117,7 @@ impl TransportConfig {
             work,
             side_connections,
             tls: None,
+link_delay: None,
         }
     }
 }
@@ -153,6 +160,7 @@ pub struct Shared {
     side_connections: usize,
     address: Option<Address>,
     tls: Option<Arc<NodeTls>>,
+    link_delay: Option<LinkDelay>,
     /// Nodes that were removed from the cluster.
     revoked: RwLock<BTreeSet<NodeId>>,
     /// Whether a peer has reported that this node was removed.
@@ -202,6 +210,7 @@ impl RealTransport {
             side_connections: config.side_connections,
             address: config.address,
             tls: config.tls,
+link_delay: config.link_delay,
             revoked: RwLock::default(),
             is_removed: AtomicBool::new(false),
             known: Arc::new(RwLock::new(config.membership)),
