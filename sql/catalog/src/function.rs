@@ -81,6 +81,15 @@ pub trait SessionState: Sync {
     fn system_user(&self) -> Option<String> {
         None
     }
+    /// The region of the session's node.
+    fn gateway_region(&self) -> Option<String> {
+        None
+    }
+    /// Whether a table's region, by default the primary one, differs from the session's. `None` if the
+    /// node or the database has no region. The answer may lag, so it may only order reads.
+    fn is_remote(&self, _region: Option<&str>) -> Option<bool> {
+        None
+    }
     /// When the node was started, in microseconds since 2000-01-01 UTC.
     fn node_started(&self) -> Option<i64> {
         None

@@ -1,11 +1,38 @@
-//! Formats partition bounds as SQL clauses and as row constraints.
+//! Formats partition bounds as SQL clauses and as row constraints, and finds global keys.
 
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
-use crate::descriptor::TableDescriptor;
 use crate::descriptor::definition::{is_call, type_reference, without_ids};
 use crate::descriptor::family::{Bound, BoundValue, KeyPart, KeySource, Partitioning};
+use crate::descriptor::{IndexDescriptor, TableDescriptor};
+
+impl TableDescriptor {
+    /// Returns the *global keys*: the unique indexes of a partitioned table that lack its partition
+    /// key. Writers enforce them across partitions (`sql_exec::write::global_key`).
+    pub fn global_keys(&self) -> impl Iterator<Item = &IndexDescriptor> {
+        let lacks_partition_key = move |index: &IndexDescriptor| {
+            let mut parts = self.family.partitioning.iter().flat_map(|by| &by.key);
+            parts.any(|part| index.key.iter().all(|(id, _)| part.of != KeySource::Column(*id)))
+        };
+        let is_row_id = move |id| self.position(id).is_some_and(|at| self.columns[at].is_row_id());
+        self.indexes.iter().filter(move |index| {
+            index.unique
+                && lacks_partition_key(index)
+                && !index.key.iter().any(|(id, _)| is_row_id(*id))
+        })
+    }
+
+    /// Returns whether the table has one of [`Self::global_keys`].
+    pub fn has_global_keys(&self) -> bool {
+        self.global_keys().next().is_some()
+    }
+
+    /// Returns a partition's part of an index of its parent.
+    pub fn part_of(&self, whole: &IndexDescriptor) -> Option<&IndexDescriptor> {
+        self.indexes.iter().find(|index| index.parent == Some(whole.oid))
+    }
+}
 
 /// A value as a constant, without its type.
 pub fn constant(value: &Datum, ty: SqlType) -> String {

@@ -190,7 +190,12 @@ async fn has_complete_indexes(cx: &mut StatementContext<'_>, root: &Table) -> Sq
 /// `partition::attach` locks the new partition and a default one at their own levels.
 async fn of_attach(cx: &mut StatementContext<'_>, parent: &Name) -> SqlResult<Level> {
     let parent = cx.find_table(parent).await?.filter(|it| it.is_partitioned() && !it.is_unbound);
-    Ok(if parent.is_some() { Level::Privileges } else { Level::Structure })
+    // The writers of a global key must know all partitions.
+    Ok(if parent.is_some_and(|it| !it.has_global_keys()) {
+        Level::Privileges
+    } else {
+        Level::Structure
+    })
 }
 
 async fn of_refresh(cx: &mut StatementContext<'_>, refresh: &Refresh) -> SqlResult<Level> {

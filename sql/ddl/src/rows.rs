@@ -340,7 +340,12 @@ pub(crate) fn duplicated(
     duplicated_key(table, index, &values)
 }
 
-fn duplicated_key(table: &TableDescriptor, index: &IndexDescriptor, values: &[Datum]) -> SqlError {
+/// Returns error 23505 for a key that two existing rows have.
+pub(crate) fn duplicated_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    values: &[Datum],
+) -> SqlError {
     let text = format!("could not create unique index \"{}\"", index.name);
     let key = shown_key(table, index.declared().iter().map(|(id, _)| *id), values);
     let detail = format!("{key} is duplicated.");

@@ -33,6 +33,8 @@ pub(crate) struct Pending {
     through: Option<Savepoint>,
     /// Keys of the current batch that an earlier flush has written.
     written: BTreeSet<Bytes>,
+    /// Keys of other partitions that the current batch has read for a global key.
+    pub(crate) validated: BTreeSet<Bytes>,
     /// Unique keys that an update has claimed while another row still holds them, each with the
     /// error to raise if that row keeps the key.
     contested: BTreeMap<Bytes, SqlError>,
@@ -105,6 +107,7 @@ impl Pending {
             known_held,
             through: None,
             written: BTreeSet::new(),
+            validated: BTreeSet::new(),
             contested: BTreeMap::new(),
             contested_held,
             own: None,
@@ -267,6 +270,7 @@ impl Pending {
         self.known.clear();
         self.known_held.clear();
         self.written.clear();
+        self.validated.clear();
     }
 
     /// Discards the unflushed writes.

@@ -24,6 +24,17 @@ pub(crate) enum Keys {
     Buckets(Vec<Range<Bytes>>, usize),
 }
 
+impl Keys {
+    /// Returns the span that has exactly these keys, if there is one.
+    pub(crate) fn span(&self) -> Option<Range<Bytes>> {
+        match self {
+            Keys::Point(key) => Some(key.clone()..row::after(key)),
+            Keys::Span(start, end) => Some(start.clone()..end.clone()),
+            Keys::Buckets(..) => None,
+        }
+    }
+}
+
 pub(crate) async fn ranges(
     spans: &[IndexSpan],
     key: &[SqlType],

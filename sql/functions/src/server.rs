@@ -49,6 +49,14 @@ fn system_user(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.system_user().map_or(Datum::Null, Datum::text))
 }
 
+fn gateway_region(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    ctx.session.gateway_region().map(Datum::text).ok_or_else(|| {
+        let text = "gateway_region() was called on a node without a region";
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+            .hint("Start the node with --locality region=NAME.")
+    })
+}
+
 fn trigger_depth(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(ctx.session.trigger_depth()))
 }
@@ -117,4 +125,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3821, "pg_last_wal_replay_lsn", &[], PG_LSN, always_null).volatile(),
     scalar(3830, "pg_last_xact_replay_timestamp", &[], TIMESTAMPTZ, always_null).volatile(),
     scalar(6311, "system_user", &[], TEXT, system_user).stable(),
+    scalar(90_590, "gateway_region", &[], TEXT, gateway_region).stable(),
 ];

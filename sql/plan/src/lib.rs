@@ -52,7 +52,9 @@ pub use node::Node;
 pub use privilege::{RequiredPrivilege, merge_privileges};
 pub use span::{IndexSpan, KeyBound, KeyMatch, KeyRange, KeyValues, Pattern};
 pub use visit::conjuncts;
-pub use write_rules::{BoundTrigger, PolicyCheck, PolicyStage, TransitionLayout, WriteRules};
+pub use write_rules::{
+    BoundTrigger, GlobalKeys, PolicyCheck, PolicyStage, TransitionLayout, WriteRules,
+};
 
 /// A bound statement.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,7 +1,9 @@
 //! Generated columns, constraints and triggers applied to written rows.
 
-use sql_catalog::descriptor::TableId;
+use std::sync::Arc;
+
 use sql_catalog::descriptor::trigger::{Event, Events};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 
 use crate::Expr;
 
@@ -17,6 +19,8 @@ pub struct WriteRules {
     /// The ancestors whose default partition is written, each with the generation of its children. A
     /// new partition of one changes the constraint.
     pub default_of: Vec<(TableId, usize)>,
+    /// Set if a new key must also be absent from other partitions.
+    pub global_keys: Option<Arc<GlobalKeys>>,
     /// WITH CHECK OPTION conditions, with the view names.
     pub demands: Vec<(String, Expr)>,
     /// Row security checks. Those of the statement's target also cover its leaves.
@@ -28,6 +32,15 @@ pub struct WriteRules {
     /// RETURNING reads OLD or NEW. Its row then ends with both versions of the target's slots. Each
     /// is followed by a slot that is true, or is all NULL if that version does not exist.
     pub returns_versions: bool,
+}
+
+/// A table with [global keys](TableDescriptor::global_keys), and the partitions that share them.
+#[derive(Debug, PartialEq)]
+pub struct GlobalKeys {
+    /// The partitioned table.
+    pub parent: Arc<TableDescriptor>,
+    /// Its partitions, except one that is leaving.
+    pub partitions: Vec<Arc<TableDescriptor>>,
 }
 
 /// A trigger to fire, on the target table or one of its leaves.

@@ -28,6 +28,7 @@ mod earlier_syntax;
 mod enums;
 mod explain;
 mod function_prepare;
+mod global_keys;
 mod idle_writers;
 mod indexed;
 mod ingestion;

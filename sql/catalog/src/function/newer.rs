@@ -23,6 +23,7 @@ const NEWER: &[(&str, &[u32])] = &[
     ("erf", &[6219]),
     ("erfc", &[6220]),
     ("gamma", &[6383]),
+    ("gateway_region", &[90_590]),
     ("generate_series", &[6274]),
     ("int2_bytea", &[6367]),
     ("int4_bytea", &[6368]),

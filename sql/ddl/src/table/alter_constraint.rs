@@ -8,7 +8,7 @@ use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::constraint::{self, key_constraint, several_primary_keys};
-use super::key::{check_covers, key_columns};
+use super::key::{global_key, key_columns};
 use super::online::{self, of_check};
 use super::{exclusion, foreign_key, index};
 use crate::catalog::Catalog;
@@ -94,7 +94,6 @@ async fn add_primary_key(
     check_no_index_build(old)?;
     let mut table = (**old).clone();
     let key = key_columns(old, columns.iter().map(|name| (name.as_str(), false)))?;
-    check_covers(old, &key, "PRIMARY KEY")?;
     for (id, _) in &key {
         if let Some(at) = table.position(*id) {
             table.columns[at].not_null = true;
@@ -109,6 +108,7 @@ async fn add_primary_key(
     };
     let index = IndexDescriptor::new(primary.id, primary.oid, name, key);
     let mut index = key_constraint(old, constraint, index)?;
+    global_key::check_new(&mut Catalog::of(cx), old, &index).await?;
     if !index.unique {
         for name in columns {
             rows::check_no_nulls(cx, old, name).await?;
@@ -187,6 +187,7 @@ pub(super) async fn adopt_index(
         if old.primary_key().is_some() {
             return Err(several_primary_keys(old));
         }
+        global_key::check_replaceable(&mut Catalog::of(cx), old, found).await?;
         index::remove_index(cx, old, found.id).await?;
         let old = cx.begin_change(old.id).await?;
         let constraint = ConstraintSpec {

@@ -122,6 +122,7 @@ pub(super) async fn set_types(
     for Conversion { name, ty, using, .. } in &conversions {
         let from = column(old, name)?.ty;
         if using.is_some() || !are_kept(from, *ty) && !is_widening(from, *ty) {
+            Box::pin(super::key::global_key::check_converted(cx, old, name)).await?;
             foreign_key::check_keys_with(cx, old.id, name).await?;
         }
     }

@@ -13,7 +13,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
 use super::foreign_key::deferral_of;
-use super::key::{check_covers, key_columns};
+use super::key::{global_key, key_columns};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
@@ -72,7 +72,6 @@ pub(super) async fn add_primary(
             table.columns[at].not_null = true;
         }
     }
-    check_covers(table, &key, "PRIMARY KEY")?;
     let name = match &constraint.name {
         Some(name) => {
             catalog.check_free(&table.schema, name).await?;
@@ -84,6 +83,7 @@ pub(super) async fn add_primary(
     };
     let mut index =
         key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
+    global_key::check_new(catalog, table, &index).await?;
     if !index.unique {
         // The storage key must be unique at all times.
         let hidden = hidden_primary(table, catalog.allocate(1).await?);
@@ -122,7 +122,6 @@ pub(super) async fn add_constraint(
         | ConstraintKind::Exclusion(_) => {}
         ConstraintKind::Unique(columns) => {
             let key = key_columns(table, columns.iter().map(|name| (name.as_str(), false)))?;
-            check_covers(table, &key, "UNIQUE")?;
             let name = match &constraint.name {
                 Some(name) => {
                     Catalog::of(cx).check_free(&table.schema, name).await?;
@@ -141,7 +140,9 @@ pub(super) async fn add_constraint(
                 let text = "a DEFERRABLE constraint with NULLS NOT DISTINCT";
                 return Err(SqlError::unsupported(text));
             }
-            table.indexes.push(key_constraint(table, constraint, index)?);
+            let index = key_constraint(table, constraint, index)?;
+            global_key::check_new(&mut Catalog::of(cx), table, &index).await?;
+            table.indexes.push(index);
         }
         ConstraintKind::Check { expr, .. } => {
             let scope = Arc::new(table.clone());

@@ -16,7 +16,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::version::Gate;
 
-use super::key::{MAX_KEY, check_covers};
+use super::key::{MAX_KEY, global_key};
 use super::{column_type, constraint, index_method, online, storage_parameters};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
@@ -170,7 +170,7 @@ pub(super) async fn create_on(
     Box::pin(index_method::check_extensions(cx, &table, &index)).await?;
     table.next_index += 1;
     if unique {
-        check_covers(&table, &index.key, "UNIQUE")?;
+        global_key::check_new(&mut Catalog::of(cx), &table, &index).await?;
     }
     cx.open.alone &= !old.is_partitioned();
     add_index(cx, &old, table, index).await?;

@@ -1,5 +1,7 @@
 //! Validation of index, constraint and partition keys.
 
+pub(super) mod global_key;
+
 use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_parse::{ConstraintKind, ConstraintSpec};
@@ -54,11 +56,7 @@ pub(super) fn key_columns<'n>(
 }
 
 /// Fails with 0A000 unless a unique key covers the partition key, as indexes are per partition.
-pub(super) fn check_covers(
-    table: &TableDescriptor,
-    key: &[(ColumnId, bool)],
-    what: &str,
-) -> SqlResult<()> {
+fn check_covers(table: &TableDescriptor, key: &[(ColumnId, bool)], what: &str) -> SqlResult<()> {
     for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
         match &part.of {
             KeySource::Expression(_) => {

@@ -23,7 +23,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 
-use super::key::{MAX_KEY, check_ordered};
+use super::key::{MAX_KEY, check_ordered, global_key};
 use super::online;
 use crate::catalog::Catalog;
 use crate::change::Table;
@@ -392,7 +392,8 @@ pub(super) async fn enter_partition(
         });
     }
     Catalog::of(cx).update(&old, table)?;
-    let old = cx.begin_change(child).await?;
+    let (above, old) = (old, cx.begin_change(child).await?);
+    global_key::check_new_partition(&Catalog::of(cx), &above, &old)?;
     let mut table = (*old).clone();
     table.family.parents = vec![parent];
     table.family.is_partition = true;

@@ -14,6 +14,7 @@ use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::counterpart::{is_like, there};
+use super::key::global_key;
 use super::like::{self, key_of};
 use super::{alter_constraint, foreign_key, inherit, trigger};
 use crate::catalog::Catalog;
@@ -156,6 +157,7 @@ async fn propagate_indexes(
             index.parent = Some(whole.oid);
         }
         Catalog::of(cx).update(&now, table)?;
+        Box::pin(global_key::check_part(cx, above, whole, id)).await?;
     }
     Ok(())
 }
@@ -370,12 +372,15 @@ pub(super) async fn attach_index(
     if !is_like(&above, &whole_index, &below, &index) {
         return Err(invalid_object(cannot).detail("The index definitions do not match."));
     }
+    // Two parts that joined a global key at once would not be compared with each other.
+    let above = if above.has_global_keys() { cx.begin_change(above.id).await? } else { above };
     let old = cx.begin_change(below.id).await?;
     let mut table = (*old).clone();
     if let Some(part) = table.indexes.iter_mut().find(|known| known.id == index.id) {
         part.parent = Some(whole_index.oid);
     }
-    Catalog::of(cx).update(&old, table)
+    Catalog::of(cx).update(&old, table)?;
+    Box::pin(global_key::check_part(cx, &above, &whole_index, below.id)).await
 }
 
 /// Fails with 42809 for TRUNCATE ONLY on a partitioned table.

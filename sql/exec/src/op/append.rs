@@ -1,12 +1,19 @@
 //! Append: concatenates its inputs.
+//!
+//! An input starts only when its rows are wanted. Partitions in the gateway's region come first, so
+//! a LIMIT, an EXISTS or a lookup by a global key can end without leaving the region.
 
-use sql_plan::node;
+mod remote;
+
+use sql_plan::{WaitPolicy, node};
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 
+use self::remote::Remote;
 use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
-use crate::read;
+use crate::read::{self, Keys};
 
 /// The state of a running Append.
 #[derive(Default)]
@@ -14,6 +21,9 @@ pub(crate) struct Append {
     /// The remaining inputs in reverse order, set after partition pruning.
     left: Option<Vec<usize>>,
     present: Option<(usize, Op)>,
+    /// In a lookup by a global key, the number of values whose row has not been found.
+    missing: Option<usize>,
+    remote: Remote,
 }
 
 impl Append {
@@ -30,22 +40,59 @@ impl Append {
             Some(left) => left,
             none => {
                 let mut inputs = read::inputs(node, run).await?;
+                if let Some(scan) = node.global_key().and_then(|_| node.scan(0)) {
+                    self.missing =
+                        Some(Box::pin(read::keys(scan, read::index_of(scan)?, run)).await?.len());
+                }
                 inputs.reverse();
+                self.remote = Remote::put_last(node, &mut inputs, self.missing, run);
                 none.insert(inputs)
             }
         };
-        loop {
+        while self.missing != Some(0) {
             let (at, mut op) = match self.present.take() {
                 Some(present) => present,
                 None => {
-                    let Some(at) = left.pop() else { return Ok(None) };
+                    if self.remote.is_next(left) {
+                        Box::pin(self.remote.search(node, left, self.missing, run)).await?;
+                    }
+                    let Some(at) = left.pop() else { break };
                     (at, Op::open(&node.inputs[at]))
                 }
             };
-            if let Some(batch) = op.next(&node.inputs[at], run).await? {
+            let batch = match self.remote.take(at) {
+                Some(entries) => Box::pin(entries.start(&mut op, node, at, run)).await?,
+                None => op.next(&node.inputs[at], run).await?,
+            };
+            if let Some(batch) = batch {
                 self.present = Some((at, op));
+                self.missing = self.missing.map(|count| count.saturating_sub(batch.len()));
                 return Ok(Some(batch));
             }
         }
+        if self.missing > Some(0) && run.txn.is_snapshot_behind() && !run.shared.is_paused {
+            Box::pin(follow_moved_rows(node, run)).await?;
+        }
+        Ok(None)
     }
+}
+
+/// Restarts a READ COMMITTED statement that has not found a row to lock, if a partition has gained
+/// one of its keys since the snapshot. A row that moves looks deleted in its old partition, and too
+/// new in the other.
+async fn follow_moved_rows(node: &node::Append, run: &mut Run<'_>) -> SqlResult<()> {
+    let mut keys = Vec::new();
+    for at in read::inputs(node, run).await? {
+        let waits = |scan: &&node::Scan| scan.lock.is_some_and(|it| it.policy != WaitPolicy::Skip);
+        let Some(scan) = node.scan(at).filter(waits) else { return Ok(()) };
+        let own = read::keys(scan, read::index_of(scan)?, run).await?;
+        keys.extend(own.iter().filter_map(Keys::span).map(|span| span.start));
+    }
+    let before = run.txn.get_many(&keys).await.or_sql()?;
+    let was_used = run.txn.use_snapshot(false);
+    let now = run.txn.look_at_many(&keys, txn::db::RowLock::UPDATE).await;
+    run.txn.use_snapshot(was_used);
+    let has_gained =
+        before.iter().zip(now.or_sql()?).any(|(old, new)| old.is_none() && new.is_some());
+    if has_gained { run.txn.advance_snapshot().await.or_sql() } else { Ok(()) }
 }

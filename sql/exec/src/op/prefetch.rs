@@ -59,8 +59,9 @@ pub(super) fn scan_of<'n>(mut plan: &'n Node, run: &Run<'_>) -> Option<&'n Node>
 
 /// Returns the input of [`EntryDecoder::batch`] for a scan's keys, if it was prefetched.
 pub(super) fn rows(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<Rows> {
-    let [Keys::Span(start, end)] = keys else { return None };
-    run.shared.prefetched.get(&address(scan))?.rows.get(&(start.clone(), end.clone())).cloned()
+    let [keys] = keys else { return None };
+    let (prefetched, span) = (run.shared.prefetched.get(&address(scan))?, keys.span()?);
+    prefetched.rows.get(&(span.start, span.end)).cloned()
 }
 
 /// Replaces the prefetched rows of a scan with those for `outer`.

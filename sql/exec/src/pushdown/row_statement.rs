@@ -172,6 +172,7 @@ fn inserts_one_entry(table: &TableDescriptor, rules: &WriteRules) -> bool {
         table.position(id).is_some_and(|at| rules.generated.iter().all(|(other, _)| *other != at))
     };
     is_plain(table, rules)
+        && rules.global_keys.is_none()
         && table.foreign_keys.is_empty()
         && primary.key.iter().all(|(id, _)| is_given(*id))
 }

@@ -7,6 +7,7 @@ use sql_plan::{Leaf, Leaves, OnConflict, PolicyStage, WriteRules};
 use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::global_key::{self, Taken};
 use super::ingest::log_change;
 use super::policy::Policies;
 use super::search_entries;
@@ -59,12 +60,23 @@ impl Run<'_> {
             Some(conflict) => self.arbiter(conflict).await?,
             None => None,
         };
+        let mut claims = Vec::new();
+        if let Some(keys) = &rules.global_keys {
+            claims = global_key::claims(keys, table, None, &row)?;
+            Box::pin(global_key::lock(&claims, self)).await?;
+        }
         if let Some(conflict) = on_conflict
             && let Some((index, key, value)) = self.conflict(table, &row, arbiter).await?
         {
             return self
                 .resolve(table, index, (key, value), row, (rules, policies), conflict)
                 .await;
+        }
+        if let Some(conflict) = on_conflict
+            && !claims.is_empty()
+            && let Some(taken) = Box::pin(global_key::find(&claims, arbiter, self)).await?
+        {
+            return Box::pin(self.resolve_elsewhere(table, taken, &row, policies, conflict)).await;
         }
         if let Some(conflict) = on_conflict
             && table.indexes.iter().any(IndexDescriptor::is_exclusion)
@@ -97,6 +109,9 @@ impl Run<'_> {
             }
             self.shared.pending.set(entry.key, Some(entry.value))?;
         }
+        if !claims.is_empty() {
+            Box::pin(global_key::check(&claims, table, &row, self)).await?;
+        }
         log_change(self, table, &row)?;
         self.ctx.changes.count(table.id, 1, 1);
         self.check_demands(table, &row, &rules.demands).await?;
@@ -121,6 +136,30 @@ impl Run<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Applies ON CONFLICT to a row of another partition. Returns it in that partition's layout.
+    async fn resolve_elsewhere(
+        &mut self,
+        table: &TableDescriptor,
+        Taken { index, place, value }: Taken<'_>,
+        proposed: &Row,
+        policies: Policies<'_>,
+        conflict: &Conflict<'_>,
+    ) -> SqlResult<Option<Row>> {
+        if conflict.clause.update.is_none() {
+            return Ok(None);
+        }
+        // A statement that names one partition has no right to update another.
+        let Some((leaf, leaves)) = conflict.leaf else {
+            return Err(self.duplicate(table, index, proposed));
+        };
+        let there = leaves.find(place.table.id.0);
+        let there = &leaves.all[there.ok_or_else(|| SqlError::internal("partition not found"))?];
+        let proposed = self.eval_all(&there.row, &shown(leaf, proposed)).await?;
+        let conflict = Conflict { clause: conflict.clause, leaf: Some((there, leaves)) };
+        let (entry, rules) = ((place.key.clone(), value), (&there.rules, policies.in_leaf(there)));
+        self.resolve(&there.table, place.index, entry, proposed, rules, &conflict).await
     }
 
     async fn resolve(

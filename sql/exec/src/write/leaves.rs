@@ -154,6 +154,11 @@ impl Run<'_> {
         let written =
             self.insert(&leaf.table, placed, (&leaf.rules, policies), conflict.as_ref()).await?;
         let Some(written) = written else { return Ok(None) };
+        // A conflict on a global key may have updated a row of another partition.
+        let leaf = match self.shared.upserted.as_ref().and_then(|old| old.get(leaf.places.len())) {
+            Some(Datum::Oid(oid)) => leaves.find(*oid).map_or(leaf, |at| &leaves.all[at]),
+            _ => leaf,
+        };
         self.check_not_moved(leaf, leaves, &written).await?;
         let shown = shown(leaf, &written);
         self.check_demands(table, &shown, &rules.demands).await?;

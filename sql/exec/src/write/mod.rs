@@ -26,6 +26,7 @@
 
 mod constraint;
 mod delete_range;
+mod global_key;
 mod ingest;
 mod insert;
 mod leaves;

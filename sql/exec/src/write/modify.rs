@@ -11,7 +11,7 @@ use txn::Mutant;
 
 use super::ingest::log_change;
 use super::policy::Policies;
-use super::{search_entries, xmin};
+use super::{global_key, search_entries, xmin};
 use crate::context::Run;
 use crate::store;
 
@@ -170,6 +170,11 @@ impl Run<'_> {
         rules: &WriteRules,
     ) -> SqlResult<()> {
         self.check(table, new, rules).await?;
+        if let Some(keys) = &rules.global_keys {
+            let claims = global_key::claims(keys, table, Some(old), new)?;
+            Box::pin(global_key::lock(&claims, self)).await?;
+            Box::pin(global_key::check(&claims, table, new, self)).await?;
+        }
         let mut successor: Option<Row> = None;
         for (position, index) in table.maintained().enumerate() {
             let standing = match position < table.indexes.len() {

@@ -6,17 +6,23 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, Leaves, Node, OnConflict, node};
+use sql_plan::{Expr, GlobalKeys, Leaves, Node, OnConflict, node};
 use sql_rows::{Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
+use super::global_key;
 use super::modify::stored_part;
 use crate::context::Run;
 use crate::store;
 
 /// Locks and reads the keys that writing `rows` will need.
 pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) -> SqlResult<()> {
+    if let Node::Insert(insert) = node
+        && let Some(keys) = &insert.rules.global_keys
+    {
+        Box::pin(prefetch_global_keys(run, insert, keys, rows)).await?;
+    }
     match node {
         Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
             // Ignoring the arbiter only locks a few extra keys.
@@ -54,6 +60,27 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Merge(node::Merge { table, .. }) => prefetch_written(run, table, rows).await,
         _ => Ok(()),
     }
+}
+
+/// Checks a batch's global keys in one round trip. Its locks precede all others, to keep their order.
+async fn prefetch_global_keys(
+    run: &mut Run<'_>,
+    node::Insert { table, leaves, .. }: &node::Insert,
+    keys: &GlobalKeys,
+    rows: &[Row],
+) -> SqlResult<()> {
+    let mut claims = Vec::new();
+    for row in rows {
+        let own = match leaves {
+            Some(leaves) => (run.placed(table, leaves, row).await)
+                .and_then(|(leaf, row)| global_key::claims(keys, &leaf.table, None, &row)),
+            None => global_key::claims(keys, table, None, row),
+        };
+        claims.extend(own.unwrap_or_default());
+    }
+    global_key::lock(&claims, run).await?;
+    // A single row that conflicts in its own partition needs no other.
+    if rows.len() > 1 { global_key::read(&claims, run).await } else { Ok(()) }
 }
 
 /// True if the input is a scan, which yields each row once, and nothing else in the statement writes.

@@ -3,10 +3,10 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::types::SqlType;
 
-use super::Node;
+use super::{Filter, Node, Project, Scan};
 use crate::IndexSpan;
 use crate::display::ExprFormatter;
 use crate::span::span_exprs;
@@ -60,6 +60,40 @@ impl Append {
         let Some(Choice { table, spans, .. }) = &self.choice else { return false };
         let parts = table.family.partitioning.as_ref().map_or(0, |by| by.key.len());
         matches!(spans.as_slice(), [span] if span.is_point(parts))
+    }
+
+    /// Returns the scan of an input that only filters and projects its rows.
+    pub fn scan(&self, input: usize) -> Option<&Scan> {
+        let mut node = self.inputs.get(input)?;
+        loop {
+            match node {
+                Node::Filter(Filter { input, .. }) | Node::Project(Project { input, .. }) => {
+                    node = input;
+                }
+                Node::Scan(scan) => return Some(scan),
+                _ => return None,
+            }
+        }
+    }
+
+    /// Returns the global key of which all inputs look up the same values. Together they then have
+    /// at most one row for each value.
+    pub fn global_key(&self) -> Option<&IndexDescriptor> {
+        self.choice.as_ref()?.table.global_keys().find(|whole| {
+            let Some(Scan { spans, .. }) = self.scan(0) else { return false };
+            let lists_values = |span: &IndexSpan| {
+                span.equalities() == whole.key.len()
+                    && span.exprs().into_iter().all(|expr| !expr.is_volatile())
+            };
+            // The key does not cover a partition whose index is not attached yet.
+            let is_lookup = |scan: &Scan| {
+                scan.spans == *spans
+                    && scan.table.part_of(whole).is_some_and(|part| part.id == scan.index)
+            };
+            !spans.is_empty()
+                && spans.iter().all(lists_values)
+                && (0..self.inputs.len()).all(|at| self.scan(at).is_some_and(is_lookup))
+        })
     }
 
     pub(super) fn slot_types(&self) -> Vec<SqlType> {

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
 use sql_catalog::partition;
 use sql_parse as parse;
 use sql_plan::node::{self, Choice};
-use sql_plan::{Expr, Node, RowLock};
+use sql_plan::{Expr, GlobalKeys, Node, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -219,6 +219,35 @@ impl Binder<'_> {
             _ => Some(Expr::And(conditions)),
         };
         Ok((condition, default_of))
+    }
+
+    /// Binds the global keys that `events` on a partitioned table or a partition must respect.
+    pub(super) fn bind_global_keys(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        events: &[Event],
+    ) -> SqlResult<Option<Arc<GlobalKeys>>> {
+        let parent = match table.family.parents.first().filter(|_| table.family.is_partition) {
+            Some(id) => self.resolver.catalog.table_by_id(*id)?.ok_or_else(partition_has_left)?,
+            None => table.clone(),
+        };
+        if !parent.has_global_keys()
+            || events.iter().all(|event| *event == Event::Delete)
+            || parent.family.leaving() == Some(table.id)
+        {
+            return Ok(None);
+        }
+        // This requests all missing descriptors before it fails.
+        let found = parent.family.present().map(|it| self.resolver.catalog.table_by_id(it.table));
+        let found = found.collect::<SqlResult<Vec<_>>>()?;
+        let partitions: Vec<_> =
+            found.into_iter().collect::<Option<_>>().ok_or_else(partition_has_left)?;
+        for used in [&parent].into_iter().chain(&partitions) {
+            self.resolver.depend(used);
+            // A new partition waits for all users of such a table, so no marker needs to be read.
+            self.resolver.filled.push(used.id);
+        }
+        Ok(Some(Arc::new(GlobalKeys { parent, partitions })))
     }
 
     /// A part of a partition key, over the table's columns.

@@ -32,6 +32,7 @@ impl Binder<'_> {
         tables.sort_by_key(|table| table.id);
         let root = family.table();
         let arbiter = arbiter.and_then(|id| root.index(id)).map(|index| index.oid);
+        let global_keys = self.bind_global_keys(root, stated)?;
         let mut all = Vec::with_capacity(tables.len());
         for table in tables {
             let places = root.columns.iter().map(|column| table.counterpart(column)).collect();
@@ -54,7 +55,8 @@ impl Binder<'_> {
                 None => None,
             };
             self.check_replica_identity(&table, stated)?;
-            let rules = self.bind_table_rules(&table, root, &writes.below(root, &table))?;
+            let mut rules = self.bind_table_rules(&table, root, &writes.below(root, &table))?;
+            rules.global_keys.clone_from(&global_keys);
             all.push(Leaf { table, places, row, rules, arbiter });
         }
         let division = match moves && root.is_partitioned() {

@@ -40,7 +40,8 @@ impl Binder<'_> {
         };
         own.fires.append(&mut self.bind_triggers(table, writes, false)?);
         let (partition, default_of) = self.partition_condition(table)?;
-        Ok(WriteRules { partition, default_of, demands: target.demands(), ..own })
+        let global_keys = self.bind_global_keys(table, &writes.events)?;
+        Ok(WriteRules { partition, default_of, global_keys, demands: target.demands(), ..own })
     }
 
     /// Binds a table's own generated columns, checks and row triggers. `named` is the statement's

@@ -48,7 +48,7 @@ pub(super) fn few(node: &Node) -> Option<usize> {
 fn few_here(node: &Node) -> Option<usize> {
     let count = match node {
         Node::Values(node::Values { rows, .. }) => rows.len(),
-        Node::Append(append) if append.is_single() => {
+        Node::Append(append) if append.is_single() || append.global_key().is_some() => {
             let counts = append.inputs.iter().map(few).collect::<Option<Vec<_>>>()?;
             counts.into_iter().max()?
         }

@@ -31,6 +31,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         gate: Gate::LogicalReplication,
         is_needed: super::publication::is_used,
     },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::Regions,
+        is_needed: |table| table.relation().is_some_and(|it| it.has_global_keys()),
+    },
     GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: super::xml::is_used },
     GatedVersion {
         byte: 22,

@@ -131,6 +131,7 @@ impl Loader {
             && insert.on_conflict.is_none()
             && insert.returning.is_none()
             && insert.rules.fires.is_empty()
+            && insert.rules.global_keys.is_none()
             && insert.rules.demands.is_empty()
             && insert.rules.policies.is_empty()
             && !cx.calls.is_nested()

@@ -38,6 +38,12 @@ impl Reached {
             | Node::Merge(node::Merge { rules, .. }) = node
             {
                 found.defaults_of.extend(&rules.default_of);
+                // U3 of `sql_exec::write::global_key`.
+                if let Some(keys) = &rules.global_keys {
+                    found
+                        .tables
+                        .extend(keys.partitions.iter().chain([&keys.parent]).map(|it| it.id));
+                }
             }
             if let Some(leaves) = leaves {
                 found.add_leaves(plan, node, leaves, params);

@@ -96,6 +96,17 @@ impl SessionState for SessionView<'_> {
         }
     }
 
+    fn gateway_region(&self) -> Option<String> {
+        self.session.engine.env.regions.own().map(|region| region.to_string())
+    }
+
+    fn is_remote(&self, region: Option<&str>) -> Option<bool> {
+        let engine = self.session.engine;
+        let own = engine.env.regions.own()?;
+        let regions = sql_schema::regions::cached(&engine.db, engine.database)?;
+        Some(regions.home(region) != &*own)
+    }
+
     fn node_started(&self) -> Option<i64> {
         Some(self.session.engine.started)
     }

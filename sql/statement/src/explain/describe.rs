@@ -2,6 +2,8 @@
 //!
 //! PostgreSQL has no nodes for filters and projections, so they become part of the step below them.
 
+mod append;
+
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -197,7 +199,7 @@ impl<'p> Describer<'p> {
             Node::LockSources(_) => Step::new("LockRows"),
             Node::Sample(sample) => Step::new("Sample Scan")
                 .text("Sampling", Some(self.exprs.expr(&sample.percent, row))),
-            Node::Append(_) => Step::new("Append"),
+            Node::Append(append) => append::step(append),
             Node::SetOp(operation) => {
                 let command = if operation.except { "Except" } else { "Intersect" };
                 let command = format!("{command}{}", if operation.all { " All" } else { "" });

@@ -1,0 +1,147 @@
+//! Admits and validates global keys, which `sql_exec::write::global_key` enforces on writers.
+//!
+//! The attached parts of a key share no value. A part is compared with the others when it joins,
+//! under its partition's schema lock, which keeps away the writers of all partitions.
+
+use sql_catalog::descriptor::family::{KeySource, Strategy};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
+use sql_schema::store::concurrent_change;
+use sql_statement::context::{StatementContext, quote, quoted};
+use sql_values::error::{SqlError, SqlResult};
+
+use super::check_covers;
+use crate::catalog::Catalog;
+use crate::change::Table;
+use crate::columns::column_name;
+use crate::errors::not_supported;
+use crate::rows::duplicated_key;
+
+const SEVERAL_LEVELS: &str = "span several levels of partitions";
+
+fn cannot(what: &str) -> SqlError {
+    not_supported(format!("a unique key without the partition key cannot {what}"))
+}
+
+/// Fails with 0A000 unless a new unique index covers the partition key, or can be a global key.
+pub(crate) async fn check_new(
+    catalog: &mut Catalog<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    let what = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
+    let Err(uncovered) = check_covers(table, &index.key, what) else { return Ok(()) };
+    let is_list = table.family.partitioning.as_ref().is_some_and(|by| {
+        by.strategy == Strategy::List
+            && by.key.iter().all(|it| matches!(it.of, KeySource::Column(_)))
+    });
+    if !is_list || sql_schema::regions::read(catalog.txn, catalog.store.database()).await?.is_none()
+    {
+        return Err(uncovered);
+    }
+    match () {
+        () if table.family.is_partition => Err(cannot(SEVERAL_LEVELS)),
+        () if !index.unique => Err(cannot("be deferrable")),
+        () if index.nulls_equal => Err(cannot("have NULLS NOT DISTINCT")),
+        () => check_columns(table, index),
+    }
+}
+
+/// A schema change of one partition could otherwise give its rows new values.
+fn check_columns(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<()> {
+    let is_computed = |(id, _): &(ColumnId, bool)| {
+        table.position(*id).is_some_and(|at| table.columns[at].generated.is_some())
+    };
+    match index.key.iter().any(is_computed) {
+        true => Err(cannot("have an expression, a predicate or a generated column")),
+        false => Ok(()),
+    }
+}
+
+/// Fails with 0A000 if an index that is about to be replaced is a part of a global key.
+pub(crate) async fn check_replaceable(
+    catalog: &mut Catalog<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    let Some(whole) = index.parent else { return Ok(()) };
+    let parents = catalog.parents(table).await?;
+    match parents.iter().any(|parent| parent.global_keys().any(|key| key.oid == whole)) {
+        true => Err(cannot("become the primary key of one partition")),
+        false => Ok(()),
+    }
+}
+
+/// Fails unless the global keys of both tables let `child` become a partition of `parent`.
+pub(crate) fn check_new_partition(
+    catalog: &Catalog<'_>,
+    parent: &TableDescriptor,
+    child: &TableDescriptor,
+) -> SqlResult<()> {
+    if child.has_global_keys() {
+        return Err(cannot(SEVERAL_LEVELS));
+    }
+    // The key was added after the statement had chosen its lock, so writers would miss the partition.
+    if parent.has_global_keys() && !catalog.store.has_exclusive_use(parent.id) {
+        return Err(concurrent_change());
+    }
+    Ok(())
+}
+
+/// If `whole` is a global key, fails with 23505 if `child` shares a value with another of its parts.
+pub(crate) async fn check_part(
+    cx: &mut StatementContext<'_>,
+    parent: &Table,
+    whole: &IndexDescriptor,
+    child: TableId,
+) -> SqlResult<()> {
+    if parent.global_keys().all(|key| key.oid != whole.oid) {
+        return Ok(());
+    }
+    let child = cx.begin_change(child).await?;
+    if child.is_partitioned() {
+        return Err(cannot(SEVERAL_LEVELS));
+    }
+    let Some(part) = child.part_of(whole) else { return Ok(()) };
+    check_columns(&child, part)?;
+    let own = quoted(&child);
+    if parent.family.leaving() == Some(child.id)
+        || cx.query(&format!("select 1 from only {own} limit 1")).await?.is_empty()
+    {
+        return Ok(());
+    }
+    let names: Vec<_> = whole.key.iter().map(|(id, _)| quote(column_name(parent, *id))).collect();
+    let names = names.join(", ");
+    let others: Vec<_> =
+        parent.family.present().map(|it| it.table).filter(|id| *id != child.id).collect();
+    for other in others {
+        let other = Catalog::of(cx).table_by_id(other).await?;
+        let Some(other) = other.filter(|other| other.part_of(whole).is_some()) else { continue };
+        let other = quoted(&other);
+        let text =
+            format!("select {names} from only {own} a join only {other} b using ({names}) limit 1");
+        if let Some(values) = cx.query(&text).await?.pop() {
+            return Err(duplicated_key(parent, whole, &values));
+        }
+    }
+    Ok(())
+}
+
+/// Validates the global keys of `old` again that have a column whose values were converted.
+pub(crate) async fn check_converted(
+    cx: &mut StatementContext<'_>,
+    old: &Table,
+    column: &str,
+) -> SqlResult<()> {
+    if !old.has_global_keys() {
+        return Ok(());
+    }
+    let table = cx.begin_change(old.id).await?;
+    for index in &table.indexes {
+        if index.key.iter().any(|(id, _)| column_name(&table, *id) == column) {
+            for child in &table.family.children {
+                check_part(cx, &table, index, child.table).await?;
+            }
+        }
+    }
+    Ok(())
+}

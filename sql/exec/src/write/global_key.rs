@@ -1,0 +1,149 @@
+//! Enforces global keys: unique keys of a partitioned table that lack its partition key.
+//!
+//! Each partition has an ordinary unique index, its *part* of the key.
+//!
+//! - U1. A writer of a new value reads it in all other parts, and its commit validates those reads
+//!   at every isolation level. Of two writers of one value, the later one therefore fails.
+//! - U2. A writer that should not fail with 40001 first locks the value in all parts, in key order.
+//!   Other writers then wait for it. Locks cannot replace U1: a released lock does not keep an older
+//!   transaction from committing below its holder.
+//! - U3. The statement counts as a writer of the parent and of all partitions, so no part joins the
+//!   key or moves while its transaction is open.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
+use sql_plan::GlobalKeys;
+use sql_rows::{OrSql, row};
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+use txn::db::{Isolation, Txn, TxnError};
+
+use crate::context::Run;
+use crate::search::key_values;
+use crate::store;
+
+/// The key of a value in one part.
+pub(super) struct Place<'k> {
+    pub(super) table: &'k TableDescriptor,
+    pub(super) index: &'k IndexDescriptor,
+    pub(super) key: Bytes,
+}
+
+/// A row's new value of a global key.
+pub(super) struct Claim<'k> {
+    own: Place<'k>,
+    others: Vec<Place<'k>>,
+}
+
+/// Returns the values that a row of a partition has, and its `old` version had not.
+pub(super) fn claims<'k>(
+    keys: &'k GlobalKeys,
+    table: &'k TableDescriptor,
+    old: Option<&[Datum]>,
+    new: &[Datum],
+) -> SqlResult<Vec<Claim<'k>>> {
+    let mut claims = Vec::new();
+    for whole in keys.parent.global_keys() {
+        let Some(index) = table.part_of(whole) else { continue };
+        let Some(key) = store::exclusive_key(table, index, new)? else { continue };
+        if let Some(old) = old
+            && store::entry_key(table, index, old)? == key
+        {
+            continue;
+        }
+        let (values, mut others) = (key_values(table, index, new), Vec::new());
+        for table in keys.partitions.iter().filter(|other| other.id != table.id) {
+            if let Some(index) = table.part_of(whole) {
+                others.push(Place { table, index, key: row::point_key(table, index, &values)? });
+            }
+        }
+        claims.push(Claim { own: Place { table, index, key }, others });
+    }
+    Ok(claims)
+}
+
+/// Locks the values in all parts, at READ COMMITTED or after a failed attempt (U2).
+pub(super) async fn lock(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<()> {
+    let must_succeed =
+        run.txn.isolation() == Isolation::ReadCommitted || run.txn.failed_attempts() > 0;
+    if run.ctx.may_repeat || !must_succeed {
+        return Ok(());
+    }
+    let mut keys = Vec::new();
+    for claim in claims {
+        keys.extend(claim.others.iter().chain([&claim.own]).map(|place| place.key.clone()));
+    }
+    run.prefetch(keys).await
+}
+
+/// Reads the values in the other parts, unless the batch has done so (U1).
+pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<()> {
+    let mut keys: Vec<Bytes> =
+        claims.iter().flat_map(|claim| &claim.others).map(|place| place.key.clone()).collect();
+    keys.retain(|key| run.shared.pending.validated.insert(key.clone()));
+    if keys.is_empty() {
+        return Ok(());
+    }
+    // The rows that the statement has flushed count too.
+    let (visible, relied) = (run.txn.lift_pin(), run.txn.rely(true));
+    let absent = absent_keys(keys, run.txn).await;
+    run.txn.rely(relied);
+    run.txn.resume(visible);
+    absent.or_sql()?.iter().try_for_each(|key| run.shared.pending.know(key, None))
+}
+
+async fn absent_keys(keys: Vec<Bytes>, txn: &mut Txn) -> Result<Vec<Bytes>, TxnError> {
+    let spans: Vec<_> = keys.iter().map(|key| key.clone()..row::after(key)).collect();
+    let found = txn.try_scan_concurrently(&spans, false).await?;
+    let (mut absent, mut unread) = (Vec::new(), Vec::new());
+    for (key, rows) in keys.into_iter().zip(found) {
+        match rows {
+            Some(rows) => absent.extend(rows.is_empty().then_some(key)),
+            None => unread.push(key),
+        }
+    }
+    let values = txn.get_many(&unread).await?;
+    absent.extend(unread.into_iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0));
+    Ok(absent)
+}
+
+/// An entry of another partition with a claimed value.
+pub(super) struct Taken<'c> {
+    /// The written partition's part of the key.
+    pub(super) index: &'c IndexDescriptor,
+    pub(super) place: &'c Place<'c>,
+    pub(super) value: Bytes,
+}
+
+/// Locks and returns the first entry that conflicts in the `arbiter`, or without one in any key.
+pub(super) async fn find<'c>(
+    claims: &'c [Claim<'c>],
+    arbiter: Option<IndexId>,
+    run: &mut Run<'_>,
+) -> SqlResult<Option<Taken<'c>>> {
+    read(claims, run).await?;
+    for Claim { own, others } in claims {
+        if arbiter.is_some_and(|id| id != own.index.id) {
+            continue;
+        }
+        for place in others {
+            if let Some(value) = run.locked(&place.key).await? {
+                return Ok(Some(Taken { index: own.index, place, value }));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Fails with 23505 if another partition has one of the values of a row of `table`.
+pub(super) async fn check(
+    claims: &[Claim<'_>],
+    table: &TableDescriptor,
+    row: &[Datum],
+    run: &mut Run<'_>,
+) -> SqlResult<()> {
+    match find(claims, None, run).await? {
+        Some(taken) => Err(run.duplicate(table, taken.index, row)),
+        None => Ok(()),
+    }
+}
