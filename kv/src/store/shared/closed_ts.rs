@@ -47,9 +47,11 @@ impl SenderState {
         self.before.insert(range, (place, self.through));
     }
 
-    fn of(&self, range: RangeId) -> Option<(LogPosition, Timestamp)> {
+    /// Returns the promises about a range, newest first. An update can overtake the commit of the
+    /// write before it, and the replica then still needs the earlier promise.
+    fn of(&self, range: RangeId) -> impl Iterator<Item = (LogPosition, Timestamp)> + use<> {
         let quiet = self.ranges.get(&range).map(|place| (*place, self.through));
-        quiet.or_else(|| self.before.get(&range).copied())
+        quiet.into_iter().chain(self.before.get(&range).copied())
     }
 }
 
@@ -135,12 +137,13 @@ impl Shared {
         let announced = published.lease.as_ref().and_then(|lease| {
             let closed_ts_receiver = self.closed_ts_receiver();
             let closed = closed_ts_receiver.by_node.get(&NodeId(lease.node_id))?;
-            let (place, through) = closed.of(published.descriptor.id())?;
-            // A replica that is behind this position may lack writes below the timestamp
+            // A replica that is behind a position may lack writes below the timestamp
             // (P1 of `store::closed_ts`).
-            let is_there =
-                place.sequence == lease.sequence && place.lease_index <= published.lease_index;
-            is_there.then_some(through)
+            let is_there = |place: &LogPosition| {
+                place.sequence == lease.sequence && place.lease_index <= published.lease_index
+            };
+            let mut promises = closed.of(published.descriptor.id());
+            promises.find(|(place, _)| is_there(place)).map(|(_, through)| through)
         });
         published.closed_ts.max(announced.unwrap_or_default())
     }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use jepsen_style_tests::sim::regions::setup::leases;
 use jepsen_style_tests::sim::wan::{REGIONS, nodes_in};
+use jepsen_style_tests::sim::wire_client::Responses;
 use kv::ids::NodeId;
 use tokio::time::sleep;
 
@@ -126,6 +128,17 @@ async fn counters_agree_with_the_time(wan: &Wan, quorum: u64) {
             assert_eq!(total(&mut observer).await - before, cost, "{statement} from {region}");
             assert!(cost >= least, "{statement} from {region} took {cost}");
         }
+        // A Flush separates this statement from its commit at the Sync.
+        let before = total(&mut observer).await;
+        let pipeline = async {
+            client.wire.add(&format!("INSERT INTO t VALUES ({k} + 3, 0)"));
+            client.wire.put(b'H', &[]);
+            client.wire.put(b'S', &[]);
+            client.wire.send().await.unwrap();
+            client.wire.receive(Responses::is_over).await.unwrap().error
+        };
+        let (error, cost) = round_trips(region, pipeline).await;
+        assert_eq!((error, total(&mut observer).await - before), (None, cost));
     }
     // A database without regions polls all nine nodes at once, and two readers share the polls.
     let mut first = wan.connect_to(NodeId(1), "defaultdb").await;
@@ -148,7 +161,7 @@ async fn reads_pass_dead_replicas(wan: &Wan) {
     let mut client = wan.connect("us").await;
     let oid = client.run("SELECT 'far'::regclass::oid").await[0].parse::<u32>().unwrap();
     let is_far = |key: &[u8]| sql::row::table_of_key(key).is_some_and(|table| table.id.0 == oid);
-    let ranges = jepsen_style_tests::sim::regions::setup::leases(&wan.cluster);
+    let ranges = leases(&wan.cluster);
     let (_, range) = ranges.iter().find(|(_, range)| is_far(&range.start)).unwrap();
     let has_replica = |node: &NodeId| range.replicas.iter().any(|it| it.node() == *node);
     let (dead, live): (Vec<_>, Vec<_>) = nodes_in("ap").into_iter().partition(has_replica);
@@ -190,4 +203,28 @@ async fn follower_reads_and_counters_when_surviving_a_zone() {
 #[tokio::test(start_paused = true)]
 async fn follower_reads_and_counters_when_surviving_a_region() {
     in_the_world(check("REGION", 1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_finds_a_replica_that_is_added_in_its_region() {
+    in_the_world(async {
+        let wan = Wan::start(None).await;
+        let mut admin = wan.connect_to(NodeId(1), "defaultdb").await;
+        admin.run(SCHEMA[0]).await;
+        admin.run("ALTER TABLE t CONFIGURE ZONE USING constraints = '[+region=us]'").await;
+        wan.settle().await;
+        let mut client = wan.connect_to(nodes_in("ap")[0], "defaultdb").await;
+        let read = format!("SELECT v FROM t {AS_OF} WHERE k = 7");
+        client.run(&read).await;
+        assert_eq!(client.cost(&[&read]).await, 1);
+        // The three replicas in the gateway's cached descriptor stay, and go on serving.
+        let zone =
+            "num_replicas = 4, num_voters = 3, constraints = '{+region=us: 3, +region=ap: 1}'";
+        admin.run(&format!("ALTER TABLE t CONFIGURE ZONE USING {zone}")).await;
+        wan.settle().await;
+        client.run(&read).await;
+        assert_eq!(client.cost(&[&read]).await, 0);
+        wan.stop().await;
+    })
+    .await;
 }
