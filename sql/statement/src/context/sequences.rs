@@ -283,7 +283,7 @@ impl<'a> StatementSequences<'a> {
         let Some(id) = id else { return Ok(()) };
         let mut table = match self.catalog.known_by_id(id) {
             Some(table) => table.clone(),
-            None => self.read(txn, id).await?.0,
+            None => self.descriptor(txn, id).await?,
         };
         // A sequence has no history, so its current privileges apply.
         if self.catalog.may_be_outdated(txn, id) {
@@ -365,6 +365,18 @@ impl<'a> StatementSequences<'a> {
         let (Stored { table, .. }, _, state) = found(stored.or_sql()??, id)
             .or_else(|error| self.check_no_other(id).and(Err(error)))?;
         Ok((table, self.engine.sequence_reserves.visible((place.database, id), state)))
+    }
+
+    /// Reads a sequence's latest descriptor. That must not involve a state in another region.
+    async fn descriptor(&self, txn: &mut Txn, id: TableId) -> SqlResult<Descriptor> {
+        if self.engine.regions().is_some()
+            && !self.is_changed(id)
+            && let Some(table) = self.catalog.committed_descriptor(txn, id).await?
+            && table.sequence().is_some()
+        {
+            return Ok(table);
+        }
+        Ok(self.read(txn, id).await?.0)
     }
 
     /// The version of a sequence's descriptor.
@@ -567,7 +579,7 @@ impl<'a> StatementSequences<'a> {
         if let Some(last) = last.filter(|_| is_known) {
             return Ok(last);
         }
-        let (table, _) = self.read(txn, id).await?;
+        let table = self.descriptor(txn, id).await?;
         last.ok_or_else(|| {
             let name = &table.name;
             let text = format!("currval of sequence \"{name}\" is not yet defined in this session");

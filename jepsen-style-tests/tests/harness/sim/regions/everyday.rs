@@ -28,7 +28,7 @@ const REGIONAL: [&str; 5] = [
 ];
 
 /// Statements that must stay in the region. A semicolon separates the client's messages.
-const READS: [&str; 12] = [
+const READS: [&str; 13] = [
     "SELECT v FROM wide_@ WHERE k = 1",
     "SELECT count(*) FROM orders WHERE region = '@'",
     "SELECT column_name FROM information_schema.columns WHERE table_name = 'orders'",
@@ -42,14 +42,17 @@ const READS: [&str; 12] = [
     "SET search_path = absent, public; SELECT v FROM wide_@ WHERE k = 2; RESET search_path",
     "BEGIN READ ONLY; SELECT v FROM wide_@ WHERE k = 1; \
      SELECT count(*) FROM orders WHERE region = '@'; COMMIT",
+    "PREPARE q AS SELECT id FROM orders WHERE region = $1; EXECUTE q('@')",
     "SELECT sum(v) FROM wide_@",
     "SELECT * FROM wide_@",
     "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SELECT * FROM wide_@; COMMIT",
 ];
 
 /// Statements that cost only their commit.
-const WRITES: [&str; 2] =
-    ["INSERT INTO orders (region) VALUES ('@')", "INSERT INTO log_@ (v) VALUES (1)"];
+const WRITES: [&str; 2] = [
+    "INSERT INTO orders (region) VALUES ('@'); SELECT lastval()",
+    "INSERT INTO log_@ (v) VALUES (1)",
+];
 
 async fn start(goal: &str) -> Wan {
     let mut statements = vec![
@@ -86,6 +89,11 @@ async fn visit(wan: &Wan, region: &'static str, commit: u64) -> Vec<String> {
             costs.push((text, client.cost(&own.split(';').collect::<Vec<_>>()).await, allowed));
         }
     }
+    // A late write moves the commit, which then refreshes the marker of new partitions.
+    client.run(&format!("BEGIN; SELECT count(*) FROM orders WHERE region = '{region}'")).await;
+    sleep(SECOND / 4).await;
+    let insert = format!("INSERT INTO orders (region) VALUES ('{region}')");
+    costs.push(("late write", client.cost(&[&insert, "COMMIT"]).await, commit));
     costs.retain(|(_, cost, allowed)| cost > allowed);
     costs.iter().map(|(text, cost, _)| format!("{cost} from {region}: {text}")).collect()
 }
@@ -198,15 +206,15 @@ async fn readers_survive_writers(wan: &Wan) {
     join(read, join_all(["us", "eu"].map(|region| keep_writing(wan, region, &is_done)))).await;
 }
 
-/// Prints the cost of the work that must reach the system ranges, from a region 70 ms away.
+/// Bounds the cost of the work that must reach the system ranges, from a region 70 ms away.
 async fn other_work_crosses_regions(wan: &Wan) {
     let mut client = wan.connect_to(NodeId(5), DATABASE).await;
     for (text, most) in [
-        ("SELECT pg_advisory_lock(1)", 99),
-        ("SELECT pg_advisory_unlock(1)", 99),
-        ("NOTIFY news", 99),
-        ("CREATE TABLE fresh (k int PRIMARY KEY)", 99),
-        ("ALTER TABLE wide_eu ADD COLUMN extra int", 99),
+        ("SELECT pg_advisory_lock(1)", 2),
+        ("SELECT pg_advisory_unlock(1)", 2),
+        ("NOTIFY news", 3),
+        ("CREATE TABLE fresh (k int PRIMARY KEY)", 12),
+        ("ALTER TABLE wide_eu ADD COLUMN extra int", 40),
     ] {
         let cost = client.cost(&[text]).await;
         println!("{cost} round trips: {text}");
@@ -219,6 +227,11 @@ async fn everyday_work_is_local_if_the_database_survives_a_zone() {
     in_the_world(async {
         let wan = start("ZONE").await;
         stays_local(&wan, 0, &[1, 4, 61]).await;
+        // The change revokes the catalog's read leases with one round trip to the farthest region.
+        let cost = wan.connect("us").await.cost(&["CREATE TABLE near (k int PRIMARY KEY)"]).await;
+        println!("{cost} round trips: CREATE TABLE in the primary region");
+        assert!(cost <= 8, "{cost} round trips");
+        stays_local(&wan, 0, &[1]).await;
         readers_survive_writers(&wan).await;
         other_work_crosses_regions(&wan).await;
         // The presences that outlast their sessions must not prevent this.
