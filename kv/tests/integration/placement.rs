@@ -3,6 +3,7 @@
 
 mod affinity;
 mod load;
+mod regions;
 
 use std::collections::BTreeSet;
 use std::error::Error;

@@ -68,6 +68,7 @@ mod space;
 mod sql_json;
 mod statistics;
 mod support;
+mod survival_goals;
 mod table_ranges;
 mod templates;
 mod temporary;

@@ -32,9 +32,12 @@ use kv::mutant::Mutant;
 use kv::placement::{ZoneConfig, ZoneConfigMap};
 use kv::range::descriptor::{RangeDescriptor, Replica};
 use kv::range::lease::Lease;
+use kv::range::nodes::NodeDescriptor;
 use kv::range::spans::SpanEntries;
 use kv::range::tracker::Tracker;
-use kv::rpc::{RaftMessage, RangeError, RangeErrorReason, RangeStatus, RpcRequest, RpcResponse};
+use kv::rpc::{
+    NodesAnswer, RaftMessage, RangeError, RangeErrorReason, RangeStatus, RpcRequest, RpcResponse,
+};
 use prost::Message;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -332,6 +335,7 @@ pub struct LocalCluster {
     /// The total size of all ranges' versions.
     size: Arc<Mutex<Size>>,
     rules: Mutex<Arc<ZoneConfigMap>>,
+    nodes: Mutex<Vec<NodeDescriptor>>,
     /// The stored write bound of each range. Zero if absent.
     write_bounds: Mutex<BTreeMap<RangeId, Timestamp>>,
     /// How many batches were applied.
@@ -346,6 +350,13 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
+    /// Makes the cluster list one node for each locality. They hold no data.
+    pub fn set_localities(&self, localities: &[String]) {
+        let nodes = (1..).zip(localities.iter().cloned());
+        let node = |(node_id, locality)| NodeDescriptor { node_id, locality, ..Default::default() };
+        *self.nodes.lock().unwrap() = nodes.map(node).collect();
+    }
+
     /// Creates a cluster with one range from `\x01` to `\xff`. Call within a tokio runtime with
     /// paused time.
     pub fn new() -> Arc<LocalCluster> {
@@ -442,6 +453,7 @@ impl LocalCluster {
             first: OnceLock::new(),
             size: Arc::default(),
             rules: Mutex::default(),
+            nodes: Mutex::default(),
             write_bounds: Mutex::default(),
             applied: Arc::default(),
             apply_delay_ms: AtomicU64::new(0),
@@ -863,6 +875,11 @@ impl Ranges for LocalCluster {
 }
 
 impl Routing<BatchProtocol> for LocalCluster {
+    fn nodes(&self) -> BoxFuture<'static, Result<NodesAnswer, SendError>> {
+        let nodes = self.nodes.lock().unwrap().clone();
+        std::future::ready(Ok(NodesAnswer { nodes, ..NodesAnswer::default() })).boxed()
+    }
+
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         std::future::ready(Some(self.env.clock.latest_write())).boxed()
     }
