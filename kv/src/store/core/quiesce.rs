@@ -81,7 +81,9 @@ impl Core {
         if self.ticks % SUPPORT_TICKS == SUPPORT_TICKS - 1 && !self.shared.disk.is_suspected() {
             self.shared.support_due.notify_one();
         }
-        if !self.ticks.is_multiple_of(SUPPORT_TICKS) {
+        // Support from another region can take several ticks. Until the next round, too little
+        // of the lease would remain for read leases, and the range would wake to extend it.
+        if !self.ticks.is_multiple_of(SUPPORT_TICKS) && !self.env.regions.are_several() {
             return;
         }
         for range in self.quiesced_ranges.prolong(outlook) {

@@ -117,7 +117,9 @@ impl Grants {
             return None;
         }
         let earlier = holders.get(&holder);
-        let index = match earlier.filter(|earlier| earlier.range_lease == range_lease) {
+        // After the expiry, another node may have written the span between a split and a merge.
+        let is_in_force = |it: &&Grant| it.range_lease == range_lease && clock.now() < it.expiry;
+        let index = match earlier.filter(is_in_force) {
             // Nothing was written since, so a renewal needs no latch. It keeps the index, or the
             // holder would always lag behind the writes to the range's other keys.
             Some(earlier) => earlier.index,

@@ -55,8 +55,10 @@ impl World {
         let grantor = leases(&cluster).iter().find(|it| it.1.contains_key(&KEY)).unwrap().0;
         let others: Vec<_> = NODES.into_iter().filter(|id| *id != grantor).collect();
         let world = World { cluster, grantor, holder: others[0], third: others[1] };
-        let regions = NODES.map(|id| (id, id.to_string().into()));
-        world.node(world.holder).env().regions.set(world.holder, regions.into());
+        for own in NODES {
+            let regions = NODES.map(|id| (id, id.to_string().into()));
+            world.node(own).env().regions.set(own, regions.into());
+        }
         world.write(grantor, "old").await;
         world
     }
@@ -80,7 +82,7 @@ impl World {
     }
 
     async fn reads(&self, value: &str) -> bool {
-        self.read().await.unwrap() == value
+        self.read().await.is_some_and(|found| found == value)
     }
 
     /// Reads without any message, and returns the timestamp.
@@ -277,15 +279,20 @@ async fn a_transfer_ends_the_grants() {
 async fn reads_survive_a_split_a_merge_and_a_failover() {
     check(None, async |world| {
         let router = world.node(world.grantor).router().clone();
+        let failover = async {
+            world.cluster.crash(world.grantor).await;
+            // A commit that is sent to the dead node would have an unknown outcome.
+            sleep(ms(3_000)).await;
+        };
         world.remembers_read(async { drop(router.split(KEY).await.unwrap()) }).await
             && world.remembers_read(async { drop(router.merge(START).await.unwrap()) }).await
-            && world.remembers_read(world.cluster.crash(world.grantor)).await
+            && world.remembers_read(failover).await
     })
     .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_lasts_at_a_distance_while_other_keys_are_written() {
+async fn a_lease_lasts_at_a_distance_on_an_idle_and_on_a_busy_range() {
     check(None, async |world| {
         for other in [world.grantor, world.third] {
             world.cluster.network.set_profile(other, world.holder, link(110));
@@ -294,6 +301,10 @@ async fn a_lease_lasts_at_a_distance_while_other_keys_are_written() {
         world.cluster.network.set_profile(world.grantor, world.third, link(145));
         world.cluster.set_clock_error(world.holder, 200);
         world.acquire().await;
+        for _ in 0..200 {
+            sleep(ms(23)).await;
+            world.read_locally().await;
+        }
         for _ in 0..50 {
             let mut txn = world.begin(world.grantor);
             txn.put(END, "beside".into()).unwrap();
