@@ -16,6 +16,7 @@ use std::time::Duration;
 use self::distances::Distances;
 use crate::ids::NodeId;
 use crate::placement::Locality;
+use crate::range::descriptor::RangeDescriptor;
 use crate::range::nodes::{MembershipStatus, Nodes};
 
 /// The regions of the nodes. Clones share their state.
@@ -102,6 +103,11 @@ impl Regions {
     /// Returns true if `node` is known to be in another region than this node.
     pub fn is_remote(&self, node: NodeId) -> bool {
         self.are_several() && self.known().is_some_and(|known| known.is_remote(node))
+    }
+
+    /// Returns true if a voter of `range` is known to be in another region than this node.
+    pub fn has_remote_voter(&self, range: &RangeDescriptor) -> bool {
+        self.are_several() && range.voters().any(|voter| self.is_remote(voter.node()))
     }
 
     /// The smoothed round-trip time to a peer, if it is known at the monotonic time `now`.

@@ -370,6 +370,12 @@ impl<W> Group<W> {
         !self.node.raft.raft_log.is_up_to_date(index, term)
     }
 
+    /// Returns whether a log that ends with this entry is more recent than this replica's.
+    pub(crate) fn is_behind(&self, index: u64, term: u64) -> bool {
+        let log = &self.node.raft.raft_log;
+        (log.last_term(), log.last_index()) < (term, index)
+    }
+
     /// True iff everything that is known to be committed is applied.
     pub(crate) fn is_applied(&self) -> bool {
         self.node.raft.raft_log.applied == self.node.raft.raft_log.committed

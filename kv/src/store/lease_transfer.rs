@@ -40,7 +40,7 @@ use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Published;
 use crate::version::Gate;
 
-/// Timeout for a lease offer.
+/// Timeout for a lease offer, beyond the round trip between regions.
 const ASK_TIMEOUT: Duration = Duration::from_millis(300);
 /// Timeout for in-flight requests to finish, and again for the command. New requests block.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -244,8 +244,10 @@ impl StoreHandle {
             let body = Some(RequestBody::LeaseOffer(range.0));
             let call = self.env.transport.call(NodeId(replica.node_id), RpcRequest { body });
             let (replica, clock) = (replica.clone(), self.env.clock.clone());
+            let distance = self.env.regions.round_trip(replica.node(), clock.monotonic());
             async move {
-                let answer = clock.timeout(ASK_TIMEOUT, call).await?.ok()?;
+                let answer =
+                    clock.timeout(ASK_TIMEOUT + distance.unwrap_or_default(), call).await?.ok()?;
                 match answer.body {
                     Some(ResponseBody::LeaseTaker(taker)) => Some((replica, taker)),
                     _ => None,

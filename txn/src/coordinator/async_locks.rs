@@ -56,6 +56,8 @@ use crate::sync::{Mutex, MutexGuard};
 
 /// The pause before each background round. Most transactions end sooner, and replicate no lock.
 const ROUND_DELAY: Duration = Duration::from_millis(100);
+/// That pause if consensus crosses regions, where a commit that meets a round waits much longer.
+const WIDE_AREA_ROUND_DELAY: Duration = Duration::from_secs(1);
 
 /// A lock that only a leaseholder's memory is known to have.
 #[derive(Clone, PartialEq)]
@@ -225,9 +227,21 @@ impl Replicator {
         (state.task == Some(self.number)).then(|| change(&mut state))
     }
 
+    /// Returns true if the task is still needed, and the anchor has a voter in another region.
+    async fn crosses_regions(&self) -> bool {
+        if self.with_state(|_| ()).is_none() {
+            return false;
+        }
+        let anchor = self.sender.lookup(&self.meta.anchor, self.sender.deadline_in(ROUND_DELAY));
+        anchor.await.is_ok_and(|range| self.sender.env.regions.has_remote_voter(&range))
+    }
+
     async fn run(self) {
         loop {
             self.sender.env.clock.sleep(ROUND_DELAY).await;
+            if self.sender.env.regions.are_several() && Box::pin(self.crosses_regions()).await {
+                self.sender.env.clock.sleep(WIDE_AREA_ROUND_DELAY - ROUND_DELAY).await;
+            }
             let (_in_flight, round) = oneshot::channel();
             let begin = |state: &mut Pending| {
                 let grants: Vec<Grant> = state.grants.values().cloned().collect();

@@ -29,7 +29,7 @@ pub(super) fn start(clients: &Clients) -> Vec<JoinHandle<()>> {
     let (next, nodes) = (Rc::new(Next::new(0)), clients.cluster.ids());
     let mut tasks = vec![clients.repeat("deleter", nodes.clone(), 1_500..5_000, &next, delete)];
     for node in nodes {
-        tasks.push(clients.repeat("referrer", vec![node], 500..3_000, &next, refer));
+        tasks.push(clients.repeat("referrer", vec![node], 1_000..5_000, &next, refer));
     }
     tasks
 }

@@ -72,6 +72,8 @@ pub(super) struct FortificationState {
     pub(super) is_designated_candidate: bool,
     /// Another replica is designated, and this one takes its place if that replica's log is behind.
     is_reserve_candidate: bool,
+    /// The last term in which this replica gave up its campaign for a rival's.
+    yielded_in: u64,
 }
 
 impl FortificationState {
@@ -120,6 +122,7 @@ pub(super) struct MessageSummary {
     promised: Timestamp,
     is_unasked: bool,
     is_candidates: bool,
+    is_pre_vote: bool,
     /// A term known to have had a leader: the sending leader's, or that of a candidate's last
     /// entry.
     led_in: u64,
@@ -145,6 +148,7 @@ impl MessageSummary {
             promised: Timestamp::from_raw(message.promised),
             is_unasked,
             is_candidates,
+            is_pre_vote: message.kind == MessageType::MsgRequestPreVote as i32,
             led_in,
             last_index: message.index,
             hands_over: hands_over(message),
@@ -411,6 +415,41 @@ impl Core {
         true
     }
 
+    /// Gives up a campaign that crosses a better candidate's, in a range that spans regions.
+    ///
+    /// Such campaigns last long enough to overlap, and after the loss of a region the winner needs
+    /// every remaining vote. Both rivals would pass the pre-vote and then vote for themselves.
+    pub(super) fn yield_to_rival(&mut self, range: RangeId, summary: &MessageSummary) {
+        if !summary.is_candidates {
+            return;
+        }
+        let Some(Replica { group, fortifications, state: Some(state), .. }) =
+            self.replicas.get_mut(&range)
+        else {
+            return;
+        };
+        if !group.is_leaderless()
+            || summary.term <= group.term()
+            || !self.env.regions.has_remote_voter(&state.descriptor)
+            || group.is_ahead_of(summary.last_index, summary.led_in)
+        {
+            return;
+        }
+        // Between equal logs the lease preference decides, and then an order that varies by range.
+        let order = |node: NodeId| (self.shared.rank(&state.descriptor, node), node.0 ^ range.0);
+        let is_outranked = group.is_behind(summary.last_index, summary.led_in)
+            || order(summary.node) < order(self.env.node_id);
+        // A rival that has passed its pre-vote is about to get this replica's vote.
+        if summary.is_pre_vote && !is_outranked {
+            return;
+        }
+        fortifications.is_designated_candidate = false;
+        // A rival that can send but not receive must not end every campaign.
+        if std::mem::replace(&mut fortifications.yielded_in, group.term()) != group.term() {
+            group.step_down();
+        }
+    }
+
     /// Updates fortification state after the group has processed a message.
     pub(super) fn consider_fortifying(&mut self, range: RangeId, summary: &MessageSummary) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
@@ -508,14 +547,19 @@ impl Core {
         let others = state.descriptor.replicas.iter().filter(|member| member.node() != gone);
         let others: Vec<_> =
             others.map(Member::id).filter(|id| state.descriptor.may_lead(*id)).collect();
-        let heir = others.get(range.0 as usize % others.len().max(1));
         let own = replica.group.id();
+        let heir = match self.env.regions.has_remote_voter(&state.descriptor) {
+            // A single heir may have failed with the leader's region. Every voter campaigns, and
+            // all but one yield.
+            true => others.iter().find(|id| **id == own),
+            false => others.get(range.0 as usize % others.len().max(1)),
+        };
         replica.fortifications.is_designated_candidate = heir == Some(&own);
         replica.fortifications.is_reserve_candidate = heir != Some(&own) && others.contains(&own);
     }
 
-    /// Releases followers whose leader's node lost support through silence or a restart. One
-    /// replica per range campaigns immediately.
+    /// Releases followers whose leader's node lost support through silence or a restart. The
+    /// designated candidates campaign immediately.
     pub(super) fn release_unsupported_followers(&mut self, now: Timestamp) {
         let ended = self.shared.supports().ended(now);
         if ended.is_empty() {

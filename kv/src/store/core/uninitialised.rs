@@ -85,6 +85,7 @@ impl Core {
         if !self.admits_message(range, &summary) {
             return Ok(());
         }
+        self.yield_to_rival(range, &summary);
         self.note_peer_damage(range, &message);
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
         if let Some(failure) = replica.group.contradiction(&message) {
