@@ -639,7 +639,14 @@ impl<P: Protocol> Router<P> {
                             return Err(SendError::Damaged(Box::new(lost)));
                         }
                     }
-                    may_have_moved |= refusal.reason == RangeErrorReason::WrongRange as i32;
+                    // A cached leaseholder outside the descriptor does not show that it is stale.
+                    // Refreshing a current one would visit every meta replica's region in turn.
+                    let is_old_hint = redirects == 0
+                        && turn == 0
+                        && env.regions.are_several()
+                        && !nodes.contains(&node);
+                    may_have_moved |=
+                        refusal.reason == RangeErrorReason::WrongRange as i32 && !is_old_hint;
                     next = self.redirect(range, refusal, repeatable, node)?;
                 }
             }
