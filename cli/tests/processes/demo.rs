@@ -29,8 +29,7 @@ fn regions_can_be_visited_killed_and_restarted() {
     let output = run(&["demo", "--regions", "3", "--sql-addr", &sql, "-e", script]);
     let all = text(&output.stdout) + &text(&output.stderr);
     for expected in [
-        "\nin us\n",
-        "\nin eu\n",
+        "in us\nin eu\n",
         "Killed region ap.",
         "n6    running",
         "n7    killed",
