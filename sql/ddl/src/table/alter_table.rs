@@ -328,13 +328,7 @@ impl Alter for StatementContext<'_> {
                 Catalog::of(self).update(&old, table)
             }
             AlterAction::Options { options, is_reset } => {
-                if !is_reset {
-                    storage_parameters::check_table(options, old.is_partitioned())?;
-                }
-                change_options(&mut table.options, options, *is_reset);
-                if options.iter().any(|(name, _)| locality::is_parameter(name)) {
-                    notices.extend(Box::pin(locality::apply(self, &mut table)).await?);
-                }
+                notices.extend(set_options(self, &mut table, options, *is_reset).await?);
                 Catalog::of(self).update(&old, table)
             }
             AlterAction::Owner(to) => owner::give_to(self, old.id, to).await,
@@ -610,6 +604,23 @@ async fn alter_other(
         }
     }
     Ok(())
+}
+
+/// Sets or resets storage parameters, including the locality.
+async fn set_options(
+    cx: &mut StatementContext<'_>,
+    table: &mut TableDescriptor,
+    options: &[(String, String)],
+    is_reset: bool,
+) -> SqlResult<Option<Notice>> {
+    if !is_reset {
+        storage_parameters::check_table(options, table.is_partitioned())?;
+    }
+    change_options(&mut table.options, options, is_reset);
+    match options.iter().any(|(name, _)| locality::is_parameter(name)) {
+        true => Box::pin(locality::apply(cx, table)).await,
+        false => Ok(None),
+    }
 }
 
 /// Runs SET NOT NULL or DROP NOT NULL.

@@ -32,7 +32,7 @@ impl Run for ShowRanges {
         cx.check_superuser("see ranges")?;
         let database = ZoneTarget::Database(cx.session.database.to_owned());
         let zone = zone::resolve(&mut cx, self.of.as_ref().unwrap_or(&database)).await?;
-        // The meta range, which precedes the system range, has no leaseholder to ask.
+        // The meta range, which precedes the system range, is not listed.
         let start = zone.span.start.clone().max(bytes::Bytes::from_static(&[row::SYSTEM_PREFIX]));
         let ranges = cx
             .session
