@@ -46,6 +46,8 @@ pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {
             blocks.extend(request.id, (mark, stamp), reserved.block);
         }
     };
+    // A statement that waits in the queue counts the round trips of its head.
+    let task = txn::trips::Meter::default().measure(Box::pin(task));
     env.tasks.spawn("sequence block ahead", Box::pin(task));
 }
 
