@@ -95,18 +95,21 @@ impl FaultPlan {
     /// The plan that `rng` gives for these nodes.
     pub fn generate(rng: &SeedRng, nodes: &[NodeId], limits: &Limits) -> Self {
         let kinds = possible_kinds(nodes.len());
-        Self::deal(rng, nodes, limits, || fresh_deck(rng, &kinds))
+        Self::deal(rng, nodes, limits, |_| true, || fresh_deck(rng, &kinds))
     }
 
     /// Like [`FaultPlan::generate`], and also loses and isolates regions. Each third of `nodes` is a
     /// region.
     pub fn generate_in_regions(rng: &SeedRng, nodes: &[NodeId], limits: &Limits) -> Self {
         let kinds = possible_kinds(nodes.len());
-        Self::deal(rng, nodes, limits, || {
+        // A range that survives a region has five voters, and at most two in a region.
+        let keeps_quorums =
+            |away: &[NodeId]| away.len() <= 2 || regions(nodes).any(|region| region == away);
+        Self::deal(rng, nodes, limits, keeps_quorums, || {
             let mut deck = fresh_deck(rng, &kinds);
-            // A plan ends before its deck does, so these go near the top.
-            for kind in [FaultKind::LoseRegion, FaultKind::IsolateRegion] {
-                deck.insert(rng.between(0, 3) as usize, kind);
+            // These go on top, because they fit only while no other node is away.
+            for (last, kind) in [(0, FaultKind::LoseRegion), (1, FaultKind::IsolateRegion)] {
+                deck.insert(rng.between(0, last) as usize, kind);
             }
             deck
         })
@@ -126,17 +129,24 @@ impl FaultPlan {
         if kinds.is_empty() {
             return FaultPlan { steps: Vec::new() };
         }
-        Self::deal(rng, nodes, limits, || {
-            let mut deck = kinds.clone();
-            rng.shuffle(&mut deck);
-            deck
-        })
+        Self::deal(
+            rng,
+            nodes,
+            limits,
+            |_| true,
+            || {
+                let mut deck = kinds.clone();
+                rng.shuffle(&mut deck);
+                deck
+            },
+        )
     }
 
     fn deal(
         rng: &SeedRng,
         nodes: &[NodeId],
         limits: &Limits,
+        may_be_away: impl Fn(&[NodeId]) -> bool,
         fresh_deck: impl Fn() -> Vec<FaultKind>,
     ) -> Self {
         let mut booked: Vec<ScheduledFault> = Vec::new();
@@ -179,7 +189,7 @@ impl FaultPlan {
                 }
                 let lasts = lasting(rng, deck[place]).min(room);
                 let fault = draw(rng, deck[place], nodes, limits, lasts);
-                if !fits(&fault, at, &booked, nodes.len()) {
+                if !fits(&fault, at, &booked, nodes.len(), &may_be_away) {
                     continue;
                 }
                 deck.remove(place);
@@ -252,6 +262,8 @@ fn shortest(kind: FaultKind) -> Duration {
         FaultKind::ClockBeyond => OUT_OF_TIME / 2,
         // The copy must become outdated first.
         FaultKind::RestoreStore => Duration::from_secs(2),
+        // The other regions must have time to take over.
+        FaultKind::LoseRegion | FaultKind::IsolateRegion => Duration::from_secs(3),
         _ => SHORTEST,
     }
 }
@@ -292,10 +304,8 @@ fn draw(
         if rng.percent(50) { size } else { -size }
     };
     let bound_us = limits.clock_bound_us() as u64;
-    let region = || {
-        let mut regions = nodes.chunks(nodes.len().div_ceil(3));
-        regions.find(|region| region.contains(&node)).unwrap_or_default().to_vec()
-    };
+    let region =
+        || regions(nodes).find(|region| region.contains(&node)).unwrap_or_default().to_vec();
     match kind {
         FaultKind::Crash => Fault::Crash(node),
         FaultKind::CrashAll => Fault::CrashAll,
@@ -345,7 +355,13 @@ fn draw(
     }
 }
 
-fn fits(fault: &Fault, at: Duration, booked: &[ScheduledFault], nodes: usize) -> bool {
+fn fits(
+    fault: &Fault,
+    at: Duration,
+    booked: &[ScheduledFault],
+    nodes: usize,
+    may_be_away: impl Fn(&[NodeId]) -> bool,
+) -> bool {
     let mut away: Vec<NodeId> = fault.away().to_vec();
     for ScheduledFault { fault: other, heal } in booked {
         // A node's recovery is part of its absence; links and clocks are well again at once.
@@ -372,7 +388,11 @@ fn fits(fault: &Fault, at: Duration, booked: &[ScheduledFault], nodes: usize) ->
     }
     away.sort_unstable();
     away.dedup();
-    fault.is_exclusive() || away.len() <= minority(nodes)
+    fault.is_exclusive() || away.len() <= minority(nodes) && may_be_away(&away)
+}
+
+fn regions(nodes: &[NodeId]) -> impl Iterator<Item = &[NodeId]> {
+    nodes.chunks(nodes.len().div_ceil(3))
 }
 
 /// The largest number of nodes whose absence leaves a majority.

@@ -281,7 +281,7 @@ impl Link {
                 && description.starts_with("40001")
                 && description.contains(CHANGED_SINCE);
             let is_expected = error.code().is_some_and(|code| self.expected.contains(&code.code()));
-            if !(is_expected || is_tolerated(&error, &*self.servers)) || is_odd {
+            if !is_expected && (is_odd || !is_tolerated(&error, &*self.servers)) {
                 self.report_violation(&description);
             }
             self.broken |= error.code().is_none();

@@ -14,8 +14,9 @@ use crate::activity::spawn_client;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sql_client::{AttemptError, Link, SqlClient};
-use crate::worker::OP_TIMEOUT;
 
+/// After this time, a client tries again, possibly on another node.
+const OP_TIMEOUT: Duration = Duration::from_secs(8);
 /// A healed cluster must serve an operation within this time.
 const RECOVERY: Duration = Duration::from_secs(60);
 

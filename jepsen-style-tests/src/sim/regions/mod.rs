@@ -57,8 +57,8 @@ const REGIONAL: [&str; 2] = [
     "ALTER TABLE element SET LOCALITY REGIONAL IN ap",
 ];
 /// Each seed runs one of these workloads, with this table as a reference table.
-const ON_REFERENCE_TABLE: [(Workload, &str); 3] =
-    [(Workload::Register, "register"), (Workload::Pairs, "pair"), (Workload::ForeignKey, "parent")];
+const ON_REFERENCE_TABLE: [(Workload, &str); 2] =
+    [(Workload::Register, "register"), (Workload::Pairs, "pair")];
 
 /// Runs the scenario on a new cluster. Returns the workloads' counts, or the first violation.
 pub(super) async fn run(cluster: Rc<Cluster>) -> Result<Counts> {

@@ -21,6 +21,9 @@ pub(super) const CREATION: [&str; 3] = [
         PRIMARY KEY (kind, id))",
 ];
 
+/// A check against a reference table takes no lock, so even READ COMMITTED may have to retry.
+const CONFLICT: &str = "40001";
+
 /// The ID of the row that is deleted next.
 type Next = Cell<u64>;
 
@@ -41,6 +44,7 @@ pub(super) async fn finish(clients: &Clients) -> Result<()> {
 
 fn delete<'a>(next: &'a Next, link: &'a mut Link) -> Attempt<'a> {
     Box::pin(async move {
+        link.expect(&[CONFLICT]);
         link.begin_at(MinIsolation::ReadCommitted).await?;
         link.run("DELETE FROM kind WHERE id = $1", &[Param::key(next.get())]).await?;
         link.commit().await?;
@@ -54,7 +58,7 @@ fn refer<'a>(next: &'a Next, link: &'a mut Link) -> Attempt<'a> {
         const INSERT: &str = "INSERT INTO thing VALUES ($1, $2)";
         let kind = next.get().saturating_sub(u64::from(link.roll(5) == 0));
         let row = [Param::key(kind), Param::key(link.fresh_id())];
-        link.expect(&["23503"]);
+        link.expect(&["23503", CONFLICT]);
         if link.roll(3) == 0 {
             return link.run(INSERT, &row).await.map(drop);
         }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use jepsen_style_tests::nemesis::{Action, Fault, FaultPlan, Step};
 use jepsen_style_tests::sim::nemesis;
 use jepsen_style_tests::sim::wan::{REGIONS, nodes_in, region_of};
@@ -67,8 +67,14 @@ impl Writers {
             (region_of(node) != lost).then_some((stall, writer))
         };
         let inflict = Step { at: WARM_UP, action: Action::Inflict(fault.clone()) };
-        let (stalls, ()) =
-            join(join_all(writers.into_iter().map(write)), self.step(inflict, start)).await;
+        // These nodes have had no client, and must first read the catalog.
+        let newcomers = async {
+            sleep(WARM_UP + Duration::from_millis(1)).await;
+            join_all(REGIONS.map(|region| write((nodes_in(region)[1], lost, false)))).await
+        };
+        let (stalls, first_writes, ()) =
+            join3(join_all(writers.into_iter().map(write)), newcomers, self.step(inflict, start))
+                .await;
         let survivor = REGIONS.into_iter().find(|region| *region != lost).unwrap();
         let all = "TABLE us UNION ALL TABLE eu UNION ALL TABLE ap";
         let rows = self.wan.connect(survivor).await.run(all).await;
@@ -76,7 +82,7 @@ impl Writers {
             assert!(rows.contains(&key.to_string()), "{fault:?} has lost row {key}");
         }
         self.step(Step { at: Duration::ZERO, action: Action::Heal(fault) }, start).await;
-        stalls.into_iter().flatten().collect()
+        stalls.into_iter().chain(first_writes).flatten().collect()
     }
 
     async fn step(&self, step: Step, start: Instant) {
@@ -111,4 +117,27 @@ async fn writes_resume_after_the_loss_of_any_region() {
 #[tokio::test(start_paused = true)]
 async fn writes_resume_after_the_isolation_of_any_region() {
     in_the_world(assert_survives(Fault::IsolateRegion)).await;
+}
+
+/// Half of the round trip between eu and ap hides 110 ms of an offset.
+#[tokio::test(start_paused = true)]
+async fn a_wrong_clock_stops_within_the_maximum_offset_although_its_peers_are_distant() {
+    in_the_world(async {
+        let wan = Wan::with_database("REGION", &[]).await;
+        let cluster = &wan.cluster;
+        for node in nodes_in("us") {
+            cluster.crash(node).await;
+        }
+        let has_replicas =
+            |id: &NodeId| !cluster.node(*id).unwrap().0.store().descriptors().is_empty();
+        let wrong = nodes_in("eu").into_iter().find(has_replicas).unwrap();
+        cluster.set_failing(wrong, true);
+        for (error_ms, seconds, runs) in [(-390, 10, true), (-480, 2, false)] {
+            cluster.set_clock_error(wrong, error_ms);
+            sleep(Duration::from_secs(seconds)).await;
+            assert_eq!(cluster.is_running(wrong), runs, "{error_ms} ms");
+        }
+        wan.stop().await;
+    })
+    .await;
 }
