@@ -115,6 +115,22 @@ impl Regions {
         self.distances()?.round_trip(node, now)
     }
 
+    /// Returns, for each peer in another region, the shortest round trip to that region.
+    pub(crate) fn remote_round_trips(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
+        let (Some(distances), Some(known)) = (self.distances(), self.known()) else {
+            return BTreeMap::new();
+        };
+        let remote = || known.by_node.iter().filter(|(node, _)| known.is_remote(**node));
+        let mut shortest: BTreeMap<&str, Duration> = BTreeMap::new();
+        for (node, region) in remote() {
+            if let Some(time) = distances.round_trip(*node, now) {
+                let least = shortest.entry(&**region).or_insert(time);
+                *least = time.min(*least);
+            }
+        }
+        remote().filter_map(|(node, region)| Some((*node, *shortest.get(&**region)?))).collect()
+    }
+
     /// Sorts peers by their distance, with those that do not answer last. Equally near peers keep
     /// their order, and so do all peers unless there are several regions.
     pub fn sort_by_distance(&self, nodes: &mut [NodeId], now: Duration) {

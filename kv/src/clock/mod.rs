@@ -25,6 +25,7 @@ mod source;
 mod timestamp;
 mod watermark;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -310,6 +311,11 @@ impl Clock {
     /// Sets the other nodes that hold this store's ranges.
     pub(crate) fn set_neighbours(&self, neighbours: Vec<NodeId>) {
         self.steady().peers.neighbours = neighbours;
+    }
+
+    /// Sets the round trips to the peers in other regions.
+    pub(crate) fn set_round_trips(&self, round_trips: BTreeMap<NodeId, Duration>) {
+        self.steady().peers.round_trips = round_trips;
     }
 
     /// Returns the clock reading to attach to a message for `peer`.

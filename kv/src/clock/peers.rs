@@ -2,8 +2,8 @@
 //!
 //! Each message carries the sender's time and the receiver's lead as observed by the sender. Delays
 //! are never negative, so both give a lower bound on a clock's lead. Together they detect an offset
-//! of either sign without measuring round trips. A slow network can hide an offset but cannot cause
-//! a false one.
+//! of either sign without measuring round trips. A slow network can hide an offset, so the tolerance
+//! for a peer in a distant region is lower by a part of the known delay.
 //!
 //! - P1. A node stops if its clock does not agree with a majority of nodes, itself included. Nodes
 //!   that agree continue, even when some of them are down.
@@ -22,6 +22,10 @@ use crate::ids::NodeId;
 
 /// Beyond this share of the maximum offset a node stops itself.
 const TOLERATED_PERCENT: u64 = 80;
+/// The delay that may hide an offset without a lower tolerance: half of the remaining margin.
+const IGNORED_DELAY: Duration = Duration::from_millis(50);
+/// The most that a delay lowers the tolerance, so that a wrong measurement stops no accurate clock.
+const MAX_HIDDEN: Duration = Duration::from_millis(100);
 /// Maximum age of an observation. Peers send readings twice a second on a stream, and about once a
 /// second when rejecting one.
 const FRESH: Duration = Duration::from_secs(5);
@@ -53,6 +57,8 @@ struct OffsetSample {
     wall_ahead_ms: i64,
     /// Lower bound on the local clock's lead, or `i64::MIN` if the peer has not seen this epoch.
     behind_ms: i64,
+    /// How much of an offset the distance to the peer is assumed to hide.
+    hidden_ms: i64,
 }
 
 /// The other nodes' clocks.
@@ -62,6 +68,8 @@ pub(super) struct Peers {
     members: usize,
     /// The other nodes that share ranges with this one.
     pub(super) neighbours: Vec<NodeId>,
+    /// The round trips to peers in other regions.
+    pub(super) round_trips: BTreeMap<NodeId, Duration>,
     /// The local clock epoch.
     course: u64,
     seen: BTreeMap<NodeId, OffsetSample>,
@@ -102,7 +110,17 @@ impl Peers {
         let wall_ahead_ms = ahead_ms.saturating_add(reading.jump_ms);
         let is_known = reading.lead_course == self.course;
         let behind_ms = if is_known { reading.lead_ms } else { i64::MIN };
-        let seen = OffsetSample { at, course: reading.course, ahead_ms, wall_ahead_ms, behind_ms };
+        let hidden_ms = self.round_trips.get(&peer).map_or(0, |round_trip| {
+            (*round_trip / 2).saturating_sub(IGNORED_DELAY).min(MAX_HIDDEN).as_millis() as i64
+        });
+        let seen = OffsetSample {
+            at,
+            course: reading.course,
+            ahead_ms,
+            wall_ahead_ms,
+            behind_ms,
+            hidden_ms,
+        };
         self.seen.insert(peer, seen);
     }
 
@@ -223,7 +241,7 @@ impl Peers {
 
 impl OffsetSample {
     fn is_off(&self, tolerated_ms: i64) -> bool {
-        self.ahead_ms.max(self.behind_ms) > tolerated_ms
+        self.ahead_ms.max(self.behind_ms) > tolerated_ms - self.hidden_ms
     }
 }
 

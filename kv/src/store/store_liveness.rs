@@ -124,6 +124,9 @@ pub(crate) async fn support_loop(
 ) {
     while shared.failure.get().is_none() {
         shared.support_due.notified().await;
+        if env.regions.are_several() {
+            env.clock.set_round_trips(env.regions.remote_round_trips(env.clock.monotonic()));
+        }
         for question in ask(&env, &shared, incarnation, duration) {
             env.tasks.spawn_urgent("support", question);
         }

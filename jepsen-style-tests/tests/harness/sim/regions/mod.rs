@@ -9,6 +9,7 @@ mod reference_tables;
 mod survival;
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jepsen_style_tests::sim::cluster::Cluster;
@@ -16,6 +17,7 @@ use jepsen_style_tests::sim::regions::setup;
 use jepsen_style_tests::sim::settings::Growth;
 use jepsen_style_tests::sim::wan::{nodes_in, region_of, shortest_round_trip};
 use jepsen_style_tests::sim::wire_client::{Responses, WireClient};
+use jepsen_style_tests::world::TraceSink;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use tokio::time::{Instant, sleep, timeout};
@@ -35,7 +37,9 @@ impl Wan {
     /// Starts the nodes, and waits until they know each other.
     async fn start(mutant: Option<Mutant>) -> Wan {
         let growth = Some(Growth::in_regions());
-        let cluster = Box::pin(Cluster::start_with(plain_seed(), mutant, None, growth)).await;
+        let trace = std::env::var_os("MERIDIAN_TRACE")
+            .map(|_| Arc::new(|line: &str| eprintln!("{line}")) as TraceSink);
+        let cluster = Box::pin(Cluster::start_with(plain_seed(), mutant, trace, growth)).await;
         cluster.ids().into_iter().for_each(|id| cluster.disk(id).set_latency(None));
         setup::await_members(&cluster).await.unwrap();
         Wan { cluster: Rc::new(cluster) }
