@@ -8,7 +8,7 @@
 mod distances;
 pub mod trips;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use std::time::Duration;
@@ -115,14 +115,19 @@ impl Regions {
         self.distances()?.round_trip(node, now)
     }
 
-    /// Returns, for each peer in another region, the shortest round trip to that region.
-    pub(crate) fn remote_round_trips(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
+    /// Returns, for each peer in another region, the shortest round trip to the `probed` nodes
+    /// there. Other measurements may be old, or include work.
+    pub(crate) fn remote_round_trips(
+        &self,
+        probed: &BTreeSet<NodeId>,
+        now: Duration,
+    ) -> BTreeMap<NodeId, Duration> {
         let (Some(distances), Some(known)) = (self.distances(), self.known()) else {
             return BTreeMap::new();
         };
         let remote = || known.by_node.iter().filter(|(node, _)| known.is_remote(**node));
         let mut shortest: BTreeMap<&str, Duration> = BTreeMap::new();
-        for (node, region) in remote() {
+        for (node, region) in remote().filter(|(node, _)| probed.contains(node)) {
             if let Some(time) = distances.round_trip(*node, now) {
                 let least = shortest.entry(&**region).or_insert(time);
                 *least = time.min(*least);

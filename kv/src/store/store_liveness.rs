@@ -125,7 +125,9 @@ pub(crate) async fn support_loop(
     while shared.failure.get().is_none() {
         shared.support_due.notified().await;
         if env.regions.are_several() {
-            env.clock.set_round_trips(env.regions.remote_round_trips(env.clock.monotonic()));
+            let probed = shared.supports().neighbours().clone();
+            let round_trips = env.regions.remote_round_trips(&probed, env.clock.monotonic());
+            env.clock.set_round_trips(round_trips);
         }
         for question in ask(&env, &shared, incarnation, duration) {
             env.tasks.spawn_urgent("support", question);

@@ -15,6 +15,8 @@ use super::{DATABASE, Wan};
 use crate::sim::in_the_world;
 
 const MAX_STALL: Duration = Duration::from_secs(5);
+/// A node's first session also takes about 20 round trips for its login and its schema leases.
+const MAX_FIRST_WRITE: Duration = Duration::from_secs(9);
 const WARM_UP: Duration = Duration::from_secs(3);
 /// Longer than the schema leases that the nodes hold when it begins.
 const OUTAGE: Duration = Duration::from_secs(12);
@@ -67,7 +69,7 @@ impl Writers {
             (region_of(node) != lost).then_some((stall, writer))
         };
         let inflict = Step { at: WARM_UP, action: Action::Inflict(fault.clone()) };
-        // These nodes have had no client, and must first read the catalog.
+        // These nodes have not used the table, and before the first fault have had no client.
         let newcomers = async {
             sleep(WARM_UP + Duration::from_millis(1)).await;
             join_all(REGIONS.map(|region| write((nodes_in(region)[1], lost, false)))).await
@@ -82,7 +84,10 @@ impl Writers {
             assert!(rows.contains(&key.to_string()), "{fault:?} has lost row {key}");
         }
         self.step(Step { at: Duration::ZERO, action: Action::Heal(fault) }, start).await;
-        stalls.into_iter().chain(first_writes).flatten().collect()
+        for (time, writer) in first_writes.into_iter().flatten() {
+            assert!(time <= MAX_FIRST_WRITE, "{time:?} for the first write of {writer}");
+        }
+        stalls.into_iter().flatten().collect()
     }
 
     async fn step(&self, step: Step, start: Instant) {
