@@ -217,7 +217,7 @@ async fn other_work_crosses_regions(wan: &Wan) {
         ("ALTER TABLE wide_eu ADD COLUMN extra int", 40),
     ] {
         let cost = client.cost(&[text]).await;
-        println!("{cost} round trips: {text}");
+        eprintln!("{cost} round trips: {text}");
         assert!(cost <= most, "{cost} round trips: {text}");
     }
 }
@@ -229,7 +229,7 @@ async fn everyday_work_is_local_if_the_database_survives_a_zone() {
         stays_local(&wan, 0, &[1, 4, 61]).await;
         // The change revokes the catalog's read leases with one round trip to the farthest region.
         let cost = wan.connect("us").await.cost(&["CREATE TABLE near (k int PRIMARY KEY)"]).await;
-        println!("{cost} round trips: CREATE TABLE in the primary region");
+        eprintln!("{cost} round trips: CREATE TABLE in the primary region");
         assert!(cost <= 8, "{cost} round trips");
         stays_local(&wan, 0, &[1]).await;
         readers_survive_writers(&wan).await;
