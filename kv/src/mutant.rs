@@ -669,6 +669,8 @@ mutants! {
     RevocationForgetsReads "revocation-forgets-reads" Regions 20;
     /// A holder serves after its read lease has expired (breaks R4 of `server::read_lease`).
     ReadLeaseOutlivesExpiry "read-lease-outlives-expiry" Regions 30;
+    /// A commit does not validate its reads of other partitions (breaks U1 of `write::global_key`).
+    GlobalKeyUnvalidated "global-key-unvalidated" Regions 10;
     /// A holder serves before it has applied the grant's index (breaks R1 of `server::read_lease`).
     /// This and the next four need an exact schedule, which the harness's `regions` tests arrange.
     ReadLeaseBeforeApplied "read-lease-before-applied" Nowhere 0;

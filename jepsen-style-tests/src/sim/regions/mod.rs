@@ -3,10 +3,11 @@
 //!
 //! Ordinary workloads run on regional tables, on partitions in every region and on one reference
 //! table. Their writes are too frequent for leases and caches to last, so [`freshness`] and
-//! [`orphans`] add data that seldom changes.
+//! [`orphans`] add data that seldom changes. [`global_keys`] races for unique values.
 
 mod clients;
 mod freshness;
+mod global_keys;
 mod orphans;
 pub mod setup;
 
@@ -65,7 +66,8 @@ pub(super) async fn run(cluster: Rc<Cluster>) -> Result<Counts> {
     let seed = cluster.seed;
     let rng = SeedRng::stream(seed, "regions", 0);
     let (global, table) = *rng.pick(&ON_REFERENCE_TABLE);
-    let workloads = [Workload::Bank, Workload::ListAppend, Workload::Set, global];
+    let workloads =
+        [Workload::Bank, Workload::ListAppend, Workload::Set, Workload::Sequence, global];
     let created = timeout(TIMEOUT, Box::pin(create(&cluster, &workloads, table))).await;
     let splits = created.context("the set-up does not end")??;
     cluster.set_regions_apart(true);
@@ -79,6 +81,7 @@ pub(super) async fn run(cluster: Rc<Cluster>) -> Result<Counts> {
     let counters = Counter::all();
     let mut tasks = loads.begin_slowly(DURATION, THINK);
     tasks.extend(counters.iter().flat_map(|counter| counter.start(&clients)));
+    tasks.extend(global_keys::start(&clients));
     tasks.extend(orphans::start(&clients));
     let merges = reshaping::merge(cluster.clone(), seed, splits.clone(), cluster.age() + DURATION);
     tasks.push(spawn_client("reshaping", merges));
@@ -94,6 +97,7 @@ pub(super) async fn run(cluster: Rc<Cluster>) -> Result<Counts> {
     for counter in &counters {
         counter.finish(&clients).await?;
     }
+    global_keys::finish(&clients).await?;
     orphans::finish(&clients).await?;
     let counts = loads.counts();
     let (unanswered, histories) = loads.finish().await;
@@ -113,6 +117,7 @@ async fn create(cluster: &Rc<Cluster>, workloads: &[Workload], global: &str) -> 
     texts.extend(workloads.iter().flat_map(|workload| sql_client::creation(*workload)));
     let make_global = format!("ALTER TABLE {global} SET LOCALITY GLOBAL");
     texts.extend(REGIONAL.into_iter().chain(freshness::CREATION).chain(orphans::CREATION));
+    texts.extend(global_keys::CREATION);
     texts.push(&make_global);
     // Unlike the workloads' clients, this one cancels no statement.
     let mut client = WireClient::open(cluster, cluster.ids()[0]).await.context("no session")?;

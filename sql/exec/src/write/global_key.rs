@@ -16,6 +16,7 @@ use sql_plan::GlobalKeys;
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
+use txn::Mutant;
 use txn::db::{Isolation, Txn, TxnError};
 
 use crate::context::Run;
@@ -84,9 +85,13 @@ pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<(
     if keys.is_empty() {
         return Ok(());
     }
+    let before = run.txn.mutation(Mutant::GlobalKeyUnvalidated).then(|| run.txn.reads_so_far());
     // The rows that the statement has flushed count too.
-    let (visible, relied) = (run.txn.lift_pin(), run.txn.rely(true));
+    let (visible, relied) = (run.txn.lift_pin(), run.txn.rely(before.is_none()));
     let absent = absent_keys(keys, run.txn).await;
+    if let Some(before) = before {
+        run.txn.end_nested_statement(before);
+    }
     run.txn.rely(relied);
     run.txn.resume(visible);
     absent.or_sql()?.iter().try_for_each(|key| run.shared.pending.know(key, None))

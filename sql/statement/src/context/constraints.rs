@@ -34,7 +34,7 @@ use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
 use sql_rows::row::{encode_key_datum, index_prefix};
 use sql_rows::{OrSql, Row};
-use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
+use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::Isolation;
@@ -48,6 +48,8 @@ use crate::sinks::Collected;
 const BATCH_ROWS: usize = 1_000;
 /// A check of more deferrable keys than this locks none, so bulk loads do not exhaust locks.
 const MAX_LOCKED_KEYS: usize = 100;
+/// Attempts of a statement after which a reference that outlasts its action counts as a violation.
+const MAX_ACTION_ATTEMPTS: u32 = 5;
 
 /// A transaction's pending checks and their timing.
 #[derive(Clone, Default)]
@@ -410,7 +412,7 @@ impl StatementContext<'_> {
             {
                 let gone: Vec<&Key> =
                     part.changes.iter().filter_map(|c| c.old.as_deref()).collect();
-                self.forbid_referring(&link, &gone, false).await?;
+                self.confirm_action(&link, &gone).await?;
             }
         }
         Ok(())
@@ -458,7 +460,7 @@ impl StatementContext<'_> {
             ReferentialAction::SetDefault => {
                 self.change(link, &nothing("default"), &gone).await?;
                 // The default may equal the removed key.
-                self.forbid_referring(link, &gone, false).await
+                self.confirm_action(link, &gone).await
             }
             ReferentialAction::Cascade => {
                 if changes.iter().all(|change| change.new.is_none()) {
@@ -469,6 +471,25 @@ impl StatementContext<'_> {
                 self.follow(link, &gone, &new).await
             }
         }
+    }
+
+    /// Fails if rows still refer to removed keys after a referential action.
+    async fn confirm_action(&mut self, link: &Link, gone: &[&Key]) -> SqlResult<()> {
+        let Err(error) = self.forbid_referring(link, gone, false).await else { return Ok(()) };
+        // Without locks (R5), a reference may commit after the action's snapshot, and the repeated
+        // statement covers it. A row that a trigger or a default keeps remains in every attempt.
+        let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
+            && !link.uses_locks()
+            && self.open.can_repeat_statement()
+            && self.open.txn.failed_attempts() < MAX_ACTION_ATTEMPTS;
+        if !may_be_new {
+            return Err(error);
+        }
+        let text = "could not serialize access due to a concurrent reference to a removed key";
+        let object =
+            ErrorObject { retry_reason: Some(RetryReason::Conflict), ..Default::default() };
+        let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, text);
+        Err(SqlError { object: Some(Box::new(object)), ..error })
     }
 
     /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
