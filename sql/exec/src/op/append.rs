@@ -41,8 +41,10 @@ impl Append {
             none => {
                 let mut inputs = read::inputs(node, run).await?;
                 if let Some(scan) = node.global_key().and_then(|_| node.scan(0)) {
-                    self.missing =
-                        Some(Box::pin(read::keys(scan, read::index_of(scan)?, run)).await?.len());
+                    let keys = Box::pin(read::keys(scan, read::index_of(scan)?, run)).await?;
+                    // Lists with too many combinations become spans, which hold any number of rows.
+                    let are_points = keys.iter().all(|key| matches!(key, Keys::Point(_)));
+                    self.missing = are_points.then_some(keys.len());
                 }
                 inputs.reverse();
                 self.remote = Remote::put_last(node, &mut inputs, self.missing, run);
