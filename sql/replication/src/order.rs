@@ -9,6 +9,8 @@
 //!   them last, so it conflicts with nothing. One update of each cycle is split. So are all but one
 //!   of the updates that change an exclusion constraint's columns, whose conflicts are not
 //!   equalities, and those that would exceed [`MAX_WAITS`].
+//! - O3. Depths order only the updates of one table. An update that takes a value of a global key
+//!   from another partition is therefore split.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +36,7 @@ const VISITING: u32 = u32::MAX - 1;
 
 /// The constrained values that a transaction's updates release and take.
 pub(crate) struct Order {
-    /// Keys are a table, a constraint, a value and [`RELEASES`] or [`TAKES`].
+    /// Keys are a constraint, a value and [`RELEASES`] or [`TAKES`]. Each holds its table's number.
     values: Sorter,
     /// The tables that have had an update of an exclusion constraint's columns.
     excluding: BTreeSet<u32>,
@@ -64,6 +66,7 @@ impl Order {
     pub(crate) fn add(
         &mut self,
         (table, source): (u32, &Source),
+        stage: u32,
         row: u32,
         old: &[Datum],
         new: &[Datum],
@@ -81,11 +84,13 @@ impl Order {
             if released == taken {
                 continue;
             }
+            // Partitions share the values of their parent's key (O3).
+            let scope = constraint.parent.map_or([0, table, number], |oid| [1, stage, oid]);
+            let scope = scope.map(u32::to_be_bytes);
             for (value, role) in [(released, RELEASES), (taken, TAKES)] {
                 let Some(value) = value else { continue };
-                let key =
-                    [&table.to_be_bytes()[..], &number.to_be_bytes(), &value, &[role]].concat();
-                self.values.push(&key, &[], row.into())?;
+                let key = [scope.as_flattened(), &value, &[role]].concat();
+                self.values.push(&key, &table.to_be_bytes(), row.into())?;
             }
             is_dependent = true;
         }
@@ -109,13 +114,15 @@ impl Order {
     /// Computes the depths, after the last [`Order::add`].
     pub(crate) async fn solve(&mut self, env: &txn::Env) -> SqlResult<()> {
         let (mut values, mut released, mut releaser) = (self.values.take_sorted()?, Vec::new(), 0);
+        let mut table: Vec<u8> = Vec::new();
         for step in 1u64.. {
             let Some(record) = values.peek() else { break };
             let (value, role) = record.key.split_at(record.key.len() - 1);
             if role == [RELEASES] {
                 value.clone_into(&mut released);
+                record.value.clone_into(&mut table);
                 releaser = record.row as u32;
-            } else if value == released && self.waits.len() < MAX_WAITS {
+            } else if value == released && record.value == table && self.waits.len() < MAX_WAITS {
                 self.held.grow(WAIT_BYTES)?;
                 self.waits.push((record.row as u32, releaser));
             } else if value == released {

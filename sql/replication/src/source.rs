@@ -98,6 +98,8 @@ pub(crate) struct Constraint {
     /// Each column's position in a decoded row, its type, and whether NULL exempts the row.
     parts: Vec<(usize, SqlType, bool)>,
     pub(crate) is_exclusion: bool,
+    /// In a partition, the OID of the parent's index.
+    pub(crate) parent: Option<u32>,
 }
 
 impl Constraint {
@@ -309,7 +311,11 @@ fn constraints(table: &TableDescriptor, decoded: &mut Decoded) -> Vec<Constraint
             let ty = table.columns[table.position(*id)?].ty;
             Some((decoded.position(*id), ty, index.sets_apart(at)))
         });
-        Constraint { parts: parts.collect(), is_exclusion: index.is_exclusion() }
+        Constraint {
+            parts: parts.collect(),
+            is_exclusion: index.is_exclusion(),
+            parent: index.parent,
+        }
     };
     enforced.map(constraint).collect()
 }

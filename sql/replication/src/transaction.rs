@@ -129,7 +129,7 @@ impl Transaction {
         // A subscriber could not apply the delete of a split update without an identity.
         if let (RowChange::Update(..), (Some(before), Some(after))) = (change, stored)
             && source.identity != Identity::Nothing
-            && self.order.add((number, source), row, old, new)?
+            && self.order.add((number, source), part.stage, row, old, new)?
         {
             let mut both = Vec::with_capacity(8 + before.len() + after.len());
             both.put_u32(number);
