@@ -100,6 +100,7 @@ pub(crate) fn columns_in(expr: &Expr, table: &TableDescriptor) -> Vec<ColumnId> 
 /// Returns a constraint without options.
 pub(crate) fn plain_constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
     ConstraintSpec {
+        only: false,
         name: name.map(str::to_owned),
         kind,
         deferrable: None,

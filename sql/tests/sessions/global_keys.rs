@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use sql::object_store::MemoryStore;
 use sql::session::{Session, SqlEngine};
 use txn::db::TxnOptions;
 use txn::version::ClusterVersion;
 use txn::zone_config::RegionConfig;
 use txn_testing::LocalCluster;
 
+use crate::backups::new_cluster;
 use crate::support::*;
 
 const LEVELS: [&str; 3] = ["serializable", "repeatable read", "read committed"];
@@ -25,7 +27,10 @@ async fn add_regions(node: &Arc<SqlEngine>) {
 
 /// Creates a table whose second partition has another layout.
 async fn users(keys: &str) -> (Session, Session) {
-    let node = engine(&LocalCluster::new());
+    users_on(engine(&LocalCluster::new()), keys).await
+}
+
+async fn users_on(node: Arc<SqlEngine>, keys: &str) -> (Session, Session) {
     add_regions(&node).await;
     let mut one = session(&node);
     let columns = "id int, region text default gateway_region(), email text, n int default 0";
@@ -242,4 +247,79 @@ async fn a_partition_cannot_leave_the_key() {
     ok(&mut s, "truncate us; insert into u values (3, 'us')").await;
     ok(&mut writer, "insert into eu values (2)").await;
     assert_eq!(state(&mut writer, "insert into eu values (3)").await, "23505");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_with_many_combinations_finds_all_rows() {
+    let (mut s, _) = users(", unique (n, id)").await;
+    ok(&mut s, "insert into u values (3, 'eu'), (4, 'us')").await;
+    let lookup = "from u where n in (0, 1) and id = any(array(select generate_series(1, 5001)))";
+    let plan = rows(&mut s, &format!("explain select * {lookup}")).await;
+    assert!(plan.iter().any(|line| line.contains("Stop At Unique Key")), "{plan:?}");
+    assert_eq!(first(&mut s, &format!("select count(*) {lookup}")).await, "4");
+    assert_eq!(first(&mut s, &format!("delete {lookup}")).await, "DELETE 4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_sees_a_value_released_before_another_partition_takes_it() {
+    let (mut s, _) = users(KEYS).await;
+    ok(&mut s, "select pg_create_logical_replication_slot('s', 'test_decoding')").await;
+    ok(&mut s, "update us set email = 'c'; update eu set email = 'b'").await;
+    let changes = "select substring(data from 'public.(..: [A-Z]+)') \
+                   from pg_logical_slot_get_changes('s', null, null) where data like 'table%'";
+    assert_eq!(rows(&mut s, changes).await, ["eu: DELETE", "us: UPDATE", "eu: INSERT"]);
+    // Within a partition, both remain updates.
+    ok(&mut s, "insert into u values (3, 'eu', 'd')").await;
+    ok(&mut s, "update eu set email = case id when 1 then 'd' else 'e' end").await;
+    assert_eq!(rows(&mut s, changes).await, ["eu: INSERT", "eu: UPDATE", "eu: UPDATE"]);
+}
+
+/// Checks both keys of a table whose partition `us` has the ID 2 with the email `b`.
+async fn assert_keys_hold(s: &mut Session) {
+    for write in ["insert into u values (2, 'eu')", "insert into eu values (9, 'eu', 'b')"] {
+        assert_eq!(state(s, write).await, "23505", "{write}");
+    }
+    ok(s, "insert into u values (9, 'eu', 'z')").await;
+    assert_eq!(first(s, "select region from u where email = 'b'").await, "us");
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_keep_the_keys() {
+    let store = MemoryStore::default();
+    let (mut s, _) = users_on(new_cluster(&store).0, KEYS).await;
+    ok(&mut s, "backup database defaultdb into '/all'").await;
+    ok(&mut s, "backup table u into '/table'").await;
+    ok(&mut s, "drop table u").await;
+    ok(&mut s, "restore from '/table'").await;
+    assert_keys_hold(&mut s).await;
+
+    let (_node, mut plain) = new_cluster(&store);
+    ok(&mut plain, "restore from '/all' with remove_regions").await;
+    assert!(rows(&mut plain, "show regions from database").await.is_empty());
+    ok(&mut plain, "alter table u alter id type numeric").await;
+    assert_keys_hold(&mut plain).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dump_restores_the_keys_without_regions() {
+    let mut s = session(&engine(&LocalCluster::new()));
+    let tables =
+        "create table u (id int not null, region text, email text) partition by list (region);
+        create table eu partition of u for values in ('eu');
+        create table us partition of u for values in ('us');
+        insert into u values (2, 'us', 'b')";
+    ok(&mut s, tables).await;
+    for (key, suffix) in [
+        ("alter table only ? add constraint ?_pkey primary key (id)", "pkey"),
+        ("alter table only ? add constraint ?_key unique (id, email)", "key"),
+        ("create unique index ?_idx on only ? (email)", "idx"),
+    ] {
+        assert_eq!(state(&mut s, &key.replace('?', "u").replace("only ", "")).await, "0A000");
+        ok(&mut s, &key.replace('?', "u")).await;
+        for part in ["eu", "us"] {
+            ok(&mut s, &key.replace('?', part)).await;
+            ok(&mut s, &format!("alter index u_{suffix} attach partition {part}_{suffix}")).await;
+        }
+    }
+    assert_keys_hold(&mut s).await;
 }

@@ -108,7 +108,7 @@ async fn add_primary_key(
     };
     let index = IndexDescriptor::new(primary.id, primary.oid, name, key);
     let mut index = key_constraint(old, constraint, index)?;
-    global_key::check_new(&mut Catalog::of(cx), old, &index).await?;
+    global_key::check_new(&mut Catalog::of(cx), old, &index, constraint.only).await?;
     if !index.unique {
         for name in columns {
             rows::check_no_nulls(cx, old, name).await?;

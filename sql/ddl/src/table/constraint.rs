@@ -83,7 +83,7 @@ pub(super) async fn add_primary(
     };
     let mut index =
         key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
-    global_key::check_new(catalog, table, &index).await?;
+    global_key::check_new(catalog, table, &index, constraint.only).await?;
     if !index.unique {
         // The storage key must be unique at all times.
         let hidden = hidden_primary(table, catalog.allocate(1).await?);
@@ -141,7 +141,7 @@ pub(super) async fn add_constraint(
                 return Err(SqlError::unsupported(text));
             }
             let index = key_constraint(table, constraint, index)?;
-            global_key::check_new(&mut Catalog::of(cx), table, &index).await?;
+            global_key::check_new(&mut Catalog::of(cx), table, &index, constraint.only).await?;
             table.indexes.push(index);
         }
         ConstraintKind::Check { expr, .. } => {

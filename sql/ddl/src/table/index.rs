@@ -170,7 +170,7 @@ pub(super) async fn create_on(
     Box::pin(index_method::check_extensions(cx, &table, &index)).await?;
     table.next_index += 1;
     if unique {
-        global_key::check_new(&mut Catalog::of(cx), &table, &index).await?;
+        global_key::check_new(&mut Catalog::of(cx), &table, &index, create.only).await?;
     }
     cx.open.alone &= !old.is_partitioned();
     add_index(cx, &old, table, index).await?;

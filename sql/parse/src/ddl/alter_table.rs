@@ -151,6 +151,11 @@ fn of(
     for operation in &alter.operations {
         alter_action(operation, source_map, clauses, &mut actions)?;
     }
+    for action in &mut actions {
+        if let AlterAction::AddConstraint(added) = action {
+            added.only = alter.only;
+        }
+    }
     let name = object(&alter.name, source_map)?;
     Ok(AlterTable { kind: None, name, if_exists: alter.if_exists, only: alter.only, actions })
 }

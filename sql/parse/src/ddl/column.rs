@@ -71,6 +71,8 @@ pub struct ConstraintSpec {
     pub options: Vec<(String, String)>,
     /// CHECK … NO INHERIT.
     pub no_inherit: bool,
+    /// Added by ALTER TABLE ONLY.
+    pub only: bool,
 }
 
 /// The kind of a constraint.
@@ -270,6 +272,7 @@ pub(super) fn column_spec(
         };
         let Storage { buckets, options } = kind.buckets_among(&mut clauses.column_buckets);
         constraints.push(ConstraintSpec {
+            only: false,
             name: constraint,
             buckets,
             options,
@@ -352,6 +355,7 @@ pub(super) fn constraint_spec(
     };
     let Storage { buckets, options } = kind.buckets_among(&mut clauses.table_buckets);
     Ok(ConstraintSpec {
+        only: false,
         name,
         kind,
         deferrable,

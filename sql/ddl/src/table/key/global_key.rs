@@ -8,6 +8,7 @@ use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableI
 use sql_schema::store::concurrent_change;
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult};
+use txn::version::Gate;
 
 use super::check_covers;
 use crate::catalog::Catalog;
@@ -23,10 +24,14 @@ fn cannot(what: &str) -> SqlError {
 }
 
 /// Fails with 0A000 unless a new unique index covers the partition key, or can be a global key.
+///
+/// A dump adds the key to `only` the parent. That form needs no regions, because a database keeps
+/// its global keys when it loses its regions, and a dump must restore into any database.
 pub(crate) async fn check_new(
     catalog: &mut Catalog<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
+    only: bool,
 ) -> SqlResult<()> {
     let what = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
     let Err(uncovered) = check_covers(table, &index.key, what) else { return Ok(()) };
@@ -34,7 +39,10 @@ pub(crate) async fn check_new(
         by.strategy == Strategy::List
             && by.key.iter().all(|it| matches!(it.of, KeySource::Column(_)))
     });
-    if !is_list || sql_schema::regions::read(catalog.txn, catalog.store.database()).await?.is_none()
+    let needs_regions = !only || !catalog.txn.version().is_active(Gate::Regions);
+    if !is_list
+        || needs_regions
+            && sql_schema::regions::read(catalog.txn, catalog.store.database()).await?.is_none()
     {
         return Err(uncovered);
     }
