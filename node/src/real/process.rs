@@ -129,7 +129,7 @@ impl Default for RangeOptions {
             column_cache_bytes,
             engine: FjallOptions::default(),
             skips_fsync: false,
-link_delay: None,
+            link_delay: None,
         }
     }
 }
@@ -291,7 +291,16 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             sessions(node)
         };
         let store = (options.store, file, lock);
-        start(store, place, (rpc, sql, tls), config, options.files, options.range_options.link_delay, prepare).await
+        start(
+            store,
+            place,
+            (rpc, sql, tls),
+            config,
+            options.files,
+            options.range_options.link_delay,
+            prepare,
+        )
+        .await
     }
 
     /// Accepts clients on a Unix socket in `directory`, or in one that the node chooses. Returns
@@ -445,8 +454,16 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
             ((id, membership.clone(), BTreeSet::new()), range_options.config());
         config.own.locality = locality(id.0);
         let prepare = async |node: &Node| sessions(node);
-        let process =
-            start(store, place, (Some(rpc), Some(sql), None), config, budget, range_options.link_delay, prepare).await?;
+        let process = start(
+            store,
+            place,
+            (Some(rpc), Some(sql), None),
+            config,
+            budget,
+            range_options.link_delay,
+            prepare,
+        )
+        .await?;
         processes.push(process);
     }
     Ok(processes)
@@ -519,7 +536,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
         config,
         files,
         tls: tls.clone(),
-link_delay,
+        link_delay,
     };
     let node = RealNode::start(options, rpc)
         .await

@@ -44,7 +44,7 @@ async fn start(
     store: StoreConfig,
 ) -> Result<RealNode, StartError> {
     let options = RealOptions {
-link_delay: None,
+        link_delay: None,
         cluster_id: 42,
         node_id,
         members: members.iter().map(|(id, address)| (*id, (*address).into())).collect(),

@@ -49,8 +49,8 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
-pub mod regions;
 pub mod nearby;
+pub mod regions;
 pub mod sequence;
 pub mod sequence_queue;
 

@@ -21,8 +21,10 @@ async fn add_regions(node: &Arc<SqlEngine>) {
     let regions = vec!["us".into(), "eu".into()];
     let config = RegionConfig { primary: "us".into(), regions, survives_region: false };
     let mut txn = node.db.begin(TxnOptions::default());
-    sql_schema::regions::write(&mut txn, node.database, Some(config)).await.unwrap();
-    txn.commit().await.unwrap();
+    sql_schema::regions::write(&mut txn, node.database, Some(config))
+        .await
+        .expect("the write succeeds");
+    txn.commit().await.expect("the commit succeeds");
 }
 
 /// Creates a table whose second partition has another layout.

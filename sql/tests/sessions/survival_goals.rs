@@ -49,7 +49,7 @@ async fn home(session: &mut Session, table: &str) -> String {
 
 async fn system(node: &SqlEngine) -> String {
     let rule = node.db.begin(TxnOptions::default()).zone_config(&system_span().start).await;
-    rule.unwrap().and_then(|rule| rule.regions).map_or("none".into(), |config| {
+    rule.expect("the read succeeds").and_then(|rule| rule.regions).map_or("none".into(), |config| {
         format!("{} of {}: {}", config.primary, config.regions.join(" "), config.goal().name())
     })
 }

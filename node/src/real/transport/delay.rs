@@ -16,7 +16,11 @@ const CHUNK_BYTES: usize = 64 << 10;
 const MAX_CHUNKS: usize = 1 << 16;
 
 /// Returns a stream whose bytes take half of `round_trip` to and from `io`.
-pub(super) fn delayed(io: Box<dyn Stream>, round_trip: Duration, scope: &ScopeHandle) -> Box<dyn Stream> {
+pub(super) fn delayed(
+    io: Box<dyn Stream>,
+    round_trip: Duration,
+    scope: &ScopeHandle,
+) -> Box<dyn Stream> {
     let (near, far) = duplex(CHUNK_BYTES);
     let ((from_peer, to_peer), (from_node, to_node)) = (split(io), split(far));
     // Either end sees an error of the other as a closed connection.

@@ -117,7 +117,7 @@ impl TransportConfig {
             work,
             side_connections,
             tls: None,
-link_delay: None,
+            link_delay: None,
         }
     }
 }
@@ -210,7 +210,7 @@ impl RealTransport {
             side_connections: config.side_connections,
             address: config.address,
             tls: config.tls,
-link_delay: config.link_delay,
+            link_delay: config.link_delay,
             revoked: RwLock::default(),
             is_removed: AtomicBool::new(false),
             known: Arc::new(RwLock::new(config.membership)),
