@@ -61,12 +61,15 @@ pub(super) async fn run(
         planning_time,
     )
     .await?;
-    if options.analyze && mode.last && session.recorder.round_trips().is_some() {
+    // Other databases keep the output that existing programs parse.
+    let has_regions = session.engine.regions().is_some();
+    if options.analyze && mode.last && has_regions {
         // The implicit commit is often a write's only round trip, so it precedes the count.
         session.apply_call_effects(sink)?;
         session.finish_implicit(sink).await?;
     }
-    let rows = explained.rows(&plan, options, session.recorder.round_trips());
+    let rows =
+        explained.rows(&plan, options, session.recorder.round_trips().filter(|_| has_regions));
     sink.columns(&[sql_statement::explain::column(options)])?;
     rows.into_iter().try_for_each(|row| sink.row(&[row]))
 }

@@ -144,6 +144,8 @@ async fn counters_agree_with_the_time(wan: &Wan, quorum: u64) {
     let mut first = wan.connect_to(NodeId(1), "defaultdb").await;
     let mut second = wan.connect_to(NodeId(1), "defaultdb").await;
     first.run("CREATE TABLE plain (k int PRIMARY KEY)").await;
+    let plan = first.run("EXPLAIN ANALYZE TABLE plain").await.concat();
+    assert!(!plan.contains("Cross-Region"), "{plan}");
     for client in [&mut first, &mut second] {
         client.run("TABLE plain").await;
     }
