@@ -109,6 +109,8 @@ alter role staff rename to t
 alter role staff set work_mem = '1MB'
 alter database postgres set work_mem = '1MB'
 alter database postgres connection limit 1
+alter database defaultdb primary region us
+alter table secret set locality global
 alter default privileges for role staff grant select on tables to guest
 comment on table secret is 'x'
 comment on column visible.n is 'x'
