@@ -49,10 +49,11 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
-pub mod nearby;
 pub mod regions;
 pub mod sequence;
 pub mod sequence_queue;
+
+pub mod nearby;
 
 pub mod claim;
 pub mod survey;
