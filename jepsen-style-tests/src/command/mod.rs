@@ -6,6 +6,7 @@ mod coverage;
 pub(crate) mod crash;
 pub(crate) mod failover;
 pub(crate) mod fuzz;
+mod known_seeds;
 pub(crate) mod migrations;
 pub(crate) mod run;
 pub(crate) mod scale;

@@ -14,6 +14,7 @@ use jepsen_style_tests::sim::{Parts, SearchQueue, SeedOptions, SeedOutcome, run_
 use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::known_seeds;
 use super::watchdog::{ThreadTimes, watch};
 
 /// A seed that runs or blocks for this long counts as hung: dozens of times the slowest seed's duration.
@@ -63,6 +64,9 @@ pub(crate) struct Sim {
     /// Run seeds until these mutants (by default, all) are found, and print how many it took.
     #[arg(long, conflicts_with = "mutant", num_args = 0.., value_delimiter = ',', value_parser = parse_mutant)]
     mutants: Option<Vec<Mutant>>,
+    /// A file of the seeds that last found the mutants. They run first, and each find updates it.
+    #[arg(long, value_name = "FILE", requires = "mutants", conflicts_with = "finds")]
+    known_seeds: Option<PathBuf>,
     /// Run only each seed's drills: faults aimed at protocol steps, without the workloads.
     #[arg(long, conflicts_with_all = ["no_observer", "grow", "strict", "isolation", "histories"])]
     drills: bool,
@@ -103,21 +107,26 @@ pub(crate) struct Sim {
 }
 
 impl Sim {
-    fn parts(&self) -> Parts {
+    /// Returns the chosen parts, and the flag that a replay needs for them.
+    fn selection(&self) -> (Parts, &'static str) {
         match (self.drills, self.no_observer) {
-            _ if self.ingestion => Parts::Ingestion,
-            _ if self.recovery => Parts::Recovery,
-            _ if self.backup => Parts::Backup,
-            _ if self.bulk_load => Parts::BulkLoad,
-            _ if self.schedules => Parts::Schedules,
-            _ if self.single_node => Parts::SingleNode,
-            _ if self.hot_rows => Parts::HotRows,
-            _ if self.replication => Parts::Replication,
-            _ if self.regions => Parts::Regions,
-            (true, _) => Parts::Drills,
-            (_, true) => Parts::Unobserved,
-            _ => Parts::All,
+            _ if self.ingestion => (Parts::Ingestion, " --ingestion"),
+            _ if self.recovery => (Parts::Recovery, " --recovery"),
+            _ if self.backup => (Parts::Backup, " --backup"),
+            _ if self.bulk_load => (Parts::BulkLoad, " --bulk-load"),
+            _ if self.schedules => (Parts::Schedules, " --schedules"),
+            _ if self.single_node => (Parts::SingleNode, " --single-node"),
+            _ if self.hot_rows => (Parts::HotRows, " --hot-rows"),
+            _ if self.replication => (Parts::Replication, " --replication"),
+            _ if self.regions => (Parts::Regions, " --regions"),
+            (true, _) => (Parts::Drills, " --drills"),
+            (_, true) => (Parts::Unobserved, " --no-observer"),
+            _ => (Parts::All, ""),
         }
+    }
+
+    fn parts(&self) -> Parts {
+        self.selection().0
     }
 
     fn options(&self, seed: u64) -> SeedOptions {
@@ -144,7 +153,7 @@ fn parse_mutant(name: &str) -> Result<Mutant, String> {
 /// Runs the seeds. True iff the outcome is the desired one.
 pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     if let Some(these) = &sim.mutants {
-        return Ok(hunt(sim, if these.is_empty() { Mutant::ALL } else { these }));
+        return hunt(sim, if these.is_empty() { Mutant::ALL } else { these });
     }
     let next = AtomicU64::new(sim.seed);
     let last = sim.seed + sim.seeds - 1;
@@ -230,8 +239,12 @@ fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
 }
 
 /// Looks for deliberate bugs. True iff each was found.
-fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
-    let hunts = Mutex::new(SearchQueue::new(mutants, sim.finds));
+fn hunt(sim: &Sim, mutants: &[Mutant]) -> anyhow::Result<bool> {
+    let mut queue = SearchQueue::new(mutants, sim.finds);
+    if let Some(path) = &sim.known_seeds {
+        queue.try_first(&known_seeds::read(path)?);
+    }
+    let hunts = Mutex::new(queue);
     std::thread::scope(|scope| {
         for _ in 0..sim.jobs.clamp(1, 64) {
             scope.spawn(|| {
@@ -245,6 +258,11 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
                     let mut hunts = hunts.lock().expect("lock is not poisoned");
                     if let Some(found) = hunts.note(options.mutant, &outcome) {
                         eprintln!("{found}");
+                        if let (Some(path), Some(mutant)) = (&sim.known_seeds, options.mutant)
+                            && let Err(error) = known_seeds::update(path, mutant, options.seed)
+                        {
+                            eprintln!("{error:#}");
+                        }
                     }
                 }
             });
@@ -252,7 +270,7 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
     });
     let hunts = hunts.into_inner().expect("lock is not poisoned");
     println!("{hunts}");
-    hunts.unnoticed().is_empty()
+    Ok(hunts.unnoticed().is_empty())
 }
 
 /// Runs a seed under a watchdog. A loop that never advances simulated time hits no timeout and its
@@ -292,9 +310,11 @@ fn report(outcome: &SeedOutcome, sim: &Sim) {
             Some(level) => format!("--isolation {}", level.name().replace(' ', "-")),
             None => format!("--through {through}"),
         };
-        let unobserved = if sim.no_observer { " --no-observer" } else { "" };
-        let replay = format!("sim --seed {seed} {way}{mutant}{grow}{strict}{unobserved}");
-        lines.push_str(&format!("\n  replay: {replay} --trace FILE --histories DIR"));
+        let (parts, flag) = sim.selection();
+        let histories =
+            if matches!(parts, Parts::All | Parts::Unobserved) { " --histories DIR" } else { "" };
+        let replay = format!("sim --seed {seed} {way}{mutant}{grow}{strict}{flag}");
+        lines.push_str(&format!("\n  replay: {replay} --trace FILE{histories}"));
     }
     println!("{lines}");
 }

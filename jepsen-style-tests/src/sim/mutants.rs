@@ -1,6 +1,6 @@
 //! The search for deliberate bugs: which seeds find which, seed after seed until one does.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use kv::mutant::{DetectedBy, Mutant};
@@ -49,6 +49,12 @@ impl SearchQueue {
             seen: String::new(),
         };
         SearchQueue { hunts: mutants.iter().map(hunt).collect(), left: left.into(), finds }
+    }
+
+    /// Moves these seeds to the front of the queue. A seed beyond its mutant's budget is not added.
+    pub fn try_first(&mut self, seeds: &BTreeMap<String, u64>) {
+        let first = |mutant: &Mutant| seeds.get(mutant.name()).copied().unwrap_or(1);
+        self.left.make_contiguous().sort_by_key(|(mutant, seed)| *seed != first(mutant));
     }
 
     /// The next seed to run, until everything is found or tried.
@@ -147,5 +153,23 @@ impl fmt::Display for SearchQueue {
         let named = slowest.iter().take(SLOWEST).map(|hunt| hunt.mutant.name());
         writeln!(f, "the slowest: {}", named.collect::<Vec<_>>().join(", "))?;
         write!(f, "{found} of {detected_by} found")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_known_seed_runs_first_unless_it_exceeds_the_budget() {
+        let mutant = Mutant::StaleLeaseRead;
+        let budget = mutant.detected_by().1;
+        for (known, first) in [(3, [3, 1, 2, 4]), (budget + 1, [1, 2, 3, 4])] {
+            let mut queue = SearchQueue::new(&[mutant], 1);
+            queue.try_first(&BTreeMap::from([(mutant.name().to_owned(), known)]));
+            let seeds: Vec<u64> = std::iter::from_fn(|| Some(queue.next_seed()?.seed)).collect();
+            assert_eq!(seeds[..4], first);
+            assert_eq!(seeds.len() as u64, budget);
+        }
     }
 }
