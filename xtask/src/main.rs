@@ -11,12 +11,16 @@ mod lint;
 mod package;
 mod package_tests;
 mod parallel_reads;
+mod release;
 mod suites;
 mod tasks;
+mod with_server;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
+use external::process::{Result, run_visibly, shell};
+use external::servers::default_binary;
 use tasks::{GROUPS, Task};
 
 fn main() -> ExitCode {
@@ -30,29 +34,7 @@ fn main() -> ExitCode {
         eprintln!("unknown task \"{name}\": run `cargo xtask` to list the tasks");
         return ExitCode::from(2);
     };
-    let outcome = match name {
-        "package" => build_packages(task, &args[1..]),
-        "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
-        "consumers" => run_consumers(task, &args[1..]).map_err(|error| error.to_string()),
-        "parallel-reads" => run_recipes(task).map_err(|error| error.to_string()),
-        "bench" => run_benchmarks(task, &args[1..]).map_err(|error| error.to_string()),
-        "lint-packages" => lint::packages(&workspace_root()).map_err(|error| error.to_string()),
-        "test-packages" => build_default(task)
-            .and_then(|()| package_tests::test_sources(&workspace_root()))
-            .map_err(|error| error.to_string()),
-        "check-packages" => {
-            package_tests::check_installed(&workspace_root(), &args[1..], || build_default(task))
-                .map_err(|error| error.to_string())
-        }
-        "hot-functions" => hot_functions::write(&workspace_root(), &args[1..]),
-        "suites" => {
-            suites::run(&args[1..], || Ok(run(task, &[])?)).map_err(|error| error.to_string())
-        }
-        "lint-scripts" => run(task, &[])
-            .and_then(|()| lint::scripts(&workspace_root()).map_err(|error| error.to_string())),
-        _ => run(task, &args[1..]),
-    };
-    match outcome {
+    match dispatch(task, &args[1..]) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             eprintln!("task {name} failed: {message}");
@@ -77,71 +59,59 @@ fn workspace_root() -> PathBuf {
     Path::new(&own).parent().expect("xtask is inside the workspace").to_owned()
 }
 
-/// Builds the binary with the task's commands, unless `MERIDIAN` names one.
-fn build_default(task: &Task) -> external::process::Result<()> {
-    if std::env::var_os("MERIDIAN").is_none() {
-        run(task, &[])?;
+/// Runs a task. One that is written in Rust checks its arguments, and then runs the task's commands
+/// to prepare itself.
+fn dispatch(task: &Task, args: &[String]) -> Result<()> {
+    let (root, prepare) = (&workspace_root(), || run(task, &[]));
+    match task.name {
+        "applications" => {
+            let options = applications::Options::parse(args)?;
+            prepare().and_then(|()| applications::run(&options))
+        }
+        "bench" => {
+            let options = bench::Options::parse(args)?;
+            if options.binary.is_none() {
+                prepare()?;
+            }
+            bench::run(&options)
+        }
+        "check-packages" => package_tests::check_installed(root, args, prepare),
+        "consumers" => {
+            let options = consumers::Options::parse(args)?;
+            prepare().and_then(|()| consumers::run(&options))
+        }
+        "hot-functions" => Ok(hot_functions::write(root, args)?),
+        "lint-packages" => lint::packages(root),
+        "lint-scripts" => prepare().and_then(|()| lint::scripts(root)),
+        "package" => {
+            let options = package::Options::parse(root, args)?;
+            if options.needs_build {
+                prepare()?;
+            }
+            package::build(root, &options)
+        }
+        "parallel-reads" => prepare().and_then(|()| parallel_reads::run(root)),
+        "release" => release::run(root, args),
+        "suites" => suites::run(args, prepare),
+        "test-packages" => prepare().and_then(|()| package_tests::test_sources(root)),
+        "upgrade-release" => run(task, &[release::builds::previous(root)?.display().to_string()]),
+        "with-server" => prepare().and_then(|()| with_server::run(args)),
+        _ => run(task, args),
     }
-    Ok(())
 }
 
-/// Builds the binary with the task's commands, unless one was given, and packages it.
-fn build_packages(task: &Task, args: &[String]) -> Result<(), String> {
-    let options = package::Options::parse(&workspace_root(), args)?;
-    if options.needs_build {
-        run(task, &[])?;
-    }
-    package::build(&workspace_root(), &options).map_err(|error| error.to_string())
-}
-
-/// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs applications.
-fn run_applications(task: &Task, args: &[String]) -> external::process::Result<()> {
-    let options = applications::Options::parse(args)?;
-    build_default(task)?;
-    applications::run(&options)
-}
-
-/// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs consumers.
-fn run_consumers(task: &Task, args: &[String]) -> external::process::Result<()> {
-    let options = consumers::Options::parse(args)?;
-    build_default(task)?;
-    consumers::run(&options)
-}
-
-/// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs the recipes.
-fn run_recipes(task: &Task) -> external::process::Result<()> {
-    build_default(task)?;
-    parallel_reads::run(&workspace_root())
-}
-
-/// Builds the binary with the task's commands, unless one was given, and runs benchmarks.
-fn run_benchmarks(task: &Task, args: &[String]) -> external::process::Result<()> {
-    let options = bench::Options::parse(args)?;
-    if options.binary.is_none() && std::env::var_os("MERIDIAN").is_none() {
-        run(task, &[])?;
-    }
-    bench::run(&options)
-}
-
-/// Runs the task's commands in order and stops at the first failure.
-fn run(task: &Task, args: &[String]) -> Result<(), String> {
+/// Runs the task's commands in order and stops at the first failure. If `MERIDIAN` names a binary,
+/// the task builds none, and uses the harness beside it.
+fn run(task: &Task, args: &[String]) -> Result<()> {
     for (index, line) in task.commands.iter().enumerate() {
+        if line.starts_with("cargo build") && std::env::var_os("MERIDIAN").is_some() {
+            continue;
+        }
         let args = if index + 1 == task.commands.len() { args } else { &[] };
         eprintln!("+ {line} {}", args.join(" "));
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("{line} \"$@\""), "sh"]).args(args);
-        // Build scripts that watch the variables set by `cargo run` would otherwise run again.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-                shell.env_remove(&name);
-            }
-        }
-        let status = shell.current_dir(workspace_root()).status();
-        let status = status.map_err(|error| format!("cannot start sh: {error}"))?;
-        if !status.success() {
-            return Err(format!("`{line}` ended with {status}"));
-        }
+        let mut command = shell(line, &workspace_root());
+        command.args(args).env("HARNESS", default_binary().with_file_name("jepsen-style-tests"));
+        run_visibly(&mut command).map_err(|error| format!("`{line}`: {error}"))?;
     }
     Ok(())
 }
@@ -164,13 +134,13 @@ mod tests {
     #[test]
     fn only_the_last_command_receives_the_arguments_unexpanded() {
         let task = Task { name: "t", about: "", commands: &["test $# = 0", "test 'a $b' ="] };
-        assert_eq!(run(&task, &["a $b".into()]), Ok(()));
+        run(&task, &["a $b".into()]).unwrap();
         assert!(run(&task, &["other".into()]).is_err());
     }
 
     #[test]
     fn a_failed_command_fails_the_task() {
         let task = Task { name: "t", about: "", commands: &["false", "true"] };
-        assert!(run(&task, &[]).unwrap_err().contains("`false`"));
+        assert!(run(&task, &[]).unwrap_err().to_string().contains("`false`"));
     }
 }

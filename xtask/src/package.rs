@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::external::process;
+use crate::external::servers::default_binary;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const USAGE: &str =
@@ -39,7 +40,7 @@ impl Options {
     /// Parses the arguments. `root` is the workspace.
     pub(crate) fn parse(root: &Path, args: &[String]) -> Result<Options, String> {
         let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
-        let (binary, out) = (target.join("release/meridian"), target.join("package"));
+        let (binary, out) = (default_binary(), target.join("package"));
         let mut options = Options { binary, out, kinds: Vec::new(), needs_build: true };
         let mut args = args.iter();
         while let Some(flag) = args.next() {

@@ -1,4 +1,4 @@
-//! Tests the Python and npm packages: from their sources, or installed as the README describes.
+//! Tests the packages: from their sources, or installed as the README describes.
 
 #![expect(clippy::disallowed_methods, reason = "packages are installed as real files")]
 
@@ -22,6 +22,8 @@ const USAGE: &str = "usage: cargo xtask check-packages [STEP...] [--binary FILE]
 type Step = (&'static str, Option<&'static str>, fn(&Project) -> Result<()>);
 
 const STEPS: &[Step] = &[
+    ("tarball", Some("tarball"), tarball),
+    ("deb", Some("deb"), deb),
     ("python", Some("wheel"), python),
     ("npm", Some("npm"), npm),
     ("tests", Some("wheel"), installed_tests),
@@ -99,6 +101,28 @@ pub(crate) fn check_installed(
         true => Ok(fs::remove_dir_all(scratch)?),
         false => Err(format!("see the logs of {failed:?} in {}", scratch.display()).into()),
     }
+}
+
+fn tarball(project: &Project) -> Result<()> {
+    project.shell(
+        r#"mkdir usr; tar -xzf "$PACKAGES"/meridian-*.tar.gz -C usr --strip-components=1"#,
+    )?;
+    unpacked(project, "usr/share/doc/meridian/examples/meridian.service")
+}
+
+/// Only unpacks the package, because an installation would change the machine.
+fn deb(project: &Project) -> Result<()> {
+    project.shell(r#"dpkg-deb --extract "$PACKAGES"/meridian_*.deb ."#)?;
+    unpacked(project, "etc/meridian/meridian.toml lib/systemd/system/meridian.service")
+}
+
+/// Checks that `usr` has the manuals and a binary that keeps its data, and that `files` exist.
+fn unpacked(project: &Project, files: &str) -> Result<()> {
+    let manuals = "usr/share/man/man1/meridian.1.gz usr/share/doc/meridian/docs/README.md";
+    project.shell(&format!("ls {manuals} {files}"))?;
+    let sql = |text: &str| project.shell(&format!("usr/bin/meridian sql app.db -e \"{text}\""));
+    sql("CREATE TABLE notes AS SELECT current_setting('meridian_version')")?;
+    expect(&sql("TABLE notes")?, env!("CARGO_PKG_VERSION"))
 }
 
 /// Runs an example twice, to see that its store keeps the first run's note.

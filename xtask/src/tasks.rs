@@ -25,13 +25,15 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Task> {
 }
 
 const BUILD: &str = "cargo build --release --locked -p meridian";
+pub(crate) const BUILD_BOTH: &str =
+    "cargo build --release --locked -p meridian -p jepsen-style-tests";
 const INSTALL_CONSOLE_TOOLS: &str = "cd node/console && npm ci";
 const LINT_CONSOLE: &str = "cd node/console && npm run lint && npm test";
 
-/// Builds a command line that runs the harness from a release build.
+/// Returns the commands that run the harness from a release build.
 macro_rules! harness {
     ($args:literal) => {
-        concat!("cargo run --release --locked -p jepsen-style-tests -- ", $args)
+        &[BUILD_BOTH, concat!("\"$HARNESS\" ", $args)]
     };
 }
 
@@ -66,41 +68,50 @@ const CHECKS: &[Task] = &[
     task("test", "All tests", &["cargo test --workspace --locked"]),
     task("test-packages", "Tests of the Python and npm packages (needs pip and npm)", &[BUILD]),
     task("deny", "Licences and duplicate dependencies (needs cargo-deny)", &["cargo deny check bans licenses sources"]),
-    task("ci", "Everything that CI runs", &[".ci/run"]),
+    task("ci", "Everything that CI runs", &["env -u MERIDIAN .ci/run"]),
+    task("release", "Every check on one build, resuming the last run: [STEP...] [--status | --keep REASON]", &[]),
 ];
 
 #[rustfmt::skip]
 const LONG_TESTS: &[Task] = &[
-    task("sim", "Simulator seeds: --seed FIRST --seeds COUNT", &[harness!("sim")]),
-    task("sim-ingestion", "50 seeds of ingestion and span removal", &[harness!("sim --ingestion --seeds 50")]),
-    task("sim-recovery", "50 seeds of recovery from a lost majority", &[harness!("sim --recovery --seeds 50")]),
-    task("sim-backup", "50 seeds of backups, restores and database copies", &[harness!("sim --backup --seeds 50")]),
-    task("sim-replication", "50 seeds of a replication slot's stream", &[harness!("sim --replication --seeds 50")]),
-    task("sim-regions", "50 seeds of a database that survives a region", &[harness!("sim --regions --seeds 50")]),
+    task("sim", "Simulator seeds: --seed FIRST --seeds COUNT", harness!("sim")),
+    task("sim-ingestion", "50 seeds of ingestion and span removal", harness!("sim --ingestion --seeds 50")),
+    task("sim-recovery", "50 seeds of recovery from a lost majority", harness!("sim --recovery --seeds 50")),
+    task("sim-backup", "50 seeds of backups, restores and database copies", harness!("sim --backup --seeds 50")),
+    task("sim-replication", "50 seeds of a replication slot's stream", harness!("sim --replication --seeds 50")),
+    task("sim-regions", "50 seeds of a database that survives a region", harness!("sim --regions --seeds 50")),
     task("backup-s3", "Back up a bank to a local S3 server, kill a node and restore (needs rclone)", &[
         "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
     ]),
     task("postgres-exporter", "Scrape a node (needs prometheus-postgres-exporter and curl)", &[
         "cargo test --locked -p meridian --test processes postgres_exporter -- --ignored",
     ]),
-    task("sim-bulk-load", "50 seeds of loads and index builds", &[harness!("sim --bulk-load --seeds 50")]),
-    task("sim-schedules", "50 seeds of schedules and row-level TTL", &[harness!("sim --schedules --seeds 50")]),
-    task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),
+    task("sim-bulk-load", "50 seeds of loads and index builds", harness!("sim --bulk-load --seeds 50")),
+    task("sim-schedules", "50 seeds of schedules and row-level TTL", harness!("sim --schedules --seeds 50")),
+    task("mutants", "Check that the simulator finds each deliberate bug", harness!("sim --known-seeds .ci/mutant-seeds.tsv --mutants")),
     task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),
-    task("compare", "Compare the results of random statements", &[BUILD, harness!("compare")]),
-    task("fuzz", "Malformed traffic and damaged stores", &[BUILD, harness!("fuzz")]),
+    task("compare", "Compare the results of random statements", harness!("compare")),
+    task("compare-postgres", "The same, with a temporary PostgreSQL 15", &[
+        BUILD_BOTH,
+        "cargo xtask with-server postgres \"$HARNESS\" compare --postgres URL",
+    ]),
+    task("with-server", "Run a command against a temporary server: meridian|postgres COMMAND [URL|PORT|ARGUMENT...]", &[BUILD]),
+    task("faults", "Three processes under every fault, with checked histories", harness!(
+        "run --world processes --workload list-append,bank,register,set --nemesis all --time 120s"
+    )),
+    task("processes", "All process tests on the release build, with the slow ones and those that need tools", &[
+        "NO_PROXY=127.0.0.1 cargo test --release --locked -p meridian --test processes -- --include-ignored",
+    ]),
+    task("fuzz", "Malformed traffic and damaged stores", harness!("fuzz")),
     task("handshakes", "10,000 malformed or slow SQL handshakes", &[
         "MERIDIAN_HANDSHAKES=10000 cargo test --locked -p meridian --test processes malformed_and_slow -- --nocapture",
     ]),
     task("terminal", "The interactive shell and the demo (needs tmux and less)", &[
         "cargo test --locked -p meridian --test processes terminal:: -- --ignored",
     ]),
-    task("shapes", "Very deep, wide and long statements", &[BUILD, harness!("shapes")]),
-    task("crash", "Kill a node and verify acknowledged writes", &[BUILD, harness!("crash")]),
-    task("migrations", "Random migration histories, compared with PostgreSQL", &[
-        "cargo build --release --locked -p meridian -p jepsen-style-tests",
-        "cli/clients/migrations.sh",
-    ]),
+    task("shapes", "Very deep, wide and long statements", harness!("shapes")),
+    task("crash", "Kill a node and verify acknowledged writes", harness!("crash")),
+    task("migrations", "Random migration histories, compared with PostgreSQL", &[BUILD_BOTH, "cli/clients/migrations.sh"]),
     task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
     task("consumers", "Consumers of logical replication (needs Java 17 and pgbench): [NAME...] [--seconds N] [--scale F]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
@@ -118,6 +129,7 @@ const LONG_TESTS: &[Task] = &[
     task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
     task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),
     task("upgrade", "Rolling upgrade, rollback and finalization under load", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
+    task("upgrade-release", "The same, from the previous release's binary", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
     task("online-schema", "Schema changes under load", &[BUILD, "jepsen-style-tests/online_schema.sh"]),
     task("full-disk", "A full disk (needs root)", &[BUILD, "jepsen-style-tests/full_disk.sh"]),
     task("stalled-disk", "A stalled disk (needs root)", &[BUILD, "jepsen-style-tests/stalled_engine.sh"]),

@@ -137,6 +137,29 @@ pub(crate) fn run(command: &mut Command, log: &Path) -> Result<String> {
     Ok(output)
 }
 
+/// Runs a program, which must succeed, with this program's output and without a deadline.
+pub(crate) fn run_visibly(command: &mut Command) -> Result<()> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    match command.status().map_err(|error| format!("cannot start {name}: {error}"))? {
+        status if status.success() => Ok(()),
+        status => Err(format!("{name} ended with {status}").into()),
+    }
+}
+
+/// Creates a command that runs a shell line. Further arguments are appended to it unexpanded.
+pub(crate) fn shell(line: &str, directory: &Path) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("{line} \"$@\""), "sh"]).current_dir(directory);
+    // Build scripts that watch the variables set by `cargo run` would otherwise run again.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            shell.env_remove(&name);
+        }
+    }
+    shell
+}
+
 /// Creates a directory for a program that refuses to run as root.
 pub(crate) fn create_unprivileged_dir(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)?;

@@ -265,6 +265,11 @@ pub(crate) fn postgres_bin() -> Result<PathBuf> {
     std::env::var_os("PG_BINDIR").map_or_else(conda_postgres, |bin| Ok(bin.into()))
 }
 
+/// Returns the directory of PostgreSQL 15's programs: `PG_BINDIR`, or else Debian's.
+pub(crate) fn postgres_15_bin() -> PathBuf {
+    std::env::var_os("PG_BINDIR").unwrap_or("/usr/lib/postgresql/15/bin".into()).into()
+}
+
 /// Installs PostgreSQL 18 from conda-forge, and returns the directory of its programs.
 pub(crate) fn conda_postgres() -> Result<PathBuf> {
     install::conda("postgresql", &["postgresql=18.6", "pgvector=0.8.1"])

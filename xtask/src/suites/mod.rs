@@ -17,7 +17,7 @@ use outcomes::{Comparison, REQUIRED_PERCENT};
 
 use crate::external::install;
 use crate::external::process::{Result, Service};
-use crate::external::servers::{Login, Server, random_secret};
+use crate::external::servers::{Login, Server, postgres_15_bin, random_secret};
 
 /// A variable that is set inside the network namespace.
 const ISOLATED: &str = "XTASK_SUITES_ISOLATED";
@@ -25,7 +25,7 @@ const DEADLINE: Duration = Duration::from_secs(3600);
 const PYTEST_OPTIONS: &str =
     "-p suite_pytest -q --tb=short --maxfail=0 --timeout=120 --cache-clear";
 
-/// Runs the named suites, or all. Calls `build` unless `MERIDIAN` names a binary.
+/// Runs the named suites, or all. Calls `build` once their packages are installed.
 pub(crate) fn run(names: &[String], build: impl FnOnce() -> Result<()>) -> Result<()> {
     let known: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
     if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
@@ -36,9 +36,7 @@ pub(crate) fn run(names: &[String], build: impl FnOnce() -> Result<()>) -> Resul
     let chosen: Vec<_> =
         SUITES.iter().filter(is_chosen).map(Installed::new).collect::<Result<_>>()?;
     if std::env::var_os(ISOLATED).is_none() {
-        if std::env::var_os("MERIDIAN").is_none() {
-            build()?;
-        }
+        build()?;
         return run_isolated(names);
     }
     let mut failed = Vec::new();
@@ -58,9 +56,7 @@ fn run_isolated(names: &[String]) -> Result<()> {
     }
     unshare.args(["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]);
     unshare.arg(std::env::current_exe()?).arg("suites").args(names).env(ISOLATED, "1");
-    if std::env::var_os("PG_BINDIR").is_none() {
-        unshare.env("PG_BINDIR", "/usr/lib/postgresql/15/bin");
-    }
+    unshare.env("PG_BINDIR", postgres_15_bin());
     match unshare.status().map_err(|error| format!("cannot start unshare: {error}"))? {
         status if status.success() => Ok(()),
         status => Err(format!("the isolated run ended with {status}").into()),

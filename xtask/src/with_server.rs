@@ -1,0 +1,34 @@
+//! `cargo xtask with-server`: runs a command against a temporary server.
+
+use std::process::Command;
+
+use crate::external::process::{Result, run_visibly};
+use crate::external::servers::{Login, Server, postgres_15_bin, random_secret};
+
+const USAGE: &str = "usage: cargo xtask with-server meridian|postgres COMMAND [ARGUMENT...]";
+
+/// The command finds an empty database in libpq's variables, and in arguments `URL` and `PORT`.
+pub(crate) fn run(args: &[String]) -> Result<()> {
+    let [kind, program, arguments @ ..] = args else { return Err(USAGE.into()) };
+    let directory = std::env::temp_dir().join(format!("meridian-{}", &random_secret()?[..8]));
+    let server = match kind.as_str() {
+        "meridian" => Server::meridian_single(&directory)?,
+        "postgres" => Server::postgres_of(&postgres_15_bin(), &directory, &[])?,
+        _ => return Err(USAGE.into()),
+    };
+    // Meridian's default collation, which comparisons need on both servers.
+    server.root.sql("CREATE DATABASE scratch TEMPLATE template0 LC_COLLATE 'C'")?;
+    let login = Login { database: "scratch".into(), ..server.root.clone() };
+    // Installers need the caller's variables, which the login's own command omits.
+    let mut command = Command::new(program);
+    command
+        .envs(login.command(program).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    command.args(arguments.iter().map(|argument| match argument.as_str() {
+        "URL" => login.url(),
+        "PORT" => login.port.to_string(),
+        _ => argument.clone(),
+    }));
+    run_visibly(&mut command).map_err(|error| format!("{error}; see {}", directory.display()))?;
+    drop(server);
+    Ok(std::fs::remove_dir_all(directory)?)
+}
