@@ -2,6 +2,8 @@
 
 import gc
 import re
+import subprocess
+from collections.abc import Iterator
 
 import pytest
 from suite_outcomes import record
@@ -9,6 +11,17 @@ from suite_outcomes import record
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--with-fixture", help="run only the tests that use this fixture")
+    parser.addoption("--drop-after-failure", help="a table that a failed test may leave behind")
+
+
+@pytest.fixture(autouse=True)
+def drop_after_failure(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Lets the later tests that create the same table run. The failed test still counts."""
+    failed = request.session.testsfailed
+    yield
+    table = request.config.getoption("--drop-after-failure")
+    if table and request.session.testsfailed > failed:
+        subprocess.run(["psql", "-Xqc", f"DROP TABLE IF EXISTS {table}"], check=True)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:

@@ -47,7 +47,8 @@ pub(super) const SUITES: &[Suite] = &[
         name: "asyncpg",
         source: Source::PyPi,
         setup: &[],
-        arguments: "-m pytest tests --import-mode=append",
+        // A test that fails inside a transaction block has its DROP TABLE rolled back.
+        arguments: "-m pytest tests --import-mode=append --drop-after-failure=exmany",
         excluded: &[
             // These name other hosts or start their own servers.
             "TestConnectParams",
