@@ -1,8 +1,8 @@
-//! Restores committed backups: see `README.md` in `fixtures/backup1` and `format10`.
+//! Restores committed backups: see `README.md` in each directory of `fixtures`.
 
 use crate::backup::{backup, start};
-use crate::harness::eventually;
-use crate::released_store::{format10, unpack};
+use crate::harness::{eventually, wait_until};
+use crate::released_store::{RELEASE_0_1_0, RELEASE_0_2_0, Release, unpack};
 use crate::restores::{schedules, sql_in};
 
 const FIXTURE: &[u8] = include_bytes!("../fixtures/backup1/backup.tar.gz");
@@ -24,22 +24,38 @@ fn an_encrypted_chain_of_format_1_is_restored() {
     }
 }
 
-#[test]
-fn a_chain_of_release_8c42ae50_is_restored_to_its_end_and_to_an_earlier_time() {
+/// `paused` and `resumed` are the schedules of a restore without and with `--resume-schedules`.
+fn check_chain(release: &Release, paused: &[&str], resumed: &[&str]) {
     let directory = tempfile::tempdir().unwrap();
     let here = directory.path();
-    unpack(include_bytes!("../fixtures/format10/backup.tar.gz"), here);
+    release.unpack("backup", here);
     let node = start(here, &[]);
     backup(&node, here, &["restore", "backup"]).unwrap();
-    assert_eq!(node.sql(format10::READS), format10::BEFORE);
-    assert_eq!(node.sql(format10::WRITES) + &node.sql(format10::READS), format10::AFTER);
-    assert_eq!(schedules(&node, "defaultdb"), ["ttl root paused"]);
+    if release.cluster_version >= 3 {
+        wait_until("the settings apply", || node.sql("SHOW CLUSTER SETTING gc.age") == "7h\n");
+    }
+    assert_eq!(release.run(&node, "read"), release.output("read"));
+    assert_eq!(release.run(&node, "write") + &release.run(&node, "read"), release.output("write"));
+    assert_eq!(schedules(&node, "defaultdb"), paused);
 
-    let earlier = ["--as-of", "2025-01-13 12:00:07.558318+00", "--database", "defaultdb"];
+    let time = release.output("change");
+    let earlier = ["--as-of", time.trim_end(), "--database", "defaultdb"];
     let flags = ["restore", "backup", "--new-db-name", "earlier", "--resume-schedules"];
     backup(&node, here, &[&flags[..], &earlier].concat()).unwrap();
     let insert =
         "SELECT max(id) FROM article; INSERT INTO article DEFAULT VALUES RETURNING id, number";
     assert_eq!(sql_in(&node, "earlier", insert), "61\n62\t62\n");
-    assert_eq!(schedules(&node, "earlier"), ["ttl root active"]);
+    assert_eq!(schedules(&node, "earlier"), resumed);
+}
+
+#[test]
+fn a_chain_of_release_0_1_0_is_restored_to_its_end_and_to_an_earlier_time() {
+    check_chain(&RELEASE_0_1_0, &["ttl root paused"], &["ttl root active"]);
+}
+
+#[test]
+fn a_chain_of_release_0_2_0_is_restored_to_its_end_and_to_an_earlier_time() {
+    let paused = ["daily staff paused", "idle root paused", "ttl root paused"];
+    let resumed = ["daily staff active", "idle root paused", "ttl root active"];
+    check_chain(&RELEASE_0_2_0, &paused, &resumed);
 }

@@ -1,4 +1,4 @@
-//! Opens stores that earlier releases wrote: see `README.md` in `fixtures/format9` and `format10`.
+//! Opens stores that releases wrote: see `README.md` in each directory of `fixtures`.
 
 use std::io::Write;
 use std::net::UdpSocket;
@@ -12,14 +12,38 @@ const STORE: &[u8] = include_bytes!("../fixtures/format9/store.tar.gz");
 const QUERIES: &str = include_str!("../fixtures/format9/read.sql");
 const RESULTS: &str = include_str!("../fixtures/format9/read.out");
 
-/// What release 8c42ae50 stored, and what it answered.
-pub(crate) mod format10 {
-    pub(super) const STORE: &[u8] = include_bytes!("../fixtures/format10/store.tar.gz");
-    pub(super) const CLUSTER: &[u8] = include_bytes!("../fixtures/format10/cluster.tar.gz");
-    pub(crate) const READS: &str = include_str!("../fixtures/format10/read.sql");
-    pub(crate) const BEFORE: &str = include_str!("../fixtures/format10/read.out");
-    pub(crate) const WRITES: &str = include_str!("../fixtures/format10/write.sql");
-    pub(crate) const AFTER: &str = include_str!("../fixtures/format10/write.out");
+/// A release's archives, with SQL scripts and the release's output for them.
+pub(crate) struct Release {
+    directory: &'static str,
+    pub(crate) cluster_version: u32,
+    /// The cluster's stores record these ports.
+    rpc_ports: [u16; 3],
+}
+
+pub(crate) const RELEASE_0_1_0: Release =
+    Release { directory: "format10", cluster_version: 2, rpc_ports: [19911, 19912, 19913] };
+pub(crate) const RELEASE_0_2_0: Release =
+    Release { directory: "release-0.2.0", cluster_version: 3, rpc_ports: [19921, 19922, 19923] };
+
+impl Release {
+    fn path(&self, name: &str, extension: &str) -> String {
+        let package = env!("CARGO_MANIFEST_DIR");
+        format!("{package}/tests/fixtures/{}/{name}.{extension}", self.directory)
+    }
+
+    pub(crate) fn unpack(&self, archive: &str, directory: &Path) {
+        unpack(&std::fs::read(self.path(archive, "tar.gz")).unwrap(), directory);
+    }
+
+    /// Runs a script and returns its output.
+    pub(crate) fn run(&self, node: &Node, script: &str) -> String {
+        node.sql(&format!("\\i '{}'", self.path(script, "sql")))
+    }
+
+    /// The release's output of a script. That of `write` ends with a second run of `read`.
+    pub(crate) fn output(&self, script: &str) -> String {
+        std::fs::read_to_string(self.path(script, "out")).unwrap()
+    }
 }
 
 pub(crate) fn unpack(archive: &[u8], directory: &Path) {
@@ -66,9 +90,12 @@ fn a_store_of_format_9_opens_in_place_at_the_base_version() {
     assert_eq!(node.sql(writes), "t\tglad\n202\t3\nkept\nnew\n");
 }
 
-/// Checks the data, the settings and the schedules of a cluster of format 10.
-fn assert_whole(node: &Node) {
-    assert_eq!(node.sql(format10::READS), format10::BEFORE);
+/// Checks the data, the replication slots, the settings and the schedules.
+fn assert_whole(release: &Release, node: &Node) {
+    assert_eq!(release.run(node, "read"), release.output("read"));
+    if release.cluster_version >= 3 {
+        assert_eq!(release.run(node, "slots"), release.output("slots"));
+    }
     assert_eq!(node.sql("SHOW work_mem; SHOW CLUSTER SETTING gc.age"), "9MB\n7h\n");
     let expected = ["daily staff active", "idle root paused", "ttl root active"];
     assert_eq!(schedules(node, "defaultdb"), expected);
@@ -85,35 +112,62 @@ fn expect(command: &str, rpc: &str, expected: &str) {
     });
 }
 
-#[test]
-fn a_store_of_format_10_is_whole_before_and_after_finalization() {
+fn finalize(release: &Release, rpc: &str) {
+    expect("upgrade-status", rpc, &format!("cluster version: {}", release.cluster_version));
+    expect("finalize-upgrade", rpc, "is active");
+}
+
+fn check_store(release: &Release) {
     let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
-    unpack(format10::STORE, &directory.path().join("alone"));
+    release.unpack("store", &directory.path().join("alone"));
     let node = Node::start_alone(directory.path(), &addresses);
-    assert_whole(&node);
-    expect("upgrade-status", &addresses[1], "cluster version: 2");
-    expect("finalize-upgrade", &addresses[1], "is active");
+    assert_whole(release, &node);
+    finalize(release, &addresses[1]);
     assert_eq!(node.terminate(), Some(0));
 
     let node = Node::start_alone(directory.path(), &addresses);
-    assert_whole(&node);
-    assert_eq!(node.sql(format10::WRITES) + &node.sql(format10::READS), format10::AFTER);
+    assert_whole(release, &node);
+    assert_eq!(release.run(&node, "write") + &release.run(&node, "read"), release.output("write"));
+}
+
+fn check_cluster(release: &Release) {
+    let rpc = release.rpc_ports.map(|port| format!("127.0.0.1:{port}"));
+    // The socket makes concurrent test runs take turns.
+    let _turn = eventually("the addresses are free", || UdpSocket::bind(&rpc[0]).ok());
+    let (directory, sql) = (tempfile::tempdir().unwrap(), free::<3>());
+    release.unpack("cluster", directory.path());
+    let has_regions = release.cluster_version >= 3;
+    let nodes = [0, 1, 2].map(|index| {
+        let store = directory.path().join(format!("n{}", index + 1));
+        let locality = format!("--locality=region=eu,zone=z{}", index + 1);
+        let flag = has_regions.then_some(locality.as_str());
+        Node::start_or_join(&store, &sql[index], &rpc[index], Some(&rpc.join(",")), flag.as_slice())
+    });
+    assert_whole(release, &nodes[0]);
+    let written = release.run(&nodes[1], "write");
+    finalize(release, &rpc[0]);
+    assert_eq!(written + &release.run(&nodes[2], "read"), release.output("write"));
+    if has_regions {
+        assert_eq!(release.run(&nodes[2], "regions"), release.output("regions"));
+    }
 }
 
 #[test]
-fn a_cluster_of_format_10_is_whole_before_and_after_finalization() {
-    // The stores record these addresses. The socket makes concurrent test runs take turns.
-    let rpc = [1, 2, 3].map(|number| format!("127.0.0.1:1991{number}"));
-    let _turn = eventually("the addresses are free", || UdpSocket::bind(&rpc[0]).ok());
-    let (directory, sql) = (tempfile::tempdir().unwrap(), free::<3>());
-    unpack(format10::CLUSTER, directory.path());
-    let nodes = [0, 1, 2].map(|index| {
-        let store = directory.path().join(format!("n{}", index + 1));
-        Node::start_or_join(&store, &sql[index], &rpc[index], Some(&rpc.join(",")), &[])
-    });
-    assert_whole(&nodes[0]);
-    let written = nodes[1].sql(format10::WRITES);
-    expect("upgrade-status", &rpc[0], "cluster version: 2");
-    expect("finalize-upgrade", &rpc[0], "is active");
-    assert_eq!(written + &nodes[2].sql(format10::READS), format10::AFTER);
+fn a_store_of_release_0_1_0_is_whole_before_and_after_finalization() {
+    check_store(&RELEASE_0_1_0);
+}
+
+#[test]
+fn a_cluster_of_release_0_1_0_is_whole_before_and_after_finalization() {
+    check_cluster(&RELEASE_0_1_0);
+}
+
+#[test]
+fn a_store_of_release_0_2_0_is_whole_before_and_after_finalization() {
+    check_store(&RELEASE_0_2_0);
+}
+
+#[test]
+fn a_cluster_of_release_0_2_0_is_whole_before_and_after_finalization() {
+    check_cluster(&RELEASE_0_2_0);
 }
