@@ -13,6 +13,7 @@ use super::complete::SqlCompleter;
 use super::highlight::SqlHighlighter;
 use super::history::FilteredHistory;
 use super::source::{Item, Source};
+use super::type_ahead::TypeAhead;
 use super::{Outcome, Shell, run_source, split};
 
 const MENU: &str = "completion";
@@ -104,14 +105,15 @@ fn editor() -> Reedline {
     keys.add_binding(KeyModifiers::NONE, KeyCode::Tab, complete);
     keys.add_binding(KeyModifiers::SHIFT, KeyCode::BackTab, ReedlineEvent::MenuPrevious);
     let menu = ColumnarMenu::default().with_name(MENU).with_marker("?> ").with_word_chars("_\"/.");
+    let type_ahead = TypeAhead::default();
     let editor = Reedline::create()
-        .with_validator(Box::new(WholeStatement))
+        .with_validator(Box::new(WholeStatement(type_ahead.clone())))
         .with_highlighter(Box::new(SqlHighlighter))
         .with_menu(ReedlineMenu::EngineCompleter(Box::new(menu)))
         .with_quick_completions(true)
         .with_partial_completions(true)
         .use_bracketed_paste(true)
-        .with_edit_mode(Box::new(Emacs::new(keys)));
+        .with_edit_mode(Box::new(type_ahead.watch(Emacs::new(keys))));
     match std::env::home_dir()
         .and_then(|home| FilteredHistory::open(home.join(".meridian_history")))
     {
@@ -121,11 +123,14 @@ fn editor() -> Reedline {
 }
 
 /// Makes Enter submit the input only after a complete statement or meta-command.
-struct WholeStatement;
+struct WholeStatement(TypeAhead);
 
 impl Validator for WholeStatement {
     fn validate(&self, text: &str) -> ValidationResult {
-        if is_complete(text) { ValidationResult::Complete } else { ValidationResult::Incomplete }
+        match self.0.take_line_end() && is_complete(text) {
+            true => ValidationResult::Complete,
+            false => ValidationResult::Incomplete,
+        }
     }
 }
 

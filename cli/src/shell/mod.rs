@@ -25,6 +25,7 @@ mod reconnect;
 mod source;
 pub(crate) mod split;
 mod statement;
+mod type_ahead;
 mod typed_data;
 mod variables;
 

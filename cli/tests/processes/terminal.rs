@@ -132,6 +132,27 @@ fn the_shell_completes_copies_pages_cancels_and_reconnects() {
 
 #[test]
 #[ignore = "needs tmux"]
+fn the_shell_keeps_what_is_typed_while_a_statement_runs() {
+    let directory = tempfile::tempdir().unwrap();
+    let shell = Terminal::open(directory.path(), &["sql", "store"]);
+    shell.enter("create table t (n int);", "CREATE TABLE");
+    let type_ahead = |lines: &str| {
+        shell.enter("select pg_sleep(3);", "Ctrl-C cancels");
+        shell.keys(lines);
+    };
+    type_ahead(
+        "insert into t values (1);\rinsert into t\rvalues (2);\rselect 100 + sum(n) from t;\r",
+    );
+    shell.shows(" 103");
+    type_ahead("insert into t values (4);\rselect 100 + ");
+    shell.shows("-> select 100 +");
+    shell.keys("sum(n) from t;\r");
+    shell.shows(" 107");
+    shell.quit();
+}
+
+#[test]
+#[ignore = "needs tmux"]
 fn the_demo_follows_its_guide() {
     let (directory, [sql, http]) = (tempfile::tempdir().unwrap(), free());
     let shell = Terminal::open(
