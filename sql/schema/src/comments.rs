@@ -8,10 +8,8 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 
-use crate::{MAX_TABLES, codec, keys};
+use crate::{ALL_ROWS, codec, keys};
 
-/// Maximum number of comments per scan.
-const MAX_COMMENTS: usize = 10 * MAX_TABLES;
 /// The catalog of relations.
 pub const PG_CLASS: u32 = 1_259;
 /// The catalog of constraints.
@@ -74,7 +72,7 @@ pub async fn remove_existing(txn: &mut Txn, database: DatabaseId, place: Place) 
 #[txn::boxed]
 pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let (start, end) = keys::comments_on(database, oid);
-    for row in txn.scan(start, end, MAX_COMMENTS).await.or_sql()? {
+    for row in txn.scan(start, end, ALL_ROWS).await.or_sql()? {
         if keys::commented_in(&row.key) != Some((oid, LARGE_OBJECT_COMMENT)) {
             txn.delete(row.key).or_sql()?;
         }
@@ -105,7 +103,7 @@ pub(crate) async fn read_all(
 ) -> SqlResult<BTreeMap<Place, Comment>> {
     let mut rows = Vec::new();
     for span in [SHARED, database].map(keys::comments) {
-        rows.extend(txn.peek_span(span, MAX_COMMENTS).await.or_sql()?.to_vec());
+        rows.extend(txn.peek_span(span, ALL_ROWS).await.or_sql()?.to_vec());
     }
     let comments = rows.iter().filter_map(|row| {
         let place = keys::commented_in(&row.key)?;

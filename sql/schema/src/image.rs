@@ -25,7 +25,7 @@ use crate::keys::{self, PER_DATABASE, RestoredAs};
 use crate::schedules::Schedule;
 use crate::sequence;
 use crate::store::{DROPPED, names_of};
-use crate::{MAX_TABLES, codec, databases, links, salvage, statistics};
+use crate::{ALL_ROWS, codec, databases, links, salvage, statistics};
 
 /// Exceeds the number of values that one write of a sequence's state reserves without CACHE.
 const LARGEST_RESERVATION: u64 = 4_096;
@@ -300,7 +300,7 @@ impl Contents {
     pub async fn read(txn: &mut Txn, database: DatabaseId) -> SqlResult<Contents> {
         let mut image = Image::default();
         for (start, end) in [keys::descriptors(database), keys::schemas(database)] {
-            let rows = txn.scan(start, end, 2 * MAX_TABLES).await.or_sql()?;
+            let rows = txn.scan(start, end, ALL_ROWS).await.or_sql()?;
             image.0.extend(rows.into_iter().map(|row| (row.key, row.value)));
         }
         image.contents(database)

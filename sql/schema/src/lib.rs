@@ -103,6 +103,11 @@ pub use codec::{decode_table, is_readable};
 /// ten thousand tables with a sequence or two each.
 const MAX_TABLES: usize = 50_000;
 
+/// The limit of a catalog read whose caller needs every row. Nothing stops a database from growing
+/// past [`MAX_TABLES`], and the statements that shrink it again, such as DROP SCHEMA, must then
+/// neither fail nor overlook an object.
+const ALL_ROWS: usize = u32::MAX as usize;
+
 /// Cleans up after interrupted schema changes and dead sessions.
 pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
@@ -114,4 +119,26 @@ pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
             let _ = temporary::sweep(leases).await;
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use sql_catalog::descriptor::{DatabaseId, Object, ObjectKind, TableId};
+    use txn::db::{Config, Db, TxnOptions};
+    use txn_testing::LocalCluster;
+
+    use super::{MAX_TABLES, codec, keys, store};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_schema_lists_a_table_behind_the_names_of_many_indexes() {
+        let cluster = LocalCluster::new();
+        let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
+        let (mut txn, table) = (db.begin(TxnOptions::default()), TableId(20_000));
+        let indexes = (1..=MAX_TABLES as u32).map(|n| (format!("i{n}"), ObjectKind::Index, n));
+        for (name, kind, offset) in indexes.chain([("t".to_owned(), ObjectKind::Table, 0)]) {
+            let object = codec::encode_object(Object { kind, oid: table.0 + offset, table });
+            txn.put(keys::name(DatabaseId::FIRST, "s", &name), object).unwrap();
+        }
+        assert_eq!(store::relations(&mut txn, DatabaseId::FIRST, "s").await.unwrap(), [table]);
+    }
 }

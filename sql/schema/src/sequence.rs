@@ -21,7 +21,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
 use txn::version::Gate;
 
-use crate::{MAX_TABLES, codec, keys};
+use crate::{ALL_ROWS, codec, keys};
 
 /// Where a sequence's state is stored.
 #[derive(Clone, Copy)]
@@ -129,7 +129,7 @@ pub async fn read_all(
     mut places: Vec<Place>,
 ) -> SqlResult<Vec<(TableId, SequenceState)>> {
     let ((start, end), mut states) = (keys::states(database), Vec::new());
-    for row in txn.scan(start, end, MAX_TABLES).await.or_sql()? {
+    for row in txn.scan(start, end, ALL_ROWS).await.or_sql()? {
         let state = codec::decode_state(&row.value)?;
         states.extend(keys::table_of(&row.key).map(|id| (id, state)));
     }

@@ -57,7 +57,7 @@ use crate::level::{Level, is_object, reads_alike};
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
-use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
+use crate::{ALL_ROWS, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
 use dependents::Searches;
 pub use dependents::copies_in;
@@ -959,7 +959,7 @@ pub async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResu
 #[txn::boxed]
 pub async fn descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
     let (start, end) = keys::descriptors(database);
-    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    let rows = txn.scan(start, end, ALL_ROWS).await.or_sql()?;
     rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()
 }
 
@@ -970,7 +970,7 @@ pub(crate) async fn relations(
     schema: &str,
 ) -> SqlResult<Vec<TableId>> {
     let (start, end) = keys::names_in(database, schema);
-    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    let rows = txn.scan(start, end, ALL_ROWS).await.or_sql()?;
     let mut found = Vec::new();
     for row in rows {
         let object = codec::decode_object(&row.value)?;

@@ -84,7 +84,7 @@ pub async fn get(txn: &mut Txn, database: u32, name: &str) -> SqlResult<Option<S
 #[txn::boxed]
 pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Schedule>> {
     let (start, end) = keys::schedules();
-    let rows = txn.scan(start, end, 2 * crate::MAX_TABLES).await.or_sql()?;
+    let rows = txn.scan(start, end, crate::ALL_ROWS).await.or_sql()?;
     rows.iter().map(|row| codec::decode(&row.value)).collect()
 }
 

@@ -13,7 +13,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, Txn};
 
 use super::TxnCatalog;
-use crate::{MAX_TABLES, codec, comments, databases, keys};
+use crate::{ALL_ROWS, MAX_TABLES, codec, comments, databases, keys};
 
 impl TxnCatalog {
     /// Browses as much as a statement may ask for.
@@ -36,7 +36,7 @@ impl TxnCatalog {
         }
         // Every browse starts here.
         self.refresh_objects(txn).await?;
-        let rows = txn.peek_span(keys::schemas(self.database), MAX_TABLES).await.or_sql()?;
+        let rows = txn.peek_span(keys::schemas(self.database), ALL_ROWS).await.or_sql()?;
         let schemas = rows.iter().filter_map(|(key, value)| {
             let name = keys::schema_in(key)?;
             Some(codec::decode_object(value).map(|object| (name, object.oid)))

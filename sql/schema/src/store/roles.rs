@@ -31,7 +31,7 @@ use super::role_scope::{self, Scope};
 use super::{SchemaLocks, TxnCatalog, Used, concurrent_change, descriptors_of};
 use crate::level::Level;
 use crate::schema_lock::{self, SchemaLockGuard};
-use crate::{MAX_TABLES, codec, databases, keys};
+use crate::{ALL_ROWS, codec, databases, keys};
 
 /// Maximum number of roles. Every session subject to privilege checks loads them all.
 pub const MAX_ROLES: usize = 10_000;
@@ -327,6 +327,6 @@ fn successor(base: Option<&Descriptor>, roles: Roles) -> Descriptor {
 }
 
 async fn peek_descriptors_of(txn: &mut Txn, database: DatabaseId) -> SqlResult<Vec<Descriptor>> {
-    let rows = txn.peek_span(keys::descriptors(database), MAX_TABLES).await.or_sql()?;
+    let rows = txn.peek_span(keys::descriptors(database), ALL_ROWS).await.or_sql()?;
     rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
 }
