@@ -85,7 +85,12 @@ fn rule(line: usize, mut fields: impl Iterator<Item = Field>) -> Result<Rule, St
         "host" => None,
         "hostssl" => Some(true),
         "hostnossl" => Some(false),
-        "local" => return Err("there are no Unix-domain sockets: remove the \"local\" rule".into()),
+        "local" => {
+            return Err(
+                "Unix-domain sockets follow the rules for 127.0.0.1: remove the \"local\" rule"
+                    .into(),
+            );
+        }
         other => return Err(format!("expected host, hostssl or hostnossl, found \"{other}\"")),
     };
     let databases = names(fields.next(), "database")?;

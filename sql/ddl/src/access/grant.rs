@@ -470,7 +470,7 @@ async fn granted_relation(
         return Err(undefined(name));
     };
     if table.id.0 < FIRST_USER_OID || system::is_virtual_schema(&table.schema) {
-        return Err(SqlError::unsupported("privileges on system tables"));
+        return Err(SqlError::unsupported("changing privileges on system tables"));
     }
     if is_sequence && table.sequence().is_none() {
         return Err(wrong_type(format!("\"{}\" is not a sequence", table.name)));

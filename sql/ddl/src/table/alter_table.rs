@@ -65,6 +65,10 @@ impl Run for AlterTable {
                 return Ok((tag, Vec::new()));
             }
             Some(_) => cx.stored_table(&self.name).await?,
+            // This reports the missing relation.
+            None if lookup::find_index(cx, &self.name).await?.is_none() => {
+                cx.stored_table(&self.name).await?
+            }
             None => match self.actions.as_slice() {
                 [AlterAction::Rename(to)] => {
                     return Ok((tag, index::rename_index(cx, &self.name, to).await?.1));
