@@ -2,8 +2,7 @@
 //!
 //! Simulates a few years of 1,000 nodes and 100,000 ranges (`kv_sim::placement::phases`). Run
 //! `cargo bench -p kv --bench placement`, optionally with `-- NODES RANGES` and words that select
-//! phases. Prints the bytes moved, the unavoidable minimum and the time per planning round. The
-//! figures are in `docs/reference/performance.md`.
+//! phases. Prints the bytes moved, the unavoidable minimum and the time per planning round.
 
 #![allow(clippy::print_stdout, reason = "a benchmark says what it has found")]
 #![expect(clippy::disallowed_methods, reason = "it measures time")]

@@ -41,7 +41,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("style", "rustfmt, shellcheck, lint-scripts, lint-packages and lint-console", &[
         "cargo fmt --all --check",
-        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/clients/migrations.sh",
+        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/clients/migrations.sh cli/tests/fixtures/write.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         "cargo xtask lint-packages",
