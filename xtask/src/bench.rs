@@ -2,23 +2,32 @@
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark uses real files and time")]
 
+mod faults;
+mod measurements;
 mod replication;
-mod wire;
-
+mod report;
+mod scaling;
 mod start;
+mod wire;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+pub(crate) use measurements::Measurements;
+pub(crate) use start::PGLITE;
+
 use crate::external::process::Result;
-use crate::external::servers::{Server, default_binary};
+use crate::external::servers::{Server, default_binary, isolated, postgres_bin};
 
-const USAGE: &str = "usage: cargo xtask bench [CASE...] [--binary FILE] [--peer FILE] \
-    [--client FILE] [--nodes 1|3] [--tls] [--isolation LEVEL] [--split RANGES] [--seconds N] \
-    [--scale FACTOR]";
+const USAGE: &str = "usage: cargo xtask bench [CASE[:CLIENTS,...]...] [--binary FILE] \
+    [--peer FILE] [--client FILE] [--nodes 1|3] [--tls] [--isolation LEVEL] [--split RANGES] \
+    [--seconds N] [--scale FACTOR] [--rate RATES] [--trial]";
 
+/// The smallest scale that `meridian workload` accepts.
+const MIN_SCALE: f64 = 0.01;
 /// The rate of a vector search counts only with this recall.
 const MIN_RECALL: f64 = 0.9;
 
@@ -53,16 +62,21 @@ const CASES: &[Case] = &[
     ("search", "search", 1.0, &[1], ""),
     ("vector", "vector", 1.0, &[1], ""),
     ("bulk", "bulk", 1.0, &[1], ""),
+    ("bulk-indexed", "bulk", 1.0, &[1], "--queries=copy-among,create-index,update-indexed,delete-indexed"),
     ("catalog", "catalog", 1.0, &[1], ""),
 ];
 
 /// A case that starts its own servers.
-type Procedure = (&'static str, fn(&Options, &Path) -> Result<()>);
+type Procedure = (&'static str, fn(&Options, &Path) -> Result<Measurements>);
 
 const PROCEDURES: &[Procedure] = &[
     ("start", start::compare),
-    ("split-tpcb", split_tpcb),
-    ("divided-jobs", divided_jobs),
+    ("split-tpcb", scaling::split_tpcb),
+    ("capacity", scaling::capacity),
+    ("divided-jobs", scaling::divided_jobs),
+    ("counts", scaling::counts),
+    ("failover", faults::failover),
+    ("regions", faults::regions),
     ("replication-lag", replication::lag),
     ("replication-writers", replication::writers),
     ("replication-idle", replication::idle),
@@ -76,12 +90,15 @@ const GROUP: &str = "replication";
 
 /// The command line.
 pub(crate) struct Options {
-    cases: Vec<&'static Case>,
+    /// Each case with its numbers of clients.
+    cases: Vec<(&'static Case, Vec<u32>)>,
     procedures: Vec<&'static Procedure>,
     /// The target, unless it is the default binary.
     pub(crate) binary: Option<PathBuf>,
     /// Another Meridian binary, in place of PostgreSQL.
     peer: Option<PathBuf>,
+    /// The directory of PostgreSQL's programs, unless it is the default.
+    pub(crate) postgres: Option<PathBuf>,
     /// The binary that runs `meridian workload`, unless it is the target.
     client: Option<PathBuf>,
     is_cluster: bool,
@@ -90,6 +107,10 @@ pub(crate) struct Options {
     split: u32,
     seconds: u32,
     scale: f64,
+    /// The statements a second on each node, for the workloads of the case `capacity`.
+    rate: String,
+    /// The run only checks that the cases work, so it need not sustain any rate.
+    is_trial: bool,
 }
 
 impl Options {
@@ -99,6 +120,7 @@ impl Options {
             procedures: Vec::new(),
             binary: None,
             peer: None,
+            postgres: None,
             client: None,
             is_cluster: false,
             has_tls: false,
@@ -106,6 +128,8 @@ impl Options {
             split: 1,
             seconds: 10,
             scale: 1.0,
+            rate: scaling::RATES.into(),
+            is_trial: false,
         };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
@@ -124,9 +148,11 @@ impl Options {
                 "--split" => options.split = value()?.parse()?,
                 "--seconds" => options.seconds = value()?.parse()?,
                 "--scale" => options.scale = value()?.parse()?,
+                "--rate" => options.rate = value()?.clone(),
+                "--trial" => options.is_trial = true,
                 name => {
                     let before = options.cases.len() + options.procedures.len();
-                    options.cases.extend(CASES.iter().find(|case| case.0 == name));
+                    options.cases.extend(find_case(name)?);
                     let is_named =
                         |own: &str| own == name || name == GROUP && own.starts_with(GROUP);
                     options.procedures.extend(PROCEDURES.iter().filter(|case| is_named(case.0)));
@@ -142,10 +168,31 @@ impl Options {
             return Err("--tls needs --nodes 3".into());
         }
         if options.cases.is_empty() && options.procedures.is_empty() {
-            options.cases = CASES.iter().collect();
+            options.cases = CASES.iter().map(|case| (case, case.3.to_vec())).collect();
             options.procedures = PROCEDURES.iter().collect();
         }
+        if options.is_trial {
+            (options.seconds, options.scale) = (1, MIN_SCALE);
+        }
         Ok(options)
+    }
+
+    fn target(&self) -> PathBuf {
+        self.binary.clone().unwrap_or_else(default_binary)
+    }
+
+    fn postgres(&self) -> Result<PathBuf> {
+        self.postgres.clone().map_or_else(postgres_bin, Ok)
+    }
+
+    /// Returns the command that runs the harness, which lies beside the target.
+    fn harness(&self) -> Command {
+        isolated(self.target().with_file_name("jepsen-style-tests"))
+    }
+
+    /// Applies `--scale` to a case's own scale.
+    fn scaled(&self, scale: f64) -> f64 {
+        (scale * self.scale).max(MIN_SCALE)
     }
 
     fn start(&self, binary: &Path, directory: &Path, has_tls: bool) -> Result<Server> {
@@ -156,14 +203,14 @@ impl Options {
     }
 
     fn start_target(&self, directory: &Path) -> Result<Server> {
-        self.start(&self.binary.clone().unwrap_or_else(default_binary), directory, self.has_tls)
+        self.start(&self.target(), directory, self.has_tls)
     }
 
     /// Starts the peer. Only PostgreSQL takes the settings.
     fn start_peer(&self, directory: &Path, settings: &[&str]) -> Result<Server> {
         match &self.peer {
             Some(peer) => self.start(peer, directory, false),
-            None => Server::postgres_with(directory, settings),
+            None => Server::postgres_of(&self.postgres()?, directory, settings),
         }
     }
 
@@ -174,56 +221,87 @@ impl Options {
     }
 }
 
-/// Runs the cases. Consecutive cases with the same data share their servers.
-pub(crate) fn run(options: &Options) -> Result<()> {
-    let directory = std::env::temp_dir().join(format!("meridian-bench-{}", std::process::id()));
-    let mut failed = 0;
-    for (index, cases) in options.cases.chunk_by(|a, b| (a.1, a.2) == (b.1, b.2)).enumerate() {
-        if let Err(error) = run_group(options, cases, &directory.join(index.to_string())) {
-            failed += 1;
-            println!("FAILED: {error}");
-        }
-    }
-    fs::create_dir_all(&directory)?;
-    for (index, (name, compare)) in options.procedures.iter().enumerate() {
-        if let Err(error) = compare(options, &directory.join(format!("{name}-{index}"))) {
-            failed += 1;
-            println!("FAILED: {error}");
-        }
-    }
-    match failed {
-        0 => Ok(fs::remove_dir_all(directory)?),
-        _ => Err(format!("the servers' logs are in {}", directory.display()).into()),
-    }
+/// Looks up `NAME` or `NAME:CLIENTS,...`.
+fn find_case(word: &str) -> Result<Option<(&'static Case, Vec<u32>)>> {
+    let (name, list) = word.split_once(':').map_or((word, None), |(name, list)| (name, Some(list)));
+    let Some(case) = CASES.iter().find(|case| case.0 == name) else { return Ok(None) };
+    let clients = list.map_or(Ok(case.3.to_vec()), |it| it.split(',').map(str::parse).collect());
+    Ok(Some((case, clients.map_err(|_| format!("{word}: expected numbers of clients"))?)))
 }
 
-fn run_group(options: &Options, cases: &[&Case], directory: &Path) -> Result<()> {
-    let target = options.start_target(&directory.join("target"))?;
-    let peer = options.start_peer(&directory.join("peer"), &[])?;
-    for (label, server) in [("target", &target), ("peer", &peer)] {
-        println!("{label}: {}", server.root.sql("SELECT version()")?);
+/// Runs the cases and prints their reports.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    measure(options).map(drop)
+}
+
+/// As [`run`], and returns the measurements under the names of their cases. Consecutive cases with
+/// the same data share their servers. Of a repeated case, the last run counts.
+pub(crate) fn measure(options: &Options) -> Result<Measurements> {
+    // A later call must not delete the logs of a failed one.
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let (process, call) = (std::process::id(), CALLS.fetch_add(1, Ordering::Relaxed));
+    let directory = std::env::temp_dir().join(format!("meridian-bench-{process}-{call}"));
+    fs::create_dir_all(&directory)?;
+    let (mut all, mut failures) = (Measurements::default(), String::new());
+    let mut record = |outcome: Result<()>| {
+        if let Err(error) = outcome {
+            println!("FAILED: {error}");
+            failures += &format!("{error}\n");
+        }
+    };
+    let groups = options.cases.chunk_by(|(a, _), (b, _)| (a.1, a.2) == (b.1, b.2));
+    for (index, cases) in groups.enumerate() {
+        record(run_group(options, cases, &directory.join(index.to_string()), &mut all));
     }
-    let (name, scale) = (cases[0].1, (cases[0].2 * options.scale).max(0.01));
-    let workload = |action: &str, peer: &Server, flags: &[String]| -> Result<String> {
+    for (index, (name, compare)) in options.procedures.iter().enumerate() {
+        let outcome = compare(options, &directory.join(format!("{name}-{index}")));
+        record(outcome.map(|measured| all.nest(name, measured)));
+    }
+    if !failures.is_empty() {
+        return Err(format!("{failures}the servers' logs are in {}", directory.display()).into());
+    }
+    fs::remove_dir_all(directory)?;
+    Ok(all)
+}
+
+/// Runs cases on the same servers, and adds their measurements as `CASE:CLIENTS`.
+fn run_group(
+    options: &Options,
+    cases: &[(&Case, Vec<u32>)],
+    directory: &Path,
+    results: &mut Measurements,
+) -> Result<()> {
+    let has_peer = |flags: &str| !flags.contains("--beside");
+    let target = options.start_target(&directory.join("target"))?;
+    println!("target: {}", target.root.sql("SELECT version()")?);
+    let needs_peer = cases.iter().any(|(case, _)| has_peer(case.4));
+    let peer = needs_peer.then(|| options.start_peer(&directory.join("peer"), &[])).transpose()?;
+    if let Some(peer) = &peer {
+        println!("peer: {}", peer.root.sql("SELECT version()")?);
+    }
+    let &(_, name, scale, ..) = cases[0].0;
+    let scale = options.scaled(scale);
+    let workload = |action: &str, peer: Option<&Server>, flags: &[String]| -> Result<String> {
         let mut command = options.client_of(&target);
-        command.args(["workload", action, name]).args(flags).stderr(Stdio::inherit());
+        command.args(["workload", action, name]).args(flags);
         for (server, first, other) in
-            [(&target, "--url", "--gateway"), (peer, "--compare", "--compare-gateway")]
+            [(Some(&target), "--url", "--gateway"), (peer, "--compare", "--compare-gateway")]
         {
-            for (index, url) in server.urls().iter().enumerate() {
+            for (index, url) in server.map(Server::urls).iter().flatten().enumerate() {
                 command.args([if index == 0 { first } else { other }, url]);
             }
         }
-        let output = command.output()?;
-        let report = String::from_utf8(output.stdout)?;
-        print!("{report}");
-        if output.status.success() { Ok(report) } else { Err(format!("{action} {name}").into()) }
+        capture(&mut command, &[0])
     };
-    workload("init", &peer, &[format!("--scale={scale}"), format!("--split={}", options.split)])?;
-    for (case, _, _, clients, flags) in cases {
-        let peer = if flags.contains("--beside") { &target } else { &peer };
+    workload(
+        "init",
+        peer.as_ref(),
+        &[format!("--scale={scale}"), format!("--split={}", options.split)],
+    )?;
+    for ((case, .., flags), clients) in cases {
+        let peer = peer.as_ref().filter(|_| has_peer(flags)).unwrap_or(&target);
         let flags = flags.replace("DIRECTORY", &directory.to_string_lossy());
-        for clients in *clients {
+        for clients in clients {
             let Options { isolation, seconds, .. } = options;
             let all =
                 format!("--isolation={isolation}|--seconds={seconds}|--clients={clients}|{flags}");
@@ -231,65 +309,39 @@ fn run_group(options: &Options, cases: &[&Case], directory: &Path) -> Result<()>
             wait_until_idle(&target, peer)?;
             println!("\n== {case}: scale {scale}, {clients} clients, {isolation}");
             let before = target.cpu_seconds()?;
-            let report = workload("run", peer, &all)?;
+            let report = workload("run", Some(peer), &all)?;
             let cpu = target.cpu_seconds()? - before;
-            // The target's figures come first.
-            let recall = report.lines().find_map(|line| line.trim().strip_prefix("recall"));
-            if let Some(recall) = recall.map(str::trim)
-                && recall.parse::<f64>()? < MIN_RECALL
+            let measured = report::parse(&report)?;
+            if let Ok(recall) = measured.get("recall/target")
+                && recall < MIN_RECALL
             {
                 return Err(format!("the target's recall is {recall}, below {MIN_RECALL}").into());
             }
-            let rate = report.strip_prefix("target: ").and_then(|rest| rest.split(' ').next());
             // Other statements and the final checks would count as the operations' cost.
-            if let Some(rate) = rate.filter(|_| name == "oltp" && !report.contains("background")) {
-                let operations = rate.parse::<f64>()? * f64::from(*seconds);
+            if name == "oltp" && !report.contains("background") {
+                let operations = measured.get("target")? * f64::from(*seconds);
                 println!("CPU of target: {:.0} µs per operation", cpu * 1e6 / operations);
             }
+            results.nest(&format!("{case}:{clients}"), measured);
         }
     }
     println!("peak memory of target: {} MiB\n", target.peak_kib()? >> 10);
     Ok(())
 }
 
-/// Runs `meridian workload`, and lets it print its report.
-fn run_workload(mut command: Command, args: &[&str]) -> Result<()> {
-    command.arg("workload").args(args).stdout(Stdio::inherit()).stderr(Stdio::inherit());
-    if command.status()?.success() { Ok(()) } else { Err(format!("workload {}", args[0]).into()) }
-}
-
-/// Compares TPC-B on one node with 92 ranges of accounts, as the target, to one range.
-fn split_tpcb(options: &Options, directory: &Path) -> Result<()> {
-    let binary = options.binary.clone().unwrap_or_else(default_binary);
-    let split = Server::single_of(&binary, &directory.join("split"))?;
-    let whole = Server::single_of(&binary, &directory.join("whole"))?;
-    let client = || options.client_of(&split);
-    let (split_url, whole_url) = (split.root.url(), whole.root.url());
-    // The unsplit accounts must stay below the size at which a range splits.
-    let scale = format!("--scale={}", (4.0 * options.scale).max(0.01));
-    for (url, ranges) in [(&split_url, "--split=92"), (&whole_url, "--split=1")] {
-        run_workload(client(), &["init", "oltp", "--url", url, &scale, ranges])?;
+/// Runs a program, which must exit with one of `codes`. Prints its report and returns it.
+fn capture(command: &mut Command, codes: &[i32]) -> Result<String> {
+    // Later arguments contain passwords.
+    let words = std::iter::once(command.get_program()).chain(command.get_args().take(3));
+    let name = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.map_err(|error| format!("cannot start `{name}`: {error}"))?;
+    let report = String::from_utf8(output.stdout)?;
+    print!("{report}");
+    match output.status.code().is_some_and(|code| codes.contains(&code)) {
+        true => Ok(report),
+        false => Err(format!("`{name}` ended with {}", output.status).into()),
     }
-    let Options { isolation, seconds, .. } = options;
-    for clients in [1, 8] {
-        wait_until_idle(&split, &whole)?;
-        println!("\n== split-tpcb: 92 ranges over one, {clients} clients, {isolation}");
-        let flags = format!("--isolation={isolation}|--seconds={seconds}|--clients={clients}");
-        let mut args = vec!["run", "oltp", "--operation=tpcb", "--url", &split_url];
-        args.extend(["--compare", whole_url.as_str()].into_iter().chain(flags.split('|')));
-        run_workload(client(), &args)?;
-    }
-    Ok(())
-}
-
-/// Compares the busiest node's CPU time per row for a backup and an index build, on 6 nodes and 1.
-fn divided_jobs(options: &Options, _: &Path) -> Result<()> {
-    let scale = format!("--scale={}", (4.0 * options.scale).max(0.01));
-    println!("\n== divided-jobs: the ratio of CPU times is the inverse of the capacity");
-    let jobs = "--workloads=backup,index-build";
-    let args = ["scale", "--sizes=1,6", jobs, "--split=36", &scale];
-    // The client starts the nodes from its own binary, so `--client` does not apply.
-    run_workload(Command::new(options.binary.clone().unwrap_or_else(default_binary)), &args)
 }
 
 /// Waits up to 20 s for the servers to finish the cleanup after earlier writes.
@@ -318,5 +370,15 @@ mod tests {
         assert_eq!(counts(&["replication".into()]), Some((0, 6)));
         assert_eq!(counts(&[]), Some((CASES.len(), PROCEDURES.len())));
         assert_eq!(counts(&["split".into()]), None);
+    }
+
+    #[test]
+    fn a_case_may_name_its_clients() {
+        let clients =
+            |word: &str| Options::parse(&[word.into()]).ok().map(|it| it.cases[0].1.clone());
+        assert_eq!(clients("update"), Some(vec![1, 16, 64]));
+        assert_eq!(clients("update:2,3"), Some(vec![2, 3]));
+        assert_eq!(clients("update:"), None);
+        assert_eq!(clients("start:2"), None);
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::{Options, wait_until_idle};
+use super::{Measurements, Options, wait_until_idle};
 use crate::external::process::{Result, Service, run};
 use crate::external::servers::Server;
 
@@ -133,7 +133,8 @@ impl<'o> Publisher<'o> {
 const MARGIN_SECONDS: u32 = 3;
 
 /// Measures the time from a commit to its arrival at the consumer.
-pub(super) fn lag(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn lag(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     let both = Publisher::both(options, directory)?;
     both.iter().try_for_each(Publisher::load_oltp)?;
     println!("\n== replication-lag: {LAG_RATE} updates a second");
@@ -145,16 +146,19 @@ pub(super) fn lag(options: &Options, directory: &Path) -> Result<()> {
         let rate = report.get("transactions")? / f64::from(options.seconds);
         let (median, p99) = (report.get("lag_p50_ms")?, report.get("lag_p99_ms")?);
         println!("{}: median {median:.1} ms, p99 {p99:.1} ms, at {rate:.0} a second", it.label);
-        if rate < MIN_RATE_SHARE * LAG_RATE {
+        measured.set(format!("median/{}", it.label), median);
+        measured.set(format!("p99/{}", it.label), p99);
+        if rate < MIN_RATE_SHARE * LAG_RATE && !options.is_trial {
             return Err(format!("the {} missed the rate", it.label).into());
         }
     }
-    Ok(())
+    Ok(measured)
 }
 
 /// Compares the writers of a server whose slot streams with those of an equal one without a slot.
 /// One server would not do, because it lists its writes for a while after a stream has ended.
-pub(super) fn writers(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn writers(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     println!("\n== replication-writers: 8 clients, {}", options.isolation);
     for label in ["target", "peer"] {
         let streamed = Publisher::start(options, label, &directory.join("streamed"))?;
@@ -174,12 +178,13 @@ pub(super) fn writers(options: &Options, directory: &Path) -> Result<()> {
                 report.get("lag_p50_ms")?,
                 report.get("lag_p99_ms")?
             );
+            measured.set(format!("{operation}/{label}"), 100.0 * with / without);
             if report.get("transactions")? < MIN_RATE_SHARE * with * f64::from(options.seconds) {
                 return Err("the consumer has missed transactions".into());
             }
         }
     }
-    Ok(())
+    Ok(measured)
 }
 
 fn insert(rows: u64) -> String {
@@ -191,7 +196,8 @@ fn scaled(rows: f64, options: &Options) -> u64 {
 }
 
 /// Measures the CPU time of the idle target before, with and after a connected slot.
-pub(super) fn idle(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn idle(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     let (target, rows) = (Publisher::start(options, "target", directory)?, scaled(1e7, options));
     target.server.root.sql(ACCOUNTS)?;
     target.server.root.sql(&insert(rows))?;
@@ -214,7 +220,8 @@ pub(super) fn idle(options: &Options, directory: &Path) -> Result<()> {
         "target: {:.2}% of a core ({with:.2}% with the slot, {without:.2}% without)",
         with - without
     );
-    Ok(())
+    measured.set("target", with - without);
+    Ok(measured)
 }
 
 /// Runs `write` on both servers, and prints how fast each decodes the backlog afterwards. `write`
@@ -223,7 +230,8 @@ fn backlog(
     both: &[Publisher<'_>; 2],
     name: &str,
     write: impl Fn(&Publisher<'_>) -> Result<f64>,
-) -> Result<()> {
+) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     let mut written = Vec::new();
     for it in both {
         it.create_slots(name, REPEATS)?;
@@ -244,39 +252,45 @@ fn backlog(
     for (it, rates) in both.iter().zip(&mut rates) {
         println!("{}, {name}: {rates:.0?} changes a second", it.label);
         rates.sort_by(f64::total_cmp);
+        measured.set(it.label, rates[REPEATS / 2]);
     }
     let ratio = rates[0][REPEATS / 2] / rates[1][REPEATS / 2];
     println!("{name}: median rate of target / peer: {ratio:.2}");
-    Ok(())
+    Ok(measured)
 }
 
 /// Compares the decoding of a backlog of short transactions.
-pub(super) fn small(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn small(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     let both = Publisher::both(options, directory)?;
     both.iter().try_for_each(Publisher::load_oltp)?;
     println!("\n== replication-small: the writes of {} s", options.seconds);
     for operation in OPERATIONS {
-        backlog(&both, operation, |it| {
+        let rates = backlog(&both, operation, |it| {
             let rate = it.write(operation, "")?.get("target")?;
             Ok(MIN_RATE_SHARE * rate * f64::from(options.seconds))
         })?;
+        measured.nest(operation, rates);
     }
-    Ok(())
+    Ok(measured)
 }
 
 /// Compares the decoding of one transaction that inserts a table, and of one that updates it.
-pub(super) fn large(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn large(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     let (both, rows) = (Publisher::both(options, directory)?, scaled(1e6, options));
     both.iter().try_for_each(|it| it.server.root.sql(ACCOUNTS).map(drop))?;
     println!("\n== replication-large: {rows} rows");
     for (name, statement) in [("insert", insert(rows).as_str()), ("update", UPDATE_ALL)] {
-        backlog(&both, name, |it| it.server.root.sql(statement).map(|_| rows as f64))?;
+        let rates = backlog(&both, name, |it| it.server.root.sql(statement).map(|_| rows as f64))?;
+        measured.nest(name, rates);
     }
-    Ok(())
+    Ok(measured)
 }
 
 /// Measures how much the target's memory grows while it streams an update of a whole table.
-pub(super) fn memory(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn memory(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
     let (mut target, rows) =
         (Publisher::start(options, "target", directory)?, scaled(1e6, options));
     target.server.root.sql(ACCOUNTS)?;
@@ -293,8 +307,9 @@ pub(super) fn memory(options: &Options, directory: &Path) -> Result<()> {
     let peak = target.server.peak_kib()? >> 10;
     println!("\n== replication-memory: {rows} rows");
     println!("target: grows by {} MiB, from {before} to {peak}, with its caches", peak - before);
+    measured.set("target", (peak - before) as f64);
     match changes == rows as f64 {
-        true => Ok(()),
+        true => Ok(measured),
         false => Err(format!("the target sent {changes} of {rows} changes").into()),
     }
 }

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::Options;
+use super::measurements::median;
 use super::wire::Client;
+use super::{Measurements, Options};
 use crate::external::install;
 use crate::external::process::{self, Result, Service, create_unprivileged_dir, unprivileged};
-use crate::external::servers::{default_binary, isolated, postgres_bin};
+use crate::external::servers::isolated;
 
-const PGLITE: &str = "@electric-sql/pglite@0.6.4";
+pub(crate) const PGLITE: &str = "@electric-sql/pglite@0.6.4";
 const STARTS: usize = 5;
 const COPIES: usize = 21;
 const TABLES: usize = 50;
@@ -40,10 +41,7 @@ impl Samples {
             ("test database: copy and query, ms", self.copy),
             ("test database: drop, ms", self.drop),
         ];
-        rows.map(|(label, mut samples)| {
-            samples.sort_by(f64::total_cmp);
-            (label, samples.get(samples.len() / 2).copied())
-        })
+        rows.map(|(label, samples)| (label, median(samples)))
     }
 }
 
@@ -207,12 +205,12 @@ fn measure_pglite(directory: &Path) -> Result<Samples> {
 }
 
 /// Measures the target, the peer and PGlite in turn, with their stores on disk.
-pub(super) fn compare(options: &Options, directory: &Path) -> Result<()> {
+pub(super) fn compare(options: &Options, directory: &Path) -> Result<Measurements> {
     println!("\n== start: medians of {STARTS} starts and {COPIES} copies of {TABLES} tables");
-    let target = System::Meridian(options.binary.clone().unwrap_or_else(default_binary));
+    let target = System::Meridian(options.target());
     let peer = match &options.peer {
         Some(binary) => System::Meridian(binary.clone()),
-        None => System::Postgres(postgres_bin()?),
+        None => System::Postgres(options.postgres()?),
     };
     let columns = [
         target.measure(&directory.join("target"))?.medians(),
@@ -224,5 +222,11 @@ pub(super) fn compare(options: &Options, directory: &Path) -> Result<()> {
         let cell = |median: Option<f64>| median.map_or(String::new(), |it| format!("{it:>10.1}"));
         println!("{label:<36}{}", columns.map(|column| cell(column[row].1)).concat());
     }
-    Ok(())
+    let mut measured = Measurements::default();
+    for (system, column) in ["target", "peer", "pglite"].into_iter().zip(columns) {
+        for (label, median) in column.into_iter().filter_map(|(label, it)| Some((label, it?))) {
+            measured.set(format!("{label}/{system}"), median);
+        }
+    }
+    Ok(measured)
 }
