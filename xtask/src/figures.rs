@@ -1,4 +1,4 @@
-//! `cargo xtask figures`: runs cases of [`bench`](crate::bench), and writes the tables of
+//! `cargo xtask figures`: runs cases of [`crate::bench`], and writes the tables of
 //! `docs/reference/performance.md` and the README's headline figures.
 //!
 //! The page is the only state. Each table's caption names its build and machine, which decide what

@@ -221,11 +221,11 @@ pub(super) const TABLES: &[Table] = &[
         columns: &[Value("Survive a zone", "zone"), Value("Survive a region", "region")],
         rows: &[
             ("Connect and read", "regions/warm connect and read"),
-            ("The same with cold caches, once", "regions/cold connect and read"),
             ("Catalog query", "regions/warm catalog query"),
             ("READ ONLY block", "regions/warm READ ONLY block"),
             ("Read of a reference table from `eu`", "regions/warm reference table from eu"),
             ("Read of a reference table from `ap`", "regions/warm reference table from ap"),
+            ("The same with cold caches, once", "regions/cold reference table from ap"),
             ("Follower read from `eu`", "regions/warm follower read from eu"),
             ("Follower read from `ap`", "regions/warm follower read from ap"),
             (
