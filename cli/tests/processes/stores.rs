@@ -144,3 +144,38 @@ fn commits_without_fsync_survive_a_killed_process() {
     node.sql("INSERT INTO t VALUES (0)");
     assert_ne!(synced(), before);
 }
+
+/// A preloaded library that fails `fdatasync` on the Raft log once the file in `TRIGGER` exists.
+const FAILING_SYNC: &str = r#"
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+int fdatasync(int fd) {
+    char link[64], path[4096] = "";
+    sprintf(link, "/proc/self/fd/%d", fd);
+    int is_log = readlink(link, path, sizeof path - 1) > 0 && strstr(path, ".raftlog");
+    if (!is_log || access(getenv("TRIGGER"), F_OK)) return fsync(fd);
+    errno = EIO;
+    return -1;
+}
+"#;
+
+#[test]
+fn a_failed_sync_of_the_log_stops_the_node_and_blames_the_disk() {
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
+    let path = directory.path();
+    fs::write(path.join("sync.c"), FAILING_SYNC).unwrap();
+    let flags = ["-shared", "-fPIC", "-o", "sync.so", "sync.c"];
+    assert!(Command::new("cc").args(flags).current_dir(path).status().unwrap().success());
+    let setup = format!("export LD_PRELOAD='{0}/sync.so' TRIGGER='{0}/fail'", path.display());
+    let mut node = Node::start_after(&setup, path, &addresses);
+    node.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    fs::write(path.join("fail"), "").unwrap();
+    assert!(!node.try_sql("INSERT INTO t VALUES (2)").status.success());
+    let (status, log) = (node.ended(), node.log());
+    assert!(log.contains("the disk refused a sync") && log.contains("Check the disk"), "{log}");
+    assert_eq!(status, Some(1), "{log}");
+    assert_eq!(Node::start_alone(path, &addresses).sql("SELECT min(id) FROM t"), "1\n");
+}

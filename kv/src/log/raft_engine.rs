@@ -19,7 +19,7 @@
 //! - Recovery does not check the entries of all batches: see `raft_engine_repair`.
 //! - A gap in the entries or an append below the compacted index panics. `group::check` rejects
 //!   both first.
-//! - A failed fsync panics, which correctly stops the node.
+//! - A failed fsync panics. [`Files::guard`] reports it as a failure of the disk.
 //! - A file is truncated and synced before the next is created, so sealed files have no unsynced
 //!   writes.
 //! - `Compact` takes the first index to *keep*.
@@ -129,6 +129,7 @@ impl MessageExt for Entries {
 /// A Raft log on a real disk.
 pub struct RaftEngineLog {
     engine: Engine<Files>,
+    files: Arc<Files>,
     number: u64,
     states: RwLock<BTreeMap<RangeId, GroupState>>,
     /// Records appended since the last flush.
@@ -165,7 +166,7 @@ impl RaftEngineLog {
             ..Config::default()
         };
         let files = Arc::new(Files::default());
-        let engine = Engine::open_with_file_system(config, files.clone())?;
+        let engine = files.guard(|| Engine::open_with_file_system(config, files.clone()))??;
         let synced = Synced::open(path.as_ref())?;
         files.synced.get_or_init(|| synced);
         let mut states = BTreeMap::new();
@@ -181,6 +182,7 @@ impl RaftEngineLog {
         let number = OPENED.fetch_add(1, Ordering::Relaxed) + 1;
         Ok(Self {
             engine,
+            files,
             number,
             states: RwLock::new(states),
             appended: Mutex::default(),
@@ -211,15 +213,39 @@ impl RaftEngineLog {
         Ok(())
     }
 
+    fn purge_now(&self) -> Result<(), LogError> {
+        let (dir, written) = (Path::new(self.engine.path()), self.writer().written);
+        let mut policy = self.shrink_policy.lock().expect("no purge follows a failed one");
+        if policy.is_due(dir, written) {
+            self.shrink()?;
+            policy.note_shrunk(dir);
+        }
+        if self.since_purge.load(Ordering::Relaxed) < self.purge_every {
+            return Ok(());
+        }
+        self.since_purge.store(0, Ordering::Relaxed);
+        let mut writer = self.writer();
+        self.engine.write(&mut marker()?, true)?;
+        (writer.is_unsynced, writer.is_purging) = (false, true);
+        drop(writer);
+        self.claim_cache()?;
+        let laggards = self.engine.purge_expired_files()?;
+        self.writer().is_purging = false;
+        *self.in_the_way() = laggards.into_iter().map(RangeId).collect();
+        Ok(())
+    }
+
     /// Starts a new file if the active one is large, because opening the log verifies all of it.
     /// For a node that has stopped.
     pub fn checkpoint(&self) -> Result<(), LogError> {
-        let mut writer = self.writer();
         let dir = Path::new(self.engine.path());
         let bytes = Synced::read(dir, Queue::Append).map_or(0, |synced| synced.offset);
         // raft-engine panics if it has no space for the new file.
         let has_room = fs2::available_space(dir).is_ok_and(|free| free > 4 * CHECKPOINT_BYTES);
-        if bytes > CHECKPOINT_BYTES && has_room { self.seal(&mut writer) } else { Ok(()) }
+        match bytes > CHECKPOINT_BYTES && has_room {
+            true => self.files.guard(|| self.seal(&mut self.writer()))?,
+            false => Ok(()),
+        }
     }
 
     /// Seals the active file, and keeps its successor from being deleted.
@@ -403,6 +429,12 @@ fn load(engine: &Engine<Files>, range: RangeId) -> Result<Option<GroupState>, Lo
     }))
 }
 
+impl Drop for RaftEngineLog {
+    fn drop(&mut self) {
+        self.files.close();
+    }
+}
+
 impl RaftLog for RaftEngineLog {
     fn groups(&self) -> Vec<RangeId> {
         self.states.read().expect("lock poisoned").keys().copied().collect()
@@ -456,25 +488,7 @@ impl RaftLog for RaftEngineLog {
     }
 
     fn purge(&self) -> Result<(), LogError> {
-        let (dir, written) = (Path::new(self.engine.path()), self.writer().written);
-        let mut policy = self.shrink_policy.lock().expect("no purge follows a failed one");
-        if policy.is_due(dir, written) {
-            self.shrink()?;
-            policy.note_shrunk(dir);
-        }
-        if self.since_purge.load(Ordering::Relaxed) < self.purge_every {
-            return Ok(());
-        }
-        self.since_purge.store(0, Ordering::Relaxed);
-        let mut writer = self.writer();
-        self.engine.write(&mut marker()?, true)?;
-        (writer.is_unsynced, writer.is_purging) = (false, true);
-        drop(writer);
-        self.claim_cache()?;
-        let laggards = self.engine.purge_expired_files()?;
-        self.writer().is_purging = false;
-        *self.in_the_way() = laggards.into_iter().map(RangeId).collect();
-        Ok(())
+        self.files.guard(|| self.purge_now())?
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {
@@ -494,7 +508,7 @@ impl RaftLog for RaftEngineLog {
     }
 
     fn flush(&self, sync: bool) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async move { self.flush_now(sync) })
+        Box::pin(async move { self.files.guard(|| self.flush_now(sync))? })
     }
 }
 

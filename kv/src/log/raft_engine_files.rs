@@ -8,9 +8,10 @@
 //! - Z1. Zeros are written only to preallocated space after all data. It already reads as zeros, so
 //!   recovery is unaffected.
 
-use std::io::{Result, Seek, SeekFrom, Write};
+use std::io::{Error, ErrorKind, Result, Seek, SeekFrom, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
@@ -29,12 +30,42 @@ const SMALL_BYTES: usize = 32 << 10;
 pub(super) struct Files {
     /// Set once recovery has finished.
     pub(super) synced: Arc<OnceLock<Synced>>,
+    failed: Arc<SyncFailure>,
+}
+
+#[derive(Default)]
+struct SyncFailure {
+    /// The first error of a sync.
+    kind: OnceLock<ErrorKind>,
+    /// The log is being dropped, so nothing depends on further syncs.
+    is_closing: AtomicBool,
+}
+
+impl SyncFailure {
+    fn error(&self) -> Option<Error> {
+        self.kind.get().map(|kind| Error::new(*kind, "the disk refused a sync"))
+    }
 }
 
 impl Files {
+    /// Runs a write of the log, and turns raft-engine's panic after a failed sync into that error.
+    /// All later writes fail too, because the kernel may have dropped the unsynced pages.
+    pub(super) fn guard<T>(&self, write: impl FnOnce() -> T) -> Result<T> {
+        if let Some(error) = self.failed.error() {
+            return Err(error);
+        }
+        catch_unwind(AssertUnwindSafe(write))
+            .map_err(|panic| self.failed.error().unwrap_or_else(|| resume_unwind(panic)))
+    }
+
+    /// Announces that raft-engine is about to close its files.
+    pub(super) fn close(&self) {
+        self.failed.is_closing.store(true, Ordering::Release);
+    }
+
     fn wrap(&self, path: &Path, file: <DefaultFileSystem as FileSystem>::Handle) -> LogFile {
-        let (file, synced) = (Arc::new(file), self.synced.clone());
-        LogFile { file, id: Queue::of(path), written: AtomicU64::new(0), synced }
+        let (file, synced, failed) = (Arc::new(file), self.synced.clone(), self.failed.clone());
+        LogFile { file, id: Queue::of(path), written: AtomicU64::new(0), synced, failed }
     }
 }
 
@@ -45,6 +76,7 @@ pub(super) struct LogFile {
     /// The end of the last complete batch that this process wrote; zero if there is none.
     written: AtomicU64,
     synced: Arc<OnceLock<Synced>>,
+    failed: Arc<SyncFailure>,
 }
 
 impl Handle for LogFile {
@@ -57,8 +89,19 @@ impl Handle for LogFile {
     }
 
     fn sync(&self) -> Result<()> {
+        // A second attempt could succeed without the dropped pages, and record them as synced.
+        if let Some(error) = self.failed.error() {
+            // raft-engine syncs when it is dropped, where an error would panic again.
+            return if self.failed.is_closing.load(Ordering::Acquire) {
+                Ok(())
+            } else {
+                Err(error)
+            };
+        }
         let offset = self.written.load(Ordering::Acquire);
-        self.file.sync()?;
+        self.file.sync().inspect_err(|error| {
+            self.failed.kind.get_or_init(|| error.kind());
+        })?;
         if let (Some((queue, file)), Some(synced), 1..) = (self.id, self.synced.get(), offset) {
             synced.record(queue, Position { file, offset });
         }
