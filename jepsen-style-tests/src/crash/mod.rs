@@ -123,6 +123,7 @@ impl Writer {
                 Ok(()) => {
                     self.acknowledged += 1;
                     self.ledger.end(true);
+                    continue;
                 }
                 Err(error) => match judge(&error, true) {
                     AttemptError::Unknown(_) => return Ok(()),
@@ -133,6 +134,10 @@ impl Writer {
                     }
                     AttemptError::Fail(message) => bail!("writer {}: {message}: {text}", self.id),
                 },
+            }
+            // An error skips the COMMIT of a block, which then stays open.
+            if client.batch_execute("ROLLBACK").await.is_err() {
+                return Ok(());
             }
         }
     }
