@@ -42,10 +42,18 @@ insert() {
 start
 ask 'CREATE TABLE t (id int PRIMARY KEY, a bytea, b bytea)'
 done=0
-while insert "$done" 2>"$work/error"; do done=$((done + 1)); done
-grep -q 53100 "$work/error" || fail "$(cat "$work/error")"
+# A compaction that ends gives space back, so the disk counts as full only after three refusals in a row.
+refusals=0
+while [ "$refusals" -lt 3 ]; do
+    if insert "$done" 2>"$work/error"; then
+        done=$((done + 1)) refusals=0
+    else
+        grep -q 53100 "$work/error" || fail "$(cat "$work/error")"
+        refusals=$((refusals + 1))
+        sleep 2
+    fi
+done
 echo "after $((done * 1000)) rows, with $(df -m --output=avail "$work/disk" | tail -1 | tr -d ' ') MiB free: $(head -1 "$work/error")"
-sleep 2
 ask 'SHOW CLUSTER' | grep -q 'disk full' || fail "SHOW CLUSTER does not tell of it"
 kill -9 "$pid" || fail "the node has ended"
 wait "$pid" 2>/dev/null || true

@@ -46,7 +46,7 @@ replace() {
     rm -rf "${work:?}/$1"
     start "$2" && await are_whole_without "$1" && await has_replicas "$2"
 }
-lose() { replace 2 6; }
+lose() { await serves_all 1 && replace 2 6; }
 lose_holder() { prefer 4 && await serves_all 4 && replace 4 7; }
 decommission() { "$meridian" node decommission 3 --insecure --rpc-addr "$first" 2>/dev/null && await are_whole_without 3; }
 

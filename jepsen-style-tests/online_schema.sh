@@ -12,6 +12,8 @@ rows=${1:-1000000}
 patience=900
 
 start 1 && start 2 && start 3 && await are_whole_without 0
+# Otherwise the leases follow the builder, and its death leaves the commits in flight unknown (40003).
+ask "ALTER RANGE default CONFIGURE ZONE USING lease_preferences = '[[+zone=z1]]'"
 ask 'CREATE TABLE rack (id int PRIMARY KEY); INSERT INTO rack SELECT generate_series(0, 1999)'
 ask 'CREATE TABLE crate (id int PRIMARY KEY, rack int NOT NULL, weight int NOT NULL, size int NOT NULL DEFAULT 7); CREATE INDEX ON crate (rack)'
 for ((from = 1; from <= rows; from += 50000)); do

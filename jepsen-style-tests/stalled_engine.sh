@@ -64,7 +64,9 @@ done
 [ -n "$holder" ] || fail "nobody has the lease of r3"
 # Were the writers elsewhere, the lease would go to them, stall or none (`kv::store::follow`).
 gateway=$holder
-of_others() { echo $(($(leases $((holder % 3 + 1))) + $(leases $(((holder + 1) % 3 + 1))))); }
+# Placement splits the busy range and hands a part's lease over, which is no takeover.
+given() { cat "$work"/?.log | grep -c "transferred the lease .* to=[^$holder]" || true; }
+of_others() { echo $(($(leases $((holder % 3 + 1))) + $(leases $(((holder + 1) % 3 + 1))) - $(given))); }
 before=$(of_others)
 echo "n$holder has the lease; its engine's disk is frozen for $stall s, under 64 writers at n$gateway"
 
@@ -77,8 +79,8 @@ fsfreeze -f "$work/$holder/data"
 sleep "$stall"
 fsfreeze -u "$work/$holder/data"
 sleep 3
-wait $load
 after=$(of_others)
+wait $load
 for node in 1 2 3; do
     pid=${pids[$((node - 1))]}
     kill -0 "$pid" 2>/dev/null || fail "n$node has ended: $(tail -1 "$work/$node.log")"
