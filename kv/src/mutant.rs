@@ -165,7 +165,7 @@ mutants! {
     CommitOverLostLocks "commit-over-lost-locks" Nowhere 0;
     /// Nothing records that a replicated lock was held until commit (breaks
     /// L5 of `server::replicated`). Seeded clients write all keys that they lock, so
-    /// `txn/testdata/transactions/replicated_locks` covers this.
+    /// `txn/testdata/transactions/locked_until_the_commit` covers this.
     LocksHeldForNothing "locks-held-for-nothing" Nowhere 0;
     /// A write does not check its row's pending lock (breaks A1 of `coordinator::async_locks`).
     WriteOverLostLock "write-over-lost-lock" Keys 10;
@@ -202,7 +202,7 @@ mutants! {
     /// nodes stop before drifting that far, so a test of the store covers this.
     ClockFollowsAnybody "clock-follows-anybody" Nowhere 0;
     /// A replica move is abandoned when its request ends (breaks P5 of `service::placement`).
-    /// Seeded ranges copy too quickly, so the harness's `sim::tests` covers this.
+    /// Seeded ranges copy too quickly, so a `sim` test of the harness covers this.
     MovesForgotten "moves-forgotten" Nowhere 0;
     /// The commands of moves count as a range's load (see `placement::load`). Seeds do not wait for
     /// placement to settle, so the harness's `sim::scale` covers this.
@@ -211,7 +211,7 @@ mutants! {
     /// I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
     /// Requests to an unreachable leaseholder are not relayed (breaks D5 of `router::relay`).
-    /// Seeds heal links before any timeout, so the harness's `sim::tests` covers this.
+    /// Seeds heal links before any timeout, so a `sim` test of the harness covers this.
     NoDetours "no-detours" Nowhere 0;
     /// A replica answers others before its log is synced (breaks I1 of `kv::raft`).
     AnswerBeforeSync "answer-before-sync" Sql 60;
@@ -386,7 +386,7 @@ mutants! {
     /// `txn/testdata/transactions/one_round_given_up`.
     RecoverWithoutReads "recover-without-reads" Nowhere 0;
     /// An abandoned commit is not cleaned up (breaks C3 of `coordinator::cleanup`). A five-second
-    /// wait is normal under faults, so the harness's `sim::tests` checks a fault-free cluster.
+    /// wait is normal under faults, so a `sim` test of the harness checks a fault-free cluster.
     InterruptedCommitLeft "interrupted-commit-left" Nowhere 0;
     /// A transaction keeps reading after its intents may have been removed (breaks
     /// R3 of `coordinator::read`). Only one seed in 500 detects this, so

@@ -6,6 +6,7 @@ mod applications;
 mod bench;
 mod consumers;
 mod external;
+mod figures;
 mod hot_functions;
 mod lint;
 mod package;
@@ -79,6 +80,10 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "consumers" => {
             let options = consumers::Options::parse(args)?;
             prepare().and_then(|()| consumers::run(&options))
+        }
+        "figures" => {
+            let options = figures::Options::parse(args)?;
+            prepare().and_then(|()| figures::run(&options))
         }
         "hot-functions" => Ok(hot_functions::write(root, args)?),
         "lint-packages" => lint::packages(root),

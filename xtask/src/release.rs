@@ -86,9 +86,9 @@ fn run_step(record: &Record, build: &Build, step: &Step) -> Result<()> {
         command.args(["cargo", "xtask"]).args(line.split(' ')).current_dir(&record.checkout.root);
         build.select(&mut command);
         let mut task = Service::start(&mut command, &log)?;
-        task.deadline = DEADLINE;
+        (task.name, task.deadline) = (format!("`cargo xtask {line}`"), DEADLINE);
         if let Err(error) = task.finish() {
-            eprintln!("{}: `cargo xtask {line}` failed: {error}", step.name);
+            eprintln!("{}: {error}", step.name);
             passed = false;
         }
     }

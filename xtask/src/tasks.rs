@@ -97,7 +97,7 @@ const LONG_TESTS: &[Task] = &[
     ]),
     task("with-server", "Run a command against a temporary server: meridian|postgres COMMAND [URL|PORT|ARGUMENT...]", &[BUILD]),
     task("faults", "Three processes under every fault, with checked histories", harness!(
-        "run --world processes --workload list-append,bank,register,set --nemesis all --time 120s"
+        "run --world processes --workload list-append,bank,register,set --nemesis all --time 4m"
     )),
     task("processes", "All process tests on the release build, with the slow ones and those that need tools", &[
         "NO_PROXY=127.0.0.1 cargo test --release --locked -p meridian --test processes -- --include-ignored",
@@ -137,7 +137,8 @@ const LONG_TESTS: &[Task] = &[
 
 #[rustfmt::skip]
 const BENCHMARKS: &[Task] = &[
-    task("bench", "SQL benchmarks, compared with PostgreSQL or another binary: [CASE...] [--help]", &[BUILD]),
+    task("bench", "SQL benchmarks, compared with PostgreSQL or another binary: [CASE...] [--help]", &[BUILD_BOTH]),
+    task("figures", "Measure and write the manual's and the README's figures: [SECTION...] [--trial]", &[BUILD_BOTH]),
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
     task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
     task("hot-functions", "Rewrite the link order from profiles: BINARY PERF_DATA... (needs perf)", &[]),

@@ -21,7 +21,8 @@ const TAIL_LINES: usize = 15;
 /// A running program, which is stopped when this is dropped.
 pub(crate) struct Service {
     child: Child,
-    name: String,
+    /// The name in error messages.
+    pub(crate) name: String,
     log: PathBuf,
     /// The signal that stops the program and its children.
     pub(crate) stop_signal: &'static str,

@@ -6,9 +6,7 @@ use std::process::Command;
 
 use crate::bench::PGLITE;
 use crate::external::process::Result;
-use crate::external::servers::{Server, conda_postgres};
-
-const DEBIAN_POSTGRES: &str = "/usr/lib/postgresql/15/bin";
+use crate::external::servers::{Server, conda_postgres, postgres_15_bin};
 
 /// What a table compares Meridian with.
 #[derive(Clone, Copy)]
@@ -22,7 +20,7 @@ pub(super) enum Peer {
 impl Peer {
     /// Returns the directory of PostgreSQL's programs, and the peer's name with its version.
     pub(super) fn locate(self) -> Result<Option<(PathBuf, String)>> {
-        let usual = std::env::var_os("PG_BINDIR").unwrap_or(DEBIAN_POSTGRES.into()).into();
+        let usual = postgres_15_bin();
         let (programs, extra) = match self {
             Peer::None => return Ok(None),
             Peer::Postgres => (usual, String::new()),
