@@ -166,6 +166,13 @@ impl<'t> Builder<'t> {
         self.analyses.get(&table.id).map(|record| record.summary).unwrap_or_default()
     }
 
+    /// Returns whether a partition's parent does not list it. A leased parent can be newer than the
+    /// snapshot in which the partition was read. The parent decides, as it does for queries.
+    fn is_detached(&self, table: &TableDescriptor) -> bool {
+        let omits = |parent: &Arc<TableDescriptor>| parent.family.bound_of(table.id).is_none();
+        table.family.is_partition && self.parents(table).iter().any(omits)
+    }
+
     /// Returns a table's parents.
     fn parents(&self, table: &TableDescriptor) -> Vec<Arc<TableDescriptor>> {
         table.family.parents.iter().filter_map(|id| self.families.get(id)).cloned().collect()

@@ -208,6 +208,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
         let by = parent.family.partitioning.as_ref()?;
         Some(bound_text(by, parent.family.bound_of(table.id)?))
     });
+    let is_partition = table.family.is_partition && !rows.is_detached(table);
     let is_view = is_view(table);
     let is_sequence = table.sequence().is_some();
     let kind = match () {
@@ -266,7 +267,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
             letter(if table.is_stored() { table.replica_identity.unwrap_or('d') } else { 'n' }),
         ),
         ("relhassubclass", Datum::Bool(table.has_family())),
-        ("relispartition", Datum::Bool(table.family.is_partition)),
+        ("relispartition", Datum::Bool(is_partition)),
         ("relpartbound", bound.map_or(Datum::Null, text)),
     ]);
 }
@@ -680,6 +681,9 @@ fn part_of(values: &mut Vec<(&str, Datum)>, parent: Option<u32>) {
 
 /// Adds the parents of a table and its indexes.
 fn inherits(rows: &mut Builder<'_>, table: &TableDescriptor) {
+    if rows.is_detached(table) {
+        return;
+    }
     let tables = table.family.parents.iter().zip(1..).map(|(id, at)| (table.id.0, id.0, at));
     let indexes = table.indexes.iter().filter_map(|index| Some((index.oid, index.parent?, 1)));
     let is_leaving = rows.parents(table).iter().any(|it| it.family.leaving() == Some(table.id));

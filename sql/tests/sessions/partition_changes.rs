@@ -194,6 +194,26 @@ async fn an_interrupted_detach_stays_pending_until_it_is_finalized() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_catalog_agrees_with_queries_when_a_detach_ends_after_the_snapshot() {
+    let attached =
+        "select count(*) from pg_inherits where inhrelid = 'b'::regclass and not inhdetachpending";
+    let unbounded = "select count(*) from pg_class where relkind = 'r' and relispartition and relpartbound is null";
+    for level in LEVELS {
+        let [changer, reader] = &mut *pair(&format!("{PLAIN}; {ATTACH}")).await;
+        ok(reader, "begin; select from t").await;
+        pause(600).await;
+        ok(changer, "set lock_timeout = '2s'").await;
+        assert_eq!(state(changer, DETACH).await, "55P03");
+        ok(reader, "commit").await;
+        ok(reader, &format!("begin isolation level {level}; select from t")).await;
+        ok(changer, "alter table t detach partition b finalize").await;
+        for query in ["select count(*) from t", attached, unbounded] {
+            assert_eq!(first(reader, query).await, "0", "{level}: {query}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_default_partition_can_be_added_while_a_detach_is_pending() {
     let [changer, holder] = &mut *pair(&format!("{PLAIN}; {ATTACH}")).await;
     ok(holder, "begin; select from t").await;
