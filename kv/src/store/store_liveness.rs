@@ -30,8 +30,8 @@
 //!   while that entry is in flight. A lease is never shortened.
 //! - Q5. A restarted store reports the latest time that it could have promised, until that passes.
 //! - Q6. A leader stays quiesced only while each other member's node either supports it under the
-//!   epoch in which that member was fortified, or does not support it at all. A dead node thus
-//!   keeps no range awake, and its return wakes its ranges.
+//!   epoch in which that member was fortified and caught up, or does not support it at all. A dead
+//!   node thus keeps no range awake, and its return wakes its ranges.
 //!
 //! HAZARD: a node with a suspect disk or a stalled consensus loop must not request support. It
 //! would keep leading ranges that it cannot write.

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | Down, partitioned or paused at quiescence | Its node's support resumes |
 //! | Restarted | Its support epoch changes |
-//! | Fortified but behind | None: the leader stays awake |
+//! | Fortified but behind | The leader stays awake while its node gives support, and wakes when that resumes |
 //! | Fortified by a live leader that stepped down | The former leader requests its vote |
 //! | Joining, a learner, or receiving a snapshot | None: the leader stays awake until done |
 //! | Damaged | Its request for a refill; the leader then stays awake until it is done |
@@ -38,8 +38,7 @@ impl Replica {
         let lacks_nothing = |member: &Member| {
             !outlook.had.has(member.node(), outlook.now)
                 || !outlook.had.is_news(member.node(), fortified, outlook.now)
-                    && self.group.is_up_to_date(member.id())
-                    && !self.damaged_peers.contains(&member.id())
+                    && self.is_caught_up(member)
         };
         outlook.is_well
             && outlook.tick - self.busy_in >= outlook.calm_ticks
@@ -49,6 +48,10 @@ impl Replica {
             && outlook.soon < state.tracker.lasts()
             && (state.descriptor.replicas.iter().all(lacks_nothing)
                 || outlook.mutant == Some(Mutant::SleepsBeforeCatchUp))
+    }
+
+    fn is_caught_up(&self, member: &Member) -> bool {
+        self.group.is_up_to_date(member.id()) && !self.damaged_peers.contains(&member.id())
     }
 }
 
@@ -124,7 +127,14 @@ impl Core {
             place: replica.closed_ts_position(lease.sequence, state.lease_index),
             announced_idle: replica.announced_idle,
         };
-        self.quiesced_ranges.insert(&state.descriptor, fortified, quiesced_range);
+        // Support can lapse here and resume under the same epoch, if only its responses were lost
+        // or the supporter's clock is behind. A member that is behind therefore counts as
+        // unfortified, so that any support from it wakes the range.
+        let mut fortified = fortified.to_vec();
+        for member in state.descriptor.replicas.iter().filter(|it| !replica.is_caught_up(it)) {
+            fortified.retain(|(node, _)| *node != member.node());
+        }
+        self.quiesced_ranges.insert(&state.descriptor, &fortified, quiesced_range);
         self.env.observe(|| Event::FellAsleep(range));
         replica.group.shrink();
         self.awake.remove(&range);

@@ -91,7 +91,10 @@ impl TimeSource for Time {
 type Running = Arc<Mutex<BTreeMap<NodeId, StoreHandle>>>;
 
 /// A test transport. The script delivers Raft messages, and RPCs are answered directly.
-struct Reachable(NodeId, Running);
+struct Reachable(NodeId, Running, Muted);
+
+/// The node whose grants of support are lost on their way back.
+type Muted = Arc<Mutex<Option<NodeId>>>;
 
 impl Transport for Reachable {
     fn send_raft(&self, _: NodeId, _: Vec<RaftMessage>) {}
@@ -108,7 +111,11 @@ impl Transport for Reachable {
                 handle.answer_lease_offer(RangeId(range)).map(ResponseBody::LeaseTaker)
             }
             (Some(handle), Some(RequestBody::Support(request))) => {
-                handle.support(self.0, request).map(ResponseBody::Support)
+                let answer = handle.support(self.0, request);
+                if *self.2.lock().unwrap() == Some(node) {
+                    return Box::pin(std::future::pending());
+                }
+                answer.map(ResponseBody::Support)
             }
             (Some(handle), Some(RequestBody::Digest(request))) => {
                 return Box::pin(async move {
@@ -241,6 +248,7 @@ pub(super) struct World {
     /// A node that receives no Raft messages or support responses.
     deaf: Option<NodeId>,
     reachable: Running,
+    muted: Muted,
     /// Running operations, such as lease transfers, with their descriptions.
     busy: Vec<(String, BoxFuture<'static, String>)>,
     /// Evaluations under way, by name.
@@ -278,6 +286,7 @@ impl World {
             cut: BTreeSet::new(),
             deaf: None,
             reachable: Running::default(),
+            muted: Muted::default(),
             busy: Vec::new(),
             evals: BTreeMap::new(),
             starts: 0,
@@ -312,7 +321,7 @@ impl World {
             node_id: id,
             clock: Clock::new(self.time.clone(), Duration::from_millis(500)),
             rng: Arc::new(Seeded::new(10 * self.starts + id.0)),
-            transport: Arc::new(Reachable(id, self.reachable.clone())),
+            transport: Arc::new(Reachable(id, self.reachable.clone(), self.muted.clone())),
             tasks: Arc::new(Nothing),
             version: Default::default(),
             regions: Default::default(),
@@ -357,6 +366,7 @@ impl World {
         self.deaf = None;
         let handles = self.nodes.iter().map(|(id, node)| (*id, node.handle.clone()));
         *self.reachable.lock().unwrap() = handles.collect();
+        *self.muted.lock().unwrap() = None;
     }
 
     fn watcher(&self, node: NodeId) -> Arc<dyn RangeObserver> {
@@ -760,6 +770,7 @@ impl goldenscript::Runner for World {
             }
             // Drop only a node's incoming messages.
             "deafen" => self.deaf = Some(node(args.next_pos())?),
+            "mute" => *self.muted.lock().unwrap() = Some(node(args.next_pos())?),
             "heal" => self.heal(),
             "late" => self.late = args.next_pos().ok_or("how late?")?.parse()?,
             // Transfer the lease, optionally to a given node.
