@@ -123,7 +123,8 @@ pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
 
 #[cfg(test)]
 mod tests {
-    use sql_catalog::descriptor::{DatabaseId, Object, ObjectKind, TableId};
+    use sql_catalog::descriptor::database::DatabaseId;
+    use sql_catalog::descriptor::{Object, ObjectKind, TableId};
     use txn::db::{Config, Db, TxnOptions};
     use txn_testing::LocalCluster;
 
