@@ -361,6 +361,14 @@ impl World {
         drop(self.nodes.remove(&id));
     }
 
+    /// Drops a node's Raft messages and, unless it `keeps_calls`, its calls.
+    fn cut_off(&mut self, id: NodeId, keeps_calls: bool) {
+        self.cut.insert(id);
+        if !keeps_calls {
+            self.reachable.lock().unwrap().remove(&id);
+        }
+    }
+
     fn heal(&mut self) {
         self.cut.clear();
         self.deaf = None;
@@ -760,14 +768,7 @@ impl goldenscript::Runner for World {
                 }
             }
             // Partition a node in both directions.
-            "cut" => {
-                let id = node(args.next_pos())?;
-                self.cut.insert(id);
-                // With `but=calls`, drop only Raft messages.
-                if args.take_key("but") != Some("calls") {
-                    self.reachable.lock().unwrap().remove(&id);
-                }
-            }
+            "cut" => self.cut_off(node(args.next_pos())?, args.take_key("but") == Some("calls")),
             // Drop only a node's incoming messages.
             "deafen" => self.deaf = Some(node(args.next_pos())?),
             "mute" => *self.muted.lock().unwrap() = Some(node(args.next_pos())?),
