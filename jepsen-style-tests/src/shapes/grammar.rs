@@ -189,7 +189,8 @@ const CLAUSES: [(&str, &str, bool, bool); 52] = [
     ("select t.a from t left join one on t.a = ", "", false, false),
     ("select * from (select ", " as y from t) z where y is null", false, false),
     ("select * from one, lateral (select ", " as y) z", false, false),
-    ("select * from generate_series(1, ", ") g", false, false),
+    // The expression can be a number of a thousand digits.
+    ("select * from generate_series(1, ", ") g limit 100000", false, false),
     ("select * from unnest(", ") with ordinality", false, false),
     ("select * from no_such(", ") g", false, false),
     ("select max(", ") from t", false, false),
