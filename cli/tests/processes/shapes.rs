@@ -108,3 +108,33 @@ async fn deep_wide_and_long_statements_get_an_answer() {
     assert!(node.is_alive());
     assert_eq!(node.terminate(), Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_of_doubling_ctes_has_a_bounded_plan() {
+    let node = Node::temporary();
+    let client = connect(&node.sql).await.unwrap();
+    let link = |i: u32| {
+        let read = format!("SELECT a FROM w{}", i - 1);
+        format!(", w{i} AS NOT MATERIALIZED ({read} UNION ALL {read})")
+    };
+    let links: String = (1..=16).map(link).collect();
+    let query = format!("WITH w0 AS (SELECT 1 AS a){links} SELECT sum(a) FROM w16");
+    let lines = client.simple_query(&format!("EXPLAIN {query}")).await.unwrap().len();
+    assert!(lines < 1 << 16, "{lines} lines");
+    assert_eq!(client.query_one(&query, &[]).await.unwrap().get::<_, i64>(0), 1 << 16);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_alter_table_stops_at_the_timeout() {
+    let node = Node::temporary();
+    node.sql("CREATE TABLE t (a int PRIMARY KEY)");
+    let client = connect(&node.sql).await.unwrap();
+    // The last action fails with 42703, if the statement gets that far.
+    let alter = |n: usize| {
+        let adds: String = (0..n).map(|i| format!("ADD n{i} int, ")).collect();
+        format!("ALTER TABLE t {adds}ALTER missing SET DEFAULT 1")
+    };
+    assert_eq!(state(submit(&client, &alter(1_601)).await), "54011");
+    submit(&client, "SET statement_timeout = 100").await.unwrap();
+    assert_eq!(state(submit(&client, &alter(1_590)).await), "57014");
+}

@@ -13,6 +13,11 @@ use crate::change::Table;
 /// Maximum columns per table.
 pub(crate) const MAX_COLUMNS: usize = 1_600;
 
+pub(crate) fn too_many_columns() -> SqlError {
+    let text = format!("tables can have at most {MAX_COLUMNS} columns");
+    SqlError::new(SqlState::TOO_MANY_COLUMNS, text)
+}
+
 /// Returns the definition of a column without constraints or a default.
 pub(crate) fn plain_spec(name: &str, ty: SqlType) -> ColumnSpec {
     ColumnSpec {

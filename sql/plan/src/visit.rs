@@ -189,13 +189,16 @@ impl Node {
 
     /// Returns whether the plan calls a volatile function.
     pub fn is_volatile(&self) -> bool {
-        let mut found = matches!(self, Node::TableFunction(node)
-            if node.calls.iter().any(|call| call.function.volatility == Volatility::Volatile));
-        grow_stack(|| {
-            self.exprs(&mut |expr| found = found || expr.is_volatile());
-            self.inputs(&mut |input, _| found = found || input.is_volatile());
-            found || self.subplans().into_iter().any(Node::is_volatile)
-        })
+        let mut found = self.contains(&|node| {
+            matches!(node, Node::TableFunction(node)
+                if node.calls.iter().any(|call| call.function.volatility == Volatility::Volatile))
+        });
+        self.walk(0, &mut |expr, _| {
+            found = found || expr.is_volatile();
+            // That has covered the expression's parts and subqueries.
+            false
+        });
+        found
     }
 
     /// True iff it refers to a row outside of itself.

@@ -31,7 +31,7 @@ use super::{
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
-use crate::columns::column;
+use crate::columns::{MAX_COLUMNS, column, too_many_columns};
 use crate::errors::{
     invalid_table, no_constraint, not_supported_for, notice, syntax_error, wrong_type,
 };
@@ -501,11 +501,18 @@ pub(crate) async fn take_actions(
             _ => {}
         }
     }
+    // Each action rewrites the descriptor, so reaching the limit would take seconds.
+    let adds =
+        |it: &&AlterAction| matches!(it, AlterAction::AddColumn { if_not_exists: false, .. });
+    if alter.actions.iter().filter(adds).count() > MAX_COLUMNS {
+        return Err(too_many_columns());
+    }
     // Multiple actions must apply atomically.
     cx.open.alone &= alter.actions.len() == 1;
     let renamed = Box::pin(bodies::before_rename(cx, found, &alter.actions)).await?;
     for step in action_order::steps(found, &alter.actions) {
         let old = cx.begin_change(found.id).await?;
+        cx.session.interrupt.spend(1 + old.columns.len() as u32 / 16)?;
         for action in &step {
             inherit::check_family(cx, &old, action, alter.only).await?;
         }

@@ -12,7 +12,7 @@ use super::inherit::{self, Inherited};
 use super::{column_type, constraint, exclusion, foreign_key, like, locality, partition, ttl};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
-use crate::columns::{MAX_COLUMNS, is_pseudo, of_column};
+use crate::columns::{MAX_COLUMNS, is_pseudo, of_column, too_many_columns};
 use crate::errors::{invalid_table, taken, type_exists, wrong_type};
 use crate::{definition, lookup, names, zone};
 
@@ -163,8 +163,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
     };
     let spec = &ColumnSpec { ty: of_column(spec.ty, underived)?, ..spec.clone() };
     if table.columns.len() >= MAX_COLUMNS || usize::from(table.next_column) > MAX_COLUMNS {
-        let text = format!("tables can have at most {MAX_COLUMNS} columns");
-        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+        return Err(too_many_columns());
     }
     // Rename a hidden key that clashes with the user's column.
     if let Some(hidden) = table.columns.iter_mut().find(|column| column.name == spec.name) {

@@ -17,6 +17,7 @@ use sqlparser::ast::{
 
 use super::access::{field_at, row_fields};
 use super::aggregate::{nested_aggregate, query_of};
+use super::aggregate_list::COMPARISONS_PER_UNIT;
 use super::candidates::CallArguments;
 use super::coerce::relabelled;
 use super::collate::{
@@ -626,6 +627,8 @@ impl Binder<'_> {
         let args = if counts_rows { self.normalize_values(args)? } else { args };
         let (function, args) = in_collation(&self.resolver, function, args)?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
+        let earlier = self.levels.last().map_or(0, |level| level.aggregates.len());
+        self.resolver.catalog.report_work(earlier as u32 / COMPARISONS_PER_UNIT)?;
         self.levels.note_aggregate(call, position)
     }
 
@@ -818,12 +821,7 @@ impl Levels {
             return Err(nested_aggregate(place.or(position)));
         }
         let shared = level.clause.repeats() || !call.is_volatile();
-        let known = level.aggregates.iter().position(|known| shared && *known == call);
-        let index = known.unwrap_or_else(|| {
-            level.aggregates.push(call);
-            level.aggregate_places.push(position);
-            level.aggregates.len() - 1
-        });
+        let index = level.aggregate_index(call, shared, position);
         let mut slot = Expr::Slot(AGGREGATES + index, ty);
         slot.lift(out);
         Ok(slot)

@@ -316,6 +316,7 @@ pub(super) fn add_aggregation(
         set.extend(written..keys.len());
     }
     let aggregates = std::mem::take(&mut level.aggregates);
+    level.aggregate_hashes.clear();
     let number = Expr::Slot(keys.len() + aggregates.len(), SqlType::Int4);
     for expr in parts.over_rows(level) {
         expr.change(0, &mut |part, depth| {

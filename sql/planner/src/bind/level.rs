@@ -96,6 +96,8 @@ pub(crate) struct Level {
     pub(crate) aggregates: Vec<AggregateCall>,
     /// The aggregates' source positions.
     pub(crate) aggregate_places: Vec<Option<u32>>,
+    /// Hashes of the aggregates, which rule out most comparisons between them.
+    pub(crate) aggregate_hashes: Vec<u64>,
     /// Its set-returning functions, as slots from [`SETS`].
     pub(crate) sets: Vec<SetOf>,
     /// Its window functions with their windows, as slots from [`WINDOWS`].
@@ -177,6 +179,7 @@ impl Level {
             clause,
             aggregates: Vec::new(),
             aggregate_places: Vec::new(),
+            aggregate_hashes: Vec::new(),
             sets: Vec::new(),
             windows: Vec::new(),
             named_windows: Vec::new(),

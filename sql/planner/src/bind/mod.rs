@@ -9,6 +9,7 @@
 
 mod access;
 mod aggregate;
+mod aggregate_list;
 mod arbiter;
 mod body;
 mod bound_select;

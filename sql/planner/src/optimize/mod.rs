@@ -149,7 +149,9 @@ fn inner_plans(node: &mut Node, facts: &Facts<'_>) {
 
 fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
     grow_stack(|| {
-        if let Expr::Subquery { plan, .. } = expr {
+        if let Expr::Subquery { plan, .. } = expr
+            && facts.may_continue(plan.size())
+        {
             **plan = whole(take(plan), facts);
         }
         for part in expr.parts_mut() {

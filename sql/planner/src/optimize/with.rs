@@ -4,71 +4,107 @@
 //! - I1. A CTE that writes, locks rows, is volatile or is declared MATERIALIZED runs once on its
 //!   own, if it is referenced or writes.
 //! - I2. A CTE is not inlined where it would run for each row or each recursive iteration.
-//! - I3. NOT MATERIALIZED allows inlining at multiple references.
+//! - I3. NOT MATERIALIZED allows inlining at multiple references, within [`MAX_COPIED`].
 
-use sql_catalog::function::Volatility;
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::stack::grow_stack;
 
-/// The references to a CTE.
-#[derive(Default)]
+/// The plan and expression nodes that inlining may add to a statement. A chain of CTEs that each
+/// read their predecessor twice would otherwise double in size at each link.
+const MAX_COPIED: usize = 100_000;
+
+/// The references that a CTE has once the later ones are inlined.
+#[derive(Clone, Copy, Default)]
 struct Uses {
     count: usize,
-    /// The number of references in repeatedly executed subplans.
-    repeated: usize,
+    /// One of them is in a repeatedly executed subplan.
+    is_repeated: bool,
     materialized: Option<bool>,
+}
+
+/// What replaces a CTE's references.
+enum Target {
+    /// A scan of the CTE at this new index.
+    Kept(usize),
+    /// The query, at its only reference.
+    Moved(Node),
+    /// A copy of the query.
+    Copied(Node),
 }
 
 /// Applies the rule. A CTE references only earlier ones.
 pub(crate) fn inline(plan: &mut Plan) {
-    let mut kept = vec![true; plan.ctes.len()];
-    // CALL of a procedure without output runs as an unreferenced CTE.
-    let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
-    for index in (0..plan.ctes.len()).rev() {
-        let is_free = is_free(&plan.ctes[index]);
-        let mut uses = Uses::default();
-        in_plan(plan, &mut |node, repeated| {
-            let Node::CteScan(scan) = node else { return };
-            if scan.index == index {
-                uses.count += 1;
-                uses.repeated += usize::from(repeated);
-                uses.materialized = scan.materialized;
-            }
-        });
-        let moves = match (uses.count, uses.materialized) {
-            // Remove an unreferenced CTE unless it writes.
-            (0, _) => !is_call && !writes(&plan.ctes[index]),
-            _ if !is_free => false,
-            (_, Some(true)) => false,
-            (1, _) => uses.repeated == 0,
-            (_, materialized) => materialized == Some(false) && uses.repeated == 0,
-        };
-        if !moves {
-            continue;
-        }
-        kept[index] = false;
-        let query = super::take(&mut plan.ctes[index]);
-        in_plan(plan, &mut |node, _| {
-            if matches!(node, Node::CteScan(scan) if scan.index == index) {
-                *node = query.clone();
+    if plan.ctes.is_empty() {
+        return;
+    }
+    let (copies, mut targets) = (choose(plan), Vec::new());
+    for (query, copies) in std::mem::take(&mut plan.ctes).into_iter().zip(copies) {
+        targets.push(match copies {
+            Some(1) => Target::Moved(query),
+            Some(_) => Target::Copied(query),
+            None => {
+                plan.ctes.push(query);
+                Target::Kept(plan.ctes.len() - 1)
             }
         });
     }
-    let places: Vec<usize> = kept
-        .iter()
-        .scan(0, |next, kept| {
-            let place = *next;
-            *next += usize::from(*kept);
-            Some(place)
-        })
-        .collect();
-    in_plan(plan, &mut |node, _| {
-        if let Node::CteScan(scan) = node {
-            scan.index = places[scan.index];
+    for node in plan.ctes.iter_mut().chain([&mut plan.root]) {
+        substitute(node, &mut targets);
+    }
+}
+
+/// Returns how often each CTE is inlined, or `None` if it runs on its own.
+fn choose(plan: &mut Plan) -> Vec<Option<usize>> {
+    // CALL of a procedure without output runs as an unreferenced CTE.
+    let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
+    let mut all = vec![Uses::default(); plan.ctes.len()];
+    count_uses(&mut plan.root, 1, &mut all);
+    let (mut copies, mut budget) = (vec![None; all.len()], MAX_COPIED);
+    for (index, query) in plan.ctes.iter_mut().enumerate().rev() {
+        let uses = all[index];
+        let is_inlined = match (uses.count, uses.materialized) {
+            // Remove an unreferenced CTE unless it writes.
+            (0, _) => !is_call && !writes(query),
+            _ if uses.is_repeated || !is_free(query) => false,
+            (_, Some(true)) | (2.., None) => false,
+            (1, _) => true,
+            (count, Some(false)) => {
+                let rest = budget.checked_sub(query.size().saturating_mul(count - 1));
+                rest.inspect(|rest| budget = *rest).is_some()
+            }
+        };
+        copies[index] = is_inlined.then_some(uses.count);
+        if let times @ 1.. = copies[index].unwrap_or(1) {
+            count_uses(query, times, &mut all);
         }
+    }
+    copies
+}
+
+/// Adds the references in a query that the plan will contain `times` times.
+fn count_uses(query: &mut Node, times: usize, all: &mut [Uses]) {
+    in_node(query, false, &mut |node, repeated| {
+        let Node::CteScan(scan) = node else { return };
+        let uses = &mut all[scan.index];
+        uses.count += times;
+        uses.is_repeated |= repeated;
+        uses.materialized = scan.materialized;
     });
-    let mut kept = kept.into_iter();
-    plan.ctes.retain(|_| kept.next().unwrap_or(true));
+}
+
+fn substitute(query: &mut Node, targets: &mut [Target]) {
+    in_node(query, false, &mut |node, _| {
+        let Node::CteScan(scan) = node else { return };
+        *node = match &mut targets[scan.index] {
+            Target::Kept(index) => {
+                scan.index = *index;
+                return;
+            }
+            Target::Moved(query) => super::take(query),
+            Target::Copied(query) => query.clone(),
+        };
+        grow_stack(|| substitute(node, targets));
+    });
 }
 
 /// True iff it is a statement that writes.
@@ -81,31 +117,14 @@ fn writes(node: &Node) -> bool {
 
 /// Returns whether the plan is free of writes, locks and volatile calls.
 pub(super) fn is_free(node: &Node) -> bool {
-    let mut free = !matches!(
-        node,
-        Node::Insert(_)
-            | Node::Update(_)
-            | Node::Delete(_)
-            | Node::Merge(_)
-            | Node::Scan(node::Scan { lock: Some(_), .. })
-    );
-    if let Node::TableFunction(node::TableFunction { calls, .. }) = node {
-        free &= calls.iter().all(|call| call.function.volatility != Volatility::Volatile);
-    }
-    node.exprs(&mut |expr| free &= !expr.is_volatile());
-    node.inputs(&mut |input, _| free = free && grow_stack(|| is_free(input)));
-    free && node.subplans().into_iter().all(|plan| grow_stack(|| is_free(plan)))
+    let writes_or_locks = |node: &Node| {
+        node.is_modification() || matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }))
+    };
+    !node.contains(&writes_or_locks) && !node.is_volatile()
 }
 
 /// Visits each CTE scan, with a flag for repeated execution.
 type ScanVisitor<'s> = dyn FnMut(&mut Node, bool) + 's;
-
-fn in_plan(plan: &mut Plan, see: &mut ScanVisitor<'_>) {
-    for cte in &mut plan.ctes {
-        in_node(cte, false, see);
-    }
-    in_node(&mut plan.root, false, see);
-}
 
 fn in_node(node: &mut Node, repeated: bool, see: &mut ScanVisitor<'_>) {
     if matches!(node, Node::CteScan(_)) {

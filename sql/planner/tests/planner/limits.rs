@@ -109,8 +109,13 @@ fn deep_statements_are_bound_or_refused() {
 }
 
 #[test]
-fn the_join_search_notices_cancellation() {
-    for joins in [2, 20] {
+fn joins_subqueries_and_aggregates_notice_cancellation() {
+    let joins = |count: usize| {
+        let more: String = (1..=count).map(|i| format!(" join u u{i} using (k)")).collect();
+        format!("select k from u{more}")
+    };
+    let (subquery, aggregate) = ("select (select k from u)", "select sum(k) from u");
+    for text in [joins(2).as_str(), joins(20).as_str(), subquery, aggregate] {
         let (mut catalog, interrupt) = (TestCatalog::new(), Interrupt::bounded(u32::MAX));
         catalog.interrupt = Some(interrupt.clone());
         let environment = Environment {
@@ -120,12 +125,11 @@ fn the_join_search_notices_cancellation() {
             arguments: None,
             keeps_calls: false,
         };
-        let more: String = (1..=joins).map(|i| format!(" join u u{i} using (k)")).collect();
-        let query = sql_parse::parse_query(&format!("select k from u{more}")).unwrap();
+        let query = sql_parse::parse_query(text).unwrap();
         let failure = || sql_planner::plan(&query, &environment).err().map(|error| error.state);
         assert_eq!(failure(), None);
         interrupt.raise(Reason::User);
-        assert_eq!(failure(), Some(SqlState::QUERY_CANCELED));
+        assert_eq!(failure(), Some(SqlState::QUERY_CANCELED), "{text}");
     }
 }
 
