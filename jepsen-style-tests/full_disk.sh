@@ -45,6 +45,8 @@ done=0
 # A compaction that ends gives space back, so the disk counts as full only after three refusals in a row.
 refusals=0
 while [ "$refusals" -lt 3 ]; do
+    # Space can come back after the last refusal too, so read the status before it.
+    [ "$refusals" != 2 ] || cluster=$(ask 'SHOW CLUSTER')
     if insert "$done" 2>"$work/error"; then
         done=$((done + 1)) refusals=0
     else
@@ -54,7 +56,7 @@ while [ "$refusals" -lt 3 ]; do
     fi
 done
 echo "after $((done * 1000)) rows, with $(df -m --output=avail "$work/disk" | tail -1 | tr -d ' ') MiB free: $(head -1 "$work/error")"
-ask 'SHOW CLUSTER' | grep -q 'disk full' || fail "SHOW CLUSTER does not tell of it"
+grep -q 'disk full' <<<"$cluster" || fail "SHOW CLUSTER does not tell of it"
 kill -9 "$pid" || fail "the node has ended"
 wait "$pid" 2>/dev/null || true
 start
