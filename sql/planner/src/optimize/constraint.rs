@@ -202,8 +202,14 @@ fn byte_order(function: &Function) -> Option<Comparison> {
 
 /// True if the expression may be evaluated any number of times.
 pub(super) fn is_repeatable(expr: &Expr) -> bool {
-    let has_effects = &mut |part: &Expr| matches!(part, Expr::Subquery { plan, .. } if !super::with::is_free(plan));
-    !expr.is_volatile() && !expr.any(has_effects)
+    let mut is_repeatable = !expr.is_volatile();
+    expr.look(&mut |part, depth| {
+        // The test of an outermost subquery covers those inside it.
+        if let (Expr::Subquery { plan, .. }, 0) = (part, depth) {
+            is_repeatable = is_repeatable && super::with::is_free(plan);
+        }
+    });
+    is_repeatable
 }
 
 /// True if the expression has the same value for all rows of the scan.
