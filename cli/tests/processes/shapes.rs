@@ -112,6 +112,7 @@ async fn deep_wide_and_long_statements_get_an_answer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_of_doubling_ctes_has_a_bounded_plan() {
     let node = Node::temporary();
+    node.sql("SELECT 1");
     let client = connect(&node.sql).await.unwrap();
     let link = |i: u32| {
         let read = format!("SELECT a FROM w{}", i - 1);
