@@ -139,3 +139,24 @@ async fn a_long_alter_table_stops_at_the_timeout() {
     submit(&client, "SET statement_timeout = 100").await.unwrap();
     assert_eq!(state(submit(&client, &alter(1_590)).await), "57014");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binding_many_calls_stops_at_the_timeout() {
+    let node = Node::temporary();
+    node.sql("CREATE TABLE t (a int PRIMARY KEY)");
+    let client = connect(&node.sql).await.unwrap();
+    submit(&client, "SET statement_timeout = 100").await.unwrap();
+    for call in [
+        "sum(a + #) OVER ()",
+        "sum(a) OVER (ORDER BY a + #)",
+        "generate_series(a + #, 1)",
+        "grouping(a + #)",
+        "percentile_cont(0.#) WITHIN GROUP (ORDER BY a)",
+        "sum(t.a + #.5)",
+    ] {
+        // The last term fails with 42703, if the binder gets that far.
+        let terms: String = (0..9_000).map(|i| call.replace('#', &i.to_string()) + " + ").collect();
+        let query = format!("SELECT (SELECT {terms}missing FROM t u) FROM t");
+        assert_eq!(state(submit(&client, &query).await), "57014", "{call}");
+    }
+}

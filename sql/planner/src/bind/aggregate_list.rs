@@ -7,9 +7,6 @@ use sql_values::types::Datum;
 
 use super::level::Level;
 
-/// Comparisons of two calls that count as one unit of planning work.
-pub(super) const COMPARISONS_PER_UNIT: u32 = 64;
-
 impl Level {
     /// Returns the index of an aggregate. Adds it unless it may share the entry of an equal one.
     pub(super) fn aggregate_index(

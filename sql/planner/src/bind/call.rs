@@ -17,7 +17,6 @@ use sqlparser::ast::{
 
 use super::access::{field_at, row_fields};
 use super::aggregate::{nested_aggregate, query_of};
-use super::aggregate_list::COMPARISONS_PER_UNIT;
 use super::candidates::CallArguments;
 use super::coerce::relabelled;
 use super::collate::{
@@ -40,6 +39,8 @@ const CONDITIONALS: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 impl Binder<'_> {
     /// Binds a call or function-like expression.
     pub(crate) fn call(&mut self, call: &ast::Function) -> SqlResult<Expr> {
+        // The binder may search for an equal call, in this query or an enclosing one.
+        self.resolver.report_comparisons(self.levels.shared_calls())?;
         let position = self.origin.source_map.of_name(&call.name);
         let callee = function_name(&call.name, self.resolver.catalog.database())
             .map_err(|error| error.at_if(position))?;
@@ -627,8 +628,6 @@ impl Binder<'_> {
         let args = if counts_rows { self.normalize_values(args)? } else { args };
         let (function, args) = in_collation(&self.resolver, function, args)?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
-        let earlier = self.levels.last().map_or(0, |level| level.aggregates.len());
-        self.resolver.catalog.report_work(earlier as u32 / COMPARISONS_PER_UNIT)?;
         self.levels.note_aggregate(call, position)
     }
 

@@ -128,6 +128,16 @@ pub(crate) struct Level {
 #[derive(Clone, Default)]
 pub(crate) struct Levels(Vec<Level>);
 
+impl Levels {
+    /// Counts the calls whose result a later, equal call shares.
+    pub(super) fn shared_calls(&self) -> usize {
+        let count = |level: &Level| {
+            level.aggregates.len() + level.windows.len() + level.sets.len() + level.groupings.len()
+        };
+        self.iter().map(count).sum()
+    }
+}
+
 impl Deref for Levels {
     type Target = Vec<Level>;
 

@@ -169,6 +169,9 @@ const MAX_SUBQUERIES: usize = 4_000;
 /// operand, so nesting them grows exponentially.
 const MAX_REPEATED: usize = 100_000;
 
+/// Comparisons of two expressions that count as one unit of planning work.
+const COMPARISONS_PER_UNIT: usize = 64;
+
 /// Copies up to this size are not counted, as they cannot cause exponential growth.
 const SMALL: usize = 8;
 
@@ -673,6 +676,11 @@ impl Parameters<'_> {
 }
 
 impl Resolver<'_> {
+    /// Reports a search among `count` expressions. Fails if the statement was cancelled.
+    fn report_comparisons(&self, count: usize) -> SqlResult<()> {
+        self.catalog.report_work((count / COMPARISONS_PER_UNIT) as u32)
+    }
+
     /// Like `depend`, for a relation that may be a system table.
     pub(crate) fn depend_on_table(&mut self, table: &TableDescriptor) {
         self.look_up(CatalogPreload::of_table(table));

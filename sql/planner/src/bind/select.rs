@@ -68,7 +68,7 @@ impl Binder<'_> {
             parts.key = key.len();
             parts.extras.extend(key);
         }
-        node = window::look(node, &mut parts, &mut level);
+        node = window::look(node, &mut parts, &mut level, &self.resolver)?;
         node = set_returning::expand_all(node, &mut parts, &mut level);
         let distinct = select.distinct.as_ref();
         finish_select(node, parts, distinct, tail)

@@ -14,7 +14,7 @@ use super::bound_select::BoundSelect;
 use super::collate::in_collation;
 use super::level::{Clause, Level, Levels, NamedWindow, WINDOWS, Window};
 use super::udf::Callee;
-use super::{Binder, output};
+use super::{Binder, Resolver, output};
 
 fn wrong(text: impl Into<String>, position: Option<u32>) -> SqlError {
     SqlError::new(SqlState::WINDOWING_ERROR, text).at_if(position)
@@ -342,14 +342,20 @@ fn enter_window(levels: &mut Levels, position: Option<u32>) -> SqlResult<()> {
 
 /// Adds Window nodes above the aggregation. Windows with the same order share a sort. As in
 /// PostgreSQL, the first one written usually runs last and so determines the output order.
-pub(crate) fn look(mut node: Node, parts: &mut BoundSelect, level: &mut Level) -> Node {
+pub(crate) fn look(
+    mut node: Node,
+    parts: &mut BoundSelect,
+    level: &mut Level,
+    resolver: &Resolver<'_>,
+) -> SqlResult<Node> {
     if level.windows.is_empty() {
-        return node;
+        return Ok(node);
     }
     let mut windows: Vec<(Window, Vec<SortKey>, Vec<usize>)> = Vec::new();
     let mut calls = Vec::new();
     for (index, (window, call)) in std::mem::take(&mut level.windows).into_iter().enumerate() {
         calls.push(Some(call));
+        resolver.report_comparisons(windows.len())?;
         match windows.iter_mut().find(|(known, ..)| *known == window) {
             Some((.., calls)) => calls.push(index),
             None => {
@@ -359,18 +365,16 @@ pub(crate) fn look(mut node: Node, parts: &mut BoundSelect, level: &mut Level) -
         }
     }
     let mut known: Vec<Expr> = Vec::new();
-    let mut ranks = |keys: &[SortKey]| -> Vec<usize> {
-        let rank = |key: &SortKey| match known.iter().position(|expr| *expr == key.expr) {
-            Some(rank) => rank,
-            None => {
-                known.push(key.expr.clone());
-                known.len() - 1
-            }
-        };
-        keys.iter().map(rank).collect()
+    let mut rank = |key: &SortKey| -> SqlResult<usize> {
+        resolver.report_comparisons(known.len())?;
+        Ok(known.iter().position(|expr| *expr == key.expr).unwrap_or_else(|| {
+            known.push(key.expr.clone());
+            known.len() - 1
+        }))
     };
-    let mut windows: Vec<_> =
-        windows.into_iter().map(|window| (ranks(&window.1), window)).collect();
+    let ranks = windows.iter().map(|(_, keys, _)| keys.iter().map(&mut rank).collect());
+    let ranks: Vec<Vec<usize>> = ranks.collect::<SqlResult<_>>()?;
+    let mut windows: Vec<_> = ranks.into_iter().zip(windows).collect();
     windows.sort_by(|(a, _), (b, _)| b.cmp(a));
     let mut next = node.types().len();
     let mut places = vec![0; calls.len()];
@@ -396,5 +400,5 @@ pub(crate) fn look(mut node: Node, parts: &mut BoundSelect, level: &mut Level) -
             Expr::Slot(place.copied().unwrap_or(slot), ty)
         });
     }
-    node
+    Ok(node)
 }

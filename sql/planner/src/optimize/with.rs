@@ -22,7 +22,7 @@ struct Uses {
     materialized: Option<bool>,
 }
 
-/// What replaces a CTE's references.
+/// The replacement for a CTE's references.
 enum Target {
     /// A scan of the CTE at this new index.
     Kept(usize),

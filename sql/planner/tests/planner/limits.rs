@@ -109,13 +109,21 @@ fn deep_statements_are_bound_or_refused() {
 }
 
 #[test]
-fn joins_subqueries_and_aggregates_notice_cancellation() {
+fn joins_subqueries_and_calls_notice_cancellation() {
     let joins = |count: usize| {
         let more: String = (1..=count).map(|i| format!(" join u u{i} using (k)")).collect();
         format!("select k from u{more}")
     };
-    let (subquery, aggregate) = ("select (select k from u)", "select sum(k) from u");
-    for text in [joins(2).as_str(), joins(20).as_str(), subquery, aggregate] {
+    for text in [
+        joins(2).as_str(),
+        joins(20).as_str(),
+        "select (select k from u)",
+        "select sum(k) from u",
+        "select sum(k) over () from u",
+        "select generate_series(k, 1) from u",
+        "select grouping(k) from u group by k",
+        "select percentile_cont(0.5) within group (order by k) from u",
+    ] {
         let (mut catalog, interrupt) = (TestCatalog::new(), Interrupt::bounded(u32::MAX));
         catalog.interrupt = Some(interrupt.clone());
         let environment = Environment {
