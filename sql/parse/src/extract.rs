@@ -24,6 +24,12 @@ pub(super) fn join_names(tokens: &mut Vec<TokenWithSpan>, mut note: impl FnMut(L
         if closed.is_none_or(|token| token.token != Token::RParen) || !is(behind, Keyword::AS) {
             continue;
         }
+        // After the USING of MERGE or DELETE, the words form a query or a join, not a list.
+        let is_list =
+            tokens[at + 1..close].iter().skip(1).step_by(2).all(|it| it.token == Token::Comma);
+        if !is_list || is(tokens.get(at + 1), Keyword::SELECT) {
+            continue;
+        }
         if let (Some(Token::Word(word)), Some(first)) =
             (name.map(|name| &name.token), tokens.get(at + 1))
         {
