@@ -1,5 +1,7 @@
 //! SELECT: from FROM to the projected, sorted and limited rows.
 
+use std::collections::BTreeSet;
+
 use sql_plan::{Expr, Node, OutputColumn, SortKey, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -47,6 +49,7 @@ impl Binder<'_> {
             };
             return Err(not_lockable(&self.origin.source_map, tail.locks, what));
         }
+        let expands_last = expands_after_distinct_on(&parts);
         if grouped {
             node = set_returning::expand_grouped(node, &mut parts, &mut level);
             node = direct_arguments::compute(self.resolver.functions, node, &parts, &mut level)?;
@@ -69,8 +72,12 @@ impl Binder<'_> {
             parts.extras.extend(key);
         }
         node = window::look(node, &mut parts, &mut level, &self.resolver)?;
+        let mut distinct = select.distinct.as_ref();
+        if expands_last {
+            node = first_rows(node, &mut parts)?;
+            distinct = None;
+        }
         node = set_returning::expand_all(node, &mut parts, &mut level);
-        let distinct = select.distinct.as_ref();
         finish_select(node, parts, distinct, tail)
     }
 
@@ -193,6 +200,43 @@ fn finish_select(
         node = Node::Project(node::Project { input: Box::new(node), exprs });
     }
     Ok((node, columns))
+}
+
+/// Returns the positions of the ORDER BY and DISTINCT ON keys among the outputs and extras.
+fn key_positions(parts: &BoundSelect) -> BTreeSet<usize> {
+    parts.order.iter().map(|(index, _)| index).chain(&parts.distinct_on).copied().collect()
+}
+
+/// As in PostgreSQL, a sorted query expands its set-returning calls after DISTINCT ON, unless a key
+/// contains one.
+fn expands_after_distinct_on(parts: &BoundSelect) -> bool {
+    if parts.distinct_on.is_empty() || parts.order.is_empty() {
+        return false;
+    }
+    let exprs = parts.outputs.iter().map(|output| &output.expr).chain(&parts.extras);
+    let has_call: Vec<bool> = exprs.map(set_returning::is_pending_in).collect();
+    has_call.contains(&true) && !key_positions(parts).into_iter().any(|index| has_call[index])
+}
+
+/// Applies DISTINCT ON below the select list, which then reads the keys from added slots.
+fn first_rows(node: Node, parts: &mut BoundSelect) -> SqlResult<Node> {
+    let slots = node.types().into_iter().enumerate();
+    let mut exprs: Vec<Expr> = slots.map(|(slot, ty)| Expr::Slot(slot, ty)).collect();
+    let positions = key_positions(parts);
+    let outputs = parts.outputs.iter_mut().map(|output| &mut output.expr);
+    let mut targets: Vec<&mut Expr> = outputs.chain(&mut parts.extras).collect();
+    for index in positions {
+        let slot = Expr::Slot(exprs.len(), targets[index].ty());
+        exprs.push(std::mem::replace(targets[index], slot));
+    }
+    let keys: Vec<SortKey> = parts
+        .order
+        .iter()
+        .map(|(index, options)| output::sort_key(targets[*index].clone(), options))
+        .collect::<SqlResult<_>>()?;
+    let on = parts.distinct_on.iter().map(|index| targets[*index].clone()).collect();
+    let input = sorted(Node::Project(node::Project { input: Box::new(node), exprs }), &keys);
+    Ok(Node::Distinct(node::Distinct { input: Box::new(input), on }))
 }
 
 /// Checks that ORDER BY starts with the DISTINCT ON keys, since the first row of each group is

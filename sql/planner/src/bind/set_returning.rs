@@ -152,6 +152,11 @@ fn put(exprs: Vec<&mut Expr>, places: &[Option<usize>]) {
     }
 }
 
+/// Returns whether an expression contains a call that is not yet expanded.
+pub(super) fn is_pending_in(expr: &Expr) -> bool {
+    expr.slots().into_iter().any(|slot| set_of(slot).is_some())
+}
+
 /// Expands all remaining set-returning calls of a SELECT.
 pub(crate) fn expand_all(node: Node, parts: &mut BoundSelect, level: &mut Level) -> Node {
     let node = expand(node, level, &|_| true);
