@@ -84,7 +84,10 @@ impl Binder<'_> {
         if list.is_some() || table.view_name().is_some() || merge.clauses.iter().any(has_by) {
             self.origin.record_newer_write();
         }
-        if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
+        if merge.clauses.iter().all(|it| matches!(it.action, ast::MergeAction::DoNothing { .. })) {
+            // SELECT suffices for this statement, and gives no right to lock rows.
+            target.node = table.rows(None);
+        } else if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
             let strength = LockStrength::NoKeyUpdate;
             target.node = table.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
         }
@@ -210,7 +213,10 @@ impl Binder<'_> {
         action: &ast::MergeAction,
     ) -> SqlResult<MergeAction> {
         match action {
-            ast::MergeAction::DoNothing { .. } => Ok(MergeAction::Nothing),
+            ast::MergeAction::DoNothing { .. } => {
+                self.require_written(table, Privileges::SELECT, &[]);
+                Ok(MergeAction::Nothing)
+            }
             ast::MergeAction::Delete { .. } => {
                 self.require_written(table, Privileges::DELETE, &[]);
                 Ok(MergeAction::Delete)
