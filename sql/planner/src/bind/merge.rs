@@ -85,7 +85,9 @@ impl Binder<'_> {
             self.origin.record_newer_write();
         }
         if merge.clauses.iter().all(|it| matches!(it.action, ast::MergeAction::DoNothing { .. })) {
-            // SELECT suffices for this statement, and gives no right to lock rows.
+            // Even without any clause, the statement reads its target. SELECT suffices for that,
+            // and gives no right to lock rows.
+            self.require_written(&table, Privileges::SELECT, &[]);
             target.node = table.rows(None);
         } else if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
             let strength = LockStrength::NoKeyUpdate;
