@@ -341,6 +341,8 @@ impl Portal {
     fn placeholder(&self) -> Self {
         let mut portal = Portal::new(self.prepared.clone(), self.params.clone());
         (portal.broken, portal.held, portal.depth) = (true, self.held, self.depth);
+        // `pg_cursors` still lists how the cursor was declared.
+        (portal.hold, portal.is_binary, portal.scroll) = (self.hold, self.is_binary, self.scroll);
         portal
     }
 
