@@ -284,18 +284,33 @@ fn session_user(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn current_schema(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let path = ctx.catalog.search_path();
-    let first = path.iter().find(|schema| !is_implicit(ctx, schema));
-    Ok(first.map_or(Datum::Null, |schema| Datum::text(schema.as_str())))
+    Ok(searched_schemas(ctx, false).into_iter().next().map_or(Datum::Null, Datum::text))
 }
 
-/// True if the schema is searched implicitly.
-fn is_implicit(ctx: &EvalContext<'_>, schema: &str) -> bool {
-    let is_named = |path: String| {
-        sql_values::identifier::schemas_in_path(&path).iter().any(|name| name == schema)
-    };
-    schema == "pg_catalog" && !ctx.session.setting("search_path").is_some_and(is_named)
-        || system::is_temporary_schema(schema)
+/// Returns the schemas that `search_path` names and, if `implicit`, the others that are searched.
+fn searched_schemas(ctx: &EvalContext<'_>, implicit: bool) -> Vec<String> {
+    const TEMPORARY: &str = "pg_temp";
+    let setting = ctx.session.setting("search_path").unwrap_or_default();
+    let named = sql_values::identifier::schemas_in_path(&setting);
+    let is_named = |schema: &str| named.iter().any(|name| name == schema);
+    let mut path = ctx.catalog.search_path();
+    if named.first().is_some_and(|first| first == TEMPORARY)
+        && !path.iter().any(|schema| system::is_temporary_schema(schema))
+    {
+        // New objects go to the temporary schema, which has only this name until it exists.
+        let at = path.iter().take_while(|it| *it == "pg_catalog" && !is_named(it)).count();
+        path.insert(at, TEMPORARY.to_owned());
+    }
+    if !implicit {
+        path.retain(|schema| {
+            if system::is_temporary_schema(schema) {
+                is_named(TEMPORARY) || is_named(schema)
+            } else {
+                schema != "pg_catalog" || is_named(schema)
+            }
+        });
+    }
+    path
 }
 
 /// The oid of the session's temporary schema, or zero.
@@ -318,10 +333,8 @@ fn client_encoding(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn current_schemas(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let implicit = boolean(args, 0)?;
-    let path = ctx.catalog.search_path();
-    let shown = path.iter().filter(|schema| implicit || !is_implicit(ctx, schema));
-    Ok(Datum::Array(shown.map(|schema| Datum::text(schema.as_str())).collect()))
+    let shown = searched_schemas(ctx, boolean(args, 0)?);
+    Ok(Datum::Array(shown.into_iter().map(Datum::text).collect()))
 }
 
 fn current_setting(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
