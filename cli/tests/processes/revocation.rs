@@ -109,7 +109,11 @@ fn a_revoked_node_certificate_closes_its_links_until_it_is_replaced() {
     let revoked = serial(&own.join("node.crt"));
     succeeds(cluster.admin(0, &["revoke-certificate", &revoked]));
     let refusal = format!("the certificate {revoked} has been revoked");
-    (0..2).for_each(|index| cluster.await_log(index, &refusal));
+    cluster.await_log(0, &refusal);
+    // Each link closes at its own next keepalive, which comes later for one that has just opened.
+    for link in ["Raft", "Control", "Calls", "Bulk"] {
+        cluster.await_log(1, &format!("link={link} why={refusal}"));
+    }
     let read = ["-e", "SET statement_timeout = '1s'", "-e", "TABLE t"];
     let output = run(&[&["sql", "--url", &cluster.url(1)], &read[..]].concat());
     assert!(!output.status.success(), "{}", text(&output.stdout));
