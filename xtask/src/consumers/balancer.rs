@@ -3,13 +3,13 @@
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::{io, thread};
 
-use crate::external::process::{Result, free_port};
+use crate::external::process::Result;
 
 /// Passes each connection to the first of `ports` that accepts it. Returns the balancer's port,
 /// which stays open until the program ends.
 pub(super) fn start(ports: Vec<u16>) -> Result<u16> {
-    let own = free_port()?;
-    let listener = TcpListener::bind(("127.0.0.1", own))?;
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let own = listener.local_addr()?.port();
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let node = ports.iter().find_map(|port| TcpStream::connect(("127.0.0.1", *port)).ok());
