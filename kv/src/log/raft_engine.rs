@@ -19,7 +19,8 @@
 //! - Recovery does not check the entries of all batches: see `raft_engine_repair`.
 //! - A gap in the entries or an append below the compacted index panics. `group::check` rejects
 //!   both first.
-//! - A failed fsync panics. [`Files::guard`] reports it as a failure of the disk.
+//! - A failed fsync panics, and so does any I/O error in a forced rewrite. [`Files::guard`] reports
+//!   both as failures of the disk.
 //! - A file is truncated and synced before the next is created, so sealed files have no unsynced
 //!   writes.
 //! - `Compact` takes the first index to *keep*.
@@ -178,7 +179,8 @@ impl RaftEngineLog {
                 states.insert(range, state);
             }
         }
-        engine.write(&mut marker()?, false)?;
+        let mut records = marker()?;
+        files.guard(|| engine.write(&mut records, false))??;
         let number = OPENED.fetch_add(1, Ordering::Relaxed) + 1;
         Ok(Self {
             engine,
@@ -196,6 +198,8 @@ impl RaftEngineLog {
 
     fn flush_now(&self, sync: bool) -> Result<(), LogError> {
         let mut writer = self.writer();
+        // A failed flush may have taken this caller's records, so even an empty one must fail.
+        self.files.check()?;
         let sync = sync || writer.is_purging;
         let mut appended = self.appended.lock().expect("lock poisoned");
         let mut records = std::mem::take(&mut *appended);
@@ -206,7 +210,7 @@ impl RaftEngineLog {
             }
             records = marker()?;
         }
-        let written = self.engine.write(&mut records, sync)?;
+        let written = self.files.guard(|| self.engine.write(&mut records, sync))??;
         writer.is_unsynced = !sync;
         writer.written += written as u64;
         self.since_purge.fetch_add(written as u64, Ordering::Relaxed);
@@ -215,7 +219,7 @@ impl RaftEngineLog {
 
     fn purge_now(&self) -> Result<(), LogError> {
         let (dir, written) = (Path::new(self.engine.path()), self.writer().written);
-        let mut policy = self.shrink_policy.lock().expect("no purge follows a failed one");
+        let mut policy = self.shrink_policy.lock().expect("no purge follows a panic");
         if policy.is_due(dir, written) {
             self.shrink()?;
             policy.note_shrunk(dir);
@@ -225,11 +229,12 @@ impl RaftEngineLog {
         }
         self.since_purge.store(0, Ordering::Relaxed);
         let mut writer = self.writer();
-        self.engine.write(&mut marker()?, true)?;
+        let mut records = marker()?;
+        self.files.guard(|| self.engine.write(&mut records, true))??;
         (writer.is_unsynced, writer.is_purging) = (false, true);
         drop(writer);
         self.claim_cache()?;
-        let laggards = self.engine.purge_expired_files()?;
+        let laggards = self.files.guard(|| self.engine.purge_expired_files())??;
         self.writer().is_purging = false;
         *self.in_the_way() = laggards.into_iter().map(RangeId).collect();
         Ok(())
@@ -243,7 +248,7 @@ impl RaftEngineLog {
         // raft-engine panics if it has no space for the new file.
         let has_room = fs2::available_space(dir).is_ok_and(|free| free > 4 * CHECKPOINT_BYTES);
         match bytes > CHECKPOINT_BYTES && has_room {
-            true => self.files.guard(|| self.seal(&mut self.writer()))?,
+            true => self.seal(&mut self.writer()),
             false => Ok(()),
         }
     }
@@ -251,10 +256,11 @@ impl RaftEngineLog {
     /// Seals the active file, and keeps its successor from being deleted.
     fn seal(&self, writer: &mut Writer) -> Result<(), LogError> {
         // Step 1 only seals the active file and copies the `Clean` records.
-        self.engine.purge_manager().must_rewrite_append_queue(None, Some(1));
+        self.files
+            .guard(|| self.engine.purge_manager().must_rewrite_append_queue(None, Some(1)))?;
         let mut records = marker()?;
         records.put(MARKER_GROUP, PIN.to_vec(), Vec::new())?;
-        self.engine.write(&mut records, true)?;
+        self.files.guard(|| self.engine.write(&mut records, true))??;
         writer.is_unsynced = false;
         Ok(())
     }
@@ -268,10 +274,10 @@ impl RaftEngineLog {
         writer.is_purging = true;
         drop(writer);
         self.claim_cache()?;
-        purger.must_rewrite_append_queue(Some(sealed), None);
+        self.files.guard(|| purger.must_rewrite_append_queue(Some(sealed), None))?;
         // This drops the `Clean` records, so the files that they apply to must stay deleted.
         sync_dir(Path::new(self.engine.path()))?;
-        purger.must_rewrite_rewrite_queue();
+        self.files.guard(|| purger.must_rewrite_rewrite_queue())?;
         sync_dir(Path::new(self.engine.path()))?;
         self.writer().is_purging = false;
         Ok(())
@@ -370,7 +376,7 @@ impl RaftEngineLog {
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().expect("no write follows a failed fsync")
+        self.writer.lock().expect("no write follows a panic")
     }
 
     fn in_the_way(&self) -> MutexGuard<'_, BTreeSet<RangeId>> {
@@ -488,7 +494,8 @@ impl RaftLog for RaftEngineLog {
     }
 
     fn purge(&self) -> Result<(), LogError> {
-        self.files.guard(|| self.purge_now())?
+        self.files.check()?;
+        self.purge_now()
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {
@@ -508,7 +515,7 @@ impl RaftLog for RaftEngineLog {
     }
 
     fn flush(&self, sync: bool) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async move { self.files.guard(|| self.flush_now(sync))? })
+        Box::pin(async move { self.flush_now(sync) })
     }
 }
 

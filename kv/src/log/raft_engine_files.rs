@@ -30,32 +30,57 @@ const SMALL_BYTES: usize = 32 << 10;
 pub(super) struct Files {
     /// Set once recovery has finished.
     pub(super) synced: Arc<OnceLock<Synced>>,
-    failed: Arc<SyncFailure>,
+    failed: Arc<DiskFailure>,
 }
 
 #[derive(Default)]
-struct SyncFailure {
-    /// The first error of a sync.
-    kind: OnceLock<ErrorKind>,
+struct DiskFailure {
+    /// The first error that raft-engine cannot recover from.
+    first: OnceLock<(ErrorKind, String)>,
     /// The log is being dropped, so nothing depends on further syncs.
     is_closing: AtomicBool,
 }
 
-impl SyncFailure {
+impl DiskFailure {
     fn error(&self) -> Option<Error> {
-        self.kind.get().map(|kind| Error::new(*kind, "the disk refused a sync"))
+        self.first.get().map(|(kind, text)| Error::new(*kind, text.as_str()))
     }
 }
 
+/// Returns the I/O error that a panic's message reports, if any. The message is the only source:
+/// raft-engine syncs directories without its [`FileSystem`].
+fn error_in_panic(message: &str) -> Option<(ErrorKind, String)> {
+    let cause = message.split_once("`Err` value: ").map_or(message, |(_, cause)| cause);
+    let is_io =
+        ["Io(", "Os {", "TryAgain(", "failed to reseek"].iter().any(|it| cause.starts_with(it));
+    let kind = if cause.starts_with("TryAgain(") {
+        // raft-engine asks for another try only after it has run out of space.
+        ErrorKind::StorageFull
+    } else {
+        let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::FileTooLarge];
+        let named = full.into_iter().find(|kind| cause.contains(&format!("{kind:?}")));
+        named.unwrap_or(ErrorKind::Other)
+    };
+    is_io.then(|| (kind, format!("the disk refused a file operation: {cause}")))
+}
+
 impl Files {
-    /// Runs a write of the log, and turns raft-engine's panic after a failed sync into that error.
-    /// All later writes fail too, because the kernel may have dropped the unsynced pages.
+    /// Runs a write of the log, and turns raft-engine's panic after an I/O error into that error.
+    /// All later writes fail too, because the kernel may have dropped the unsynced pages. `write`
+    /// must take no lock, which the panic would poison.
     pub(super) fn guard<T>(&self, write: impl FnOnce() -> T) -> Result<T> {
-        if let Some(error) = self.failed.error() {
-            return Err(error);
-        }
-        catch_unwind(AssertUnwindSafe(write))
-            .map_err(|panic| self.failed.error().unwrap_or_else(|| resume_unwind(panic)))
+        self.check()?;
+        catch_unwind(AssertUnwindSafe(write)).map_err(|panic| {
+            if let Some(error) = panic.downcast_ref::<String>().and_then(|it| error_in_panic(it)) {
+                self.failed.first.get_or_init(|| error);
+            }
+            self.failed.error().unwrap_or_else(|| resume_unwind(panic))
+        })
+    }
+
+    /// Fails if an I/O error has stopped the log.
+    pub(super) fn check(&self) -> Result<()> {
+        self.failed.error().map_or(Ok(()), Err)
     }
 
     /// Announces that raft-engine is about to close its files.
@@ -76,7 +101,7 @@ pub(super) struct LogFile {
     /// The end of the last complete batch that this process wrote; zero if there is none.
     written: AtomicU64,
     synced: Arc<OnceLock<Synced>>,
-    failed: Arc<SyncFailure>,
+    failed: Arc<DiskFailure>,
 }
 
 impl Handle for LogFile {
@@ -100,7 +125,7 @@ impl Handle for LogFile {
         }
         let offset = self.written.load(Ordering::Acquire);
         self.file.sync().inspect_err(|error| {
-            self.failed.kind.get_or_init(|| error.kind());
+            self.failed.first.get_or_init(|| (error.kind(), "the disk refused a sync".into()));
         })?;
         if let (Some((queue, file)), Some(synced), 1..) = (self.id, self.synced.get(), offset) {
             synced.record(queue, Position { file, offset });
@@ -209,5 +234,30 @@ impl FileSystem for Files {
             handle,
             fresh: (0, 0),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Debug;
+
+    use super::*;
+
+    /// Returns the error for a write that unwraps `result`, or `None` if the panic goes on.
+    fn reported(result: std::result::Result<(), impl Debug>) -> Option<ErrorKind> {
+        let files = Files::default();
+        let outcome = catch_unwind(AssertUnwindSafe(|| files.guard(|| result.unwrap())));
+        assert_eq!(files.check().is_err(), outcome.is_ok());
+        outcome.ok().map(|result| result.unwrap_err().kind())
+    }
+
+    #[test]
+    fn only_a_panic_over_an_io_error_blames_the_disk() {
+        assert_eq!(reported(Err(Error::from_raw_os_error(5))), Some(ErrorKind::Other));
+        for kind in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded] {
+            let error = raft_engine::Error::Io(Error::new(kind, "pwrite"));
+            assert_eq!(reported(Err(error)), Some(kind));
+        }
+        assert_eq!(reported(Err(raft_engine::Error::InvalidArgument("Io(".into()))), None);
     }
 }

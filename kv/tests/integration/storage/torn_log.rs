@@ -339,3 +339,28 @@ fn an_idle_log_shrinks_to_its_live_records() {
         assert!(log.entries(RangeId(1), last, last + 1, u64::MAX).unwrap()[0].data == data);
     }
 }
+
+#[test]
+fn a_file_error_in_a_rewrite_stops_the_log_without_a_panic_or_a_loss() {
+    let shrink = |log: &RaftEngineLog| (0..1000).try_for_each(|_| log.purge());
+    for (file, is_checkpoint) in [("raftlog", true), ("raftlog", false), ("rewrite", false)] {
+        let (dir, rng) = (tempfile::tempdir().unwrap(), Seeded::new(1));
+        let options = RaftEngineOptions::for_disk(u64::MAX);
+        let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
+        let data = noise(&rng, 1 << 20);
+        (11..=30).for_each(|index| append(&log, 1, vec![entry(index, data.clone())], true));
+        // The log cannot create its next file where a directory has that name.
+        let obstacle = dir.path().join("0000000000000002").with_extension(file);
+        fs::create_dir(&obstacle).unwrap();
+        let result = if is_checkpoint { log.checkpoint() } else { shrink(&log) };
+        assert!(matches!(result, Err(LogError::Io(_))), "{file}: {result:?}");
+        let write = GroupWrite { entries: vec![entry(31, vec![1])], ..GroupWrite::default() };
+        let later = now(log.write(LogBatch { groups: vec![(RangeId(1), write)] }, true));
+        assert!(matches!(later, Err(LogError::Io(_))), "{file}: {later:?}");
+        drop(log);
+        fs::remove_dir(obstacle).unwrap();
+        let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
+        let stored = log.entries(RangeId(1), 11, 31, u64::MAX).unwrap();
+        assert_eq!(stored.iter().filter(|entry| entry.data == data).count(), 20, "{file}");
+    }
+}
