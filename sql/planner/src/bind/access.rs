@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, MAX_ARRAY_DIMENSIONS, SqlType, TypeId, too_many_dimensions};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
-use super::function_columns::{out_parameters, set_types};
+use super::function_columns::set_types;
 use super::level::{Levels, SETS, WINDOWS};
 use super::scope::Field;
 use super::{Binder, Budget, LocatedExpr, geometric_element};
@@ -477,7 +477,7 @@ fn wrong_part(name: &str, wanted: SqlType, from: SqlType, position: Option<u32>)
 
 /// Returns a user-defined function's declared result fields, if any.
 fn fields_of(function: &Function) -> Option<Vec<Field>> {
-    let Body::UserFunction(ref written) = function.body else { return out_parameters(function) };
+    let Body::UserFunction(ref written) = function.body else { return None };
     let fields = written.columns.iter().cloned().zip(function.columns.iter().copied());
     // A single OUT parameter is not a field.
     Some(fields.collect()).filter(|fields: &Vec<Field>| !fields.is_empty())

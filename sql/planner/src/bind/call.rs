@@ -24,7 +24,7 @@ use super::collate::{
 };
 use super::definition::SPECIAL_FORMS;
 use super::fold::fold_constant;
-use super::function_columns::{described, out_parameters, populated_domain, reads_rows, set_types};
+use super::function_columns::{described, populated_domain, reads_rows, set_types};
 use super::level::{AGGREGATES, GROUPINGS, Levels, SETS, WINDOWS};
 use super::ordered_set::set_in_aggregate;
 use super::overloads::Signature;
@@ -711,15 +711,15 @@ impl Binder<'_> {
                 };
                 Ok((Some(function), args, columns))
             }
+            Body::Request(_) if function.name == "pg_get_sequence_data" => {
+                let call = Box::new(Expr::Call { function, args, ty });
+                let columns = [("last_value", SqlType::Int8), ("is_called", SqlType::Bool)];
+                let fields = [0_usize, 1].map(|at| Expr::Field(call.clone(), at, columns[at].1));
+                Ok((None, fields.into(), columns.map(|(name, ty)| (name.to_owned(), ty)).into()))
+            }
             Body::Scalar(_) | Body::Request(_) => {
-                let columns = out_parameters(&function);
                 let call = Expr::Call { function, args, ty };
-                let Some(columns) = columns else {
-                    return Ok((None, vec![call], vec![(name.to_owned(), ty)]));
-                };
-                let types = columns.iter().map(|(_, ty)| *ty).enumerate();
-                let fields = types.map(|(at, ty)| Expr::Field(Box::new(call.clone()), at, ty));
-                Ok((None, fields.collect(), columns))
+                Ok((None, vec![call], vec![(name.to_owned(), ty)]))
             }
             Body::Aggregate(_) | Body::UserAggregate(_) => Err(SqlError::new(
                 SqlState::GROUPING_ERROR,

@@ -43,23 +43,3 @@ pub(crate) fn set_types(function: &Function, count: usize, args: &[Expr]) -> Vec
     }
     types
 }
-
-/// Returns the OUT parameters of a built-in function that returns a single record.
-pub(super) fn out_parameters(function: &Function) -> Option<Vec<(String, SqlType)>> {
-    let columns: &[(&str, SqlType)] = if function.name == "pg_get_sequence_data" {
-        &[("last_value", SqlType::Int8), ("is_called", SqlType::Bool)]
-    } else if function.name == "pg_sequence_parameters" {
-        &[
-            ("start_value", SqlType::Int8),
-            ("minimum_value", SqlType::Int8),
-            ("maximum_value", SqlType::Int8),
-            ("increment", SqlType::Int8),
-            ("cycle_option", SqlType::Bool),
-            ("cache_size", SqlType::Int8),
-            ("data_type", SqlType::Oid),
-        ]
-    } else {
-        return None;
-    };
-    Some(columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty)).collect())
-}
