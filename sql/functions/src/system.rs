@@ -289,22 +289,14 @@ fn current_schema(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns the schemas that `search_path` names and, if `implicit`, the others that are searched.
 fn searched_schemas(ctx: &EvalContext<'_>, implicit: bool) -> Vec<String> {
-    const TEMPORARY: &str = "pg_temp";
     let setting = ctx.session.setting("search_path").unwrap_or_default();
     let named = sql_values::identifier::schemas_in_path(&setting);
     let is_named = |schema: &str| named.iter().any(|name| name == schema);
     let mut path = ctx.catalog.search_path();
-    if named.first().is_some_and(|first| first == TEMPORARY)
-        && !path.iter().any(|schema| system::is_temporary_schema(schema))
-    {
-        // New objects go to the temporary schema, which has only this name until it exists.
-        let at = path.iter().take_while(|it| *it == "pg_catalog" && !is_named(it)).count();
-        path.insert(at, TEMPORARY.to_owned());
-    }
     if !implicit {
         path.retain(|schema| {
             if system::is_temporary_schema(schema) {
-                is_named(TEMPORARY) || is_named(schema)
+                is_named("pg_temp") || is_named(schema)
             } else {
                 schema != "pg_catalog" || is_named(schema)
             }
