@@ -1,8 +1,11 @@
-//! Decides whether a session's read-only work polls its region or the whole cluster.
+//! Decides when a session polls for the commit horizon, and whether in its region or the cluster.
 //!
 //! A poll of the region leaves some versions uncertain (U3 of `coordinator::certainty`), so a later
 //! statement of the block can fail with 40001. A transaction that cannot fail so in PostgreSQL
 //! therefore polls the cluster. So does a session that has seen the error, or its retries could starve.
+//!
+//! The same reasons decide whether a block that may write polls at its first statement. Other blocks
+//! poll only before a full scan, so that short transactions involve only the nodes of their rows.
 
 use std::time::Duration;
 
@@ -10,8 +13,9 @@ use sql_parse::IsolationLevel;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlState};
+use txn::db::EarlyMove;
 
-/// How long a session polls the cluster after such an error.
+/// How long a session polls earlier or farther after such an error.
 const FALLBACK: Duration = Duration::from_secs(60);
 
 /// A session's choice of polls.
@@ -19,6 +23,8 @@ const FALLBACK: Duration = Duration::from_secs(60);
 pub(super) struct HorizonChoice {
     /// The monotonic time until which it polls the cluster.
     global_until: Duration,
+    /// The monotonic time until which its blocks poll at their first statement.
+    early_until: Option<Duration>,
 }
 
 impl HorizonChoice {
@@ -33,14 +39,36 @@ impl HorizonChoice {
                 && engine.regions().is_some()
                 && engine.env.clock.monotonic() >= self.global_until,
         );
+        open.txn.set_early_move(self.early_move(engine, open));
+    }
+
+    fn early_move(&self, engine: &SqlEngine, open: &OpenTxn) -> EarlyMove {
+        // These statements can restart, or have a stable snapshot.
+        if !open.explicit || open.read_only || open.is_read_committed() {
+            return EarlyMove::Never;
+        }
+        // With regions, the poll would make every local writer wait for the farthest one.
+        let must_not_fail =
+            open.modes().isolation == IsolationLevel::RepeatableRead && engine.regions().is_none();
+        let has_failed = self.early_until.is_some_and(|end| engine.env.clock.monotonic() < end);
+        match must_not_fail || has_failed {
+            true => EarlyMove::BeforeAnyPlan,
+            false => EarlyMove::BeforeFullScan,
+        }
     }
 
     /// Learns from an error that the statement could not hide by a restart.
     pub(super) fn note_error(&mut self, engine: &SqlEngine, state: &State, error: &SqlError) {
-        if error.state == SqlState::SERIALIZATION_FAILURE
-            && matches!(state, State::Open(open) if open.txn.has_regional_snapshot())
-        {
-            self.global_until = engine.env.clock.monotonic() + FALLBACK;
+        let State::Open(open) = state else { return };
+        if error.state != SqlState::SERIALIZATION_FAILURE || !open.txn.is_uncertain_reader() {
+            return;
+        }
+        let end = engine.env.clock.monotonic() + FALLBACK;
+        if open.txn.has_regional_snapshot() {
+            self.global_until = end;
+        }
+        if open.explicit && !open.read_only {
+            self.early_until = Some(end);
         }
     }
 }

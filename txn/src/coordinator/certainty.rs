@@ -8,7 +8,8 @@
 //! - U1. The interval shrinks only to a timestamp that covers every commit acknowledged before the
 //!   interval began.
 //! - U2. The move refreshes earlier reads and can fail. It is therefore made before the first read,
-//!   or while the caller can still restart the statement.
+//!   or while the caller can still restart the statement. Elsewhere it is only attempted
+//!   ([`EarlyMove`]), and a failure leaves the transaction at its timestamp.
 //!
 //! Short statements do not pay for the round trip unless their first attempt fails.
 //!
@@ -35,6 +36,19 @@ const LONG_SCAN_ROWS: usize = 1_000;
 /// The first attempt of a long scan moves late and often fails, so the second is regional too.
 const REGIONAL_ATTEMPTS: u32 = 2;
 
+/// When a transaction whose statements cannot restart tries to move to the horizon. Once it has
+/// read a busy range, it is too late.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EarlyMove {
+    /// It does not try.
+    #[default]
+    Never,
+    /// Before a plan that scans a whole table or index.
+    BeforeFullScan,
+    /// Before any plan.
+    BeforeAnyPlan,
+}
+
 /// Decides when a transaction ends its uncertainty.
 #[derive(Default)]
 pub(super) struct Certainty {
@@ -44,6 +58,10 @@ pub(super) struct Certainty {
     is_read_only: bool,
     /// See [`Txn::set_restartable`].
     is_restartable: bool,
+    /// See [`Txn::set_early_move`].
+    early_move: EarlyMove,
+    /// Earlier reads have changed, so a further early move would fail too.
+    has_failed_to_move: bool,
     /// See [`Txn::prefer_region`].
     prefers_region: bool,
     /// Whether all of the statement's plans read within the region, once one has begun.
@@ -73,6 +91,46 @@ impl Txn {
         self.certainty.reads_locally = None;
     }
 
+    /// Sets when plans, including those of functions, should call [`Txn::try_early_move`].
+    pub fn set_early_move(&mut self, when: EarlyMove) {
+        self.certainty.early_move = when;
+    }
+
+    /// Returns that setting, or [`EarlyMove::Never`] if a move would gain nothing.
+    pub fn early_move(&self) -> EarlyMove {
+        let Certainty { early_move, has_failed_to_move, prefers_region, .. } = self.certainty;
+        let is_needless = early_move == EarlyMove::Never
+            || has_failed_to_move
+            || !self.state.is_uncertain()
+            || prefers_region && self.state.has_observed_region()
+            // The gateway's own clock reading already rules out later writes.
+            || self.is_on_single_node();
+        if is_needless { EarlyMove::Never } else { early_move }
+    }
+
+    /// Moves to the horizon of the region or of the cluster, unless earlier reads have changed.
+    #[kv::boxed]
+    pub async fn try_early_move(&mut self) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        let moved = match self.certainty.prefers_region {
+            true => self.observe_region().await,
+            false => self.end_uncertainty().await,
+        };
+        match moved {
+            // A later catch-up would otherwise begin a new interval.
+            Ok(()) => self.certainty.is_required |= !self.state.is_uncertain(),
+            // The reads remain valid at the old timestamp, where the plan may still succeed.
+            Err(error) if error.is_retry() => self.certainty.has_failed_to_move = true,
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// True if the transaction has only read, and can still meet uncertain versions.
+    pub fn is_uncertain_reader(&self) -> bool {
+        self.state.is_uncertain() && self.has_only_read()
+    }
+
     /// Sets whether read-only work may poll only the gateway's region (U3). Its reads are as current
     /// as otherwise, but those of a stable snapshot can then ask for a retry.
     pub fn prefer_region(&mut self, is_preferred: bool) {
@@ -86,7 +144,7 @@ impl Txn {
 
     /// True if read-only work has polled only its region, and so can still meet uncertain versions.
     pub fn has_regional_snapshot(&self) -> bool {
-        self.state.has_observed_region() && self.state.is_uncertain() && self.has_only_read()
+        self.state.has_observed_region() && self.is_uncertain_reader()
     }
 
     /// True if the transaction has neither locked nor written anything.

@@ -98,6 +98,7 @@ use kv::mutant::Mutant;
 use kv::version::{Gate, NodeVersion};
 
 pub use buffer::{Savepoint, WriteView};
+pub use certainty::EarlyMove;
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
 pub use flush::Suspended;

@@ -95,25 +95,111 @@ async fn read_in_every_way(client: &mut WireClient) {
     run(client, "COMMIT").await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn read_only_work_completes_beside_transfers() {
+/// Runs `read` beside the transfers, and again with a slow clock.
+async fn beside_transfers(read: impl AsyncFn(&mut WireClient)) {
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
         let mut client = WireClient::open(&cluster, NODES[0]).await.unwrap();
+        run(&mut client, "CREATE TABLE quiet (k INT PRIMARY KEY)").await;
         create_accounts(&cluster, &mut client).await;
         cluster.shape_links(LinkProfile { base: Duration::from_millis(5), ..LinkProfile::LAN });
         let is_done = Cell::new(false);
         let writers = join_all((0..WRITERS).map(|writer| transfer(&cluster, writer, &is_done)));
         let reader = async {
             sleep(Duration::from_millis(500)).await;
-            read_in_every_way(&mut client).await;
+            read(&mut client).await;
             cluster.set_clock_error(NODES[0], -300);
-            read_in_every_way(&mut client).await;
+            read(&mut client).await;
             is_done.set(true);
         };
         let (commits, ()) = join(writers, reader).await;
         assert!(commits.iter().all(|commits| *commits > 20), "{commits:?}");
         cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_only_work_completes_beside_transfers() {
+    beside_transfers(read_in_every_way).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_statement_of_a_block_scans_a_busy_table() {
+    beside_transfers(async |client| {
+        let function = "FUNCTION sum_of_t() RETURNS bigint LANGUAGE plpgsql";
+        run(client, &format!("CREATE OR REPLACE {function} AS 'BEGIN RETURN ({SUM}); END'")).await;
+        let cursor = "DECLARE c CURSOR FOR SELECT v FROM t; FETCH ALL FROM c";
+        let insert = format!("INSERT INTO quiet {SUM} RETURNING k");
+        let create = "CREATE TABLE copied AS SELECT v FROM t; TABLE copied";
+        for level in ["SERIALIZABLE", "REPEATABLE READ"] {
+            for first in ["SELECT * FROM quiet WHERE k = 1", "INSERT INTO quiet VALUES (1)"] {
+                let copy = "COPY t TO STDOUT; SELECT v FROM t";
+                for scan in [SUM, "SELECT sum_of_t()", cursor, &insert, copy, create] {
+                    run(client, &format!("BEGIN ISOLATION LEVEL {level}; {first}")).await;
+                    sleep(Duration::from_millis(200)).await;
+                    assert_eq!(total(run(client, scan).await), ROWS as i64, "{level} {first}");
+                    run(client, "ROLLBACK").await;
+                }
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_keeps_the_snapshot_if_earlier_reads_have_changed() {
+    beside_transfers(async |client| {
+        let busy = format!("{SUM} WHERE k < 5");
+        let before = total(run(client, &format!("BEGIN; {busy}")).await);
+        sleep(Duration::from_millis(600)).await;
+        run(client, "TABLE quiet").await;
+        assert_eq!(total(run(client, &busy).await), before);
+        run(client, "COMMIT").await;
+        sleep(Duration::from_secs(2)).await;
+    })
+    .await;
+}
+
+/// Sums the accounts in a block, with one statement for each. Returns `None` after a 40001.
+async fn sum_by_key(client: &mut WireClient, begin: &str) -> Option<i64> {
+    run(client, begin).await;
+    let mut sum = 0;
+    for key in 0..ROWS {
+        let responses = client.query(&format!("SELECT v FROM t WHERE k = {key}")).await.unwrap();
+        if responses.error.as_ref().is_some_and(|(state, _)| state == "40001") {
+            run(client, "ROLLBACK").await;
+            return None;
+        }
+        sum += total(responses);
+        sleep(Duration::from_millis(20)).await;
+    }
+    run(client, "COMMIT").await;
+    Some(sum)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeatable_read_block_that_only_reads_does_not_fail() {
+    beside_transfers(async |client| {
+        for _ in 0..3 {
+            let sum = sum_by_key(client, "BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+            assert_eq!(sum, Some(ROWS as i64));
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_a_serializable_block_that_only_reads_succeeds() {
+    let failures = Cell::new(0);
+    beside_transfers(async |client| {
+        for _ in 0..4 {
+            match sum_by_key(client, "BEGIN").await {
+                Some(sum) => assert_eq!(sum, ROWS as i64),
+                None => failures.set(failures.get() + 1),
+            }
+            assert!(failures.get() <= 1);
+        }
     })
     .await;
 }

@@ -14,7 +14,7 @@ use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
 use sql_exec::{self as exec, Authorized, ExecContext, Execution};
 use sql_plan::{Node, Plan, node};
-use sql_rows::Row;
+use sql_rows::{OrSql, Row};
 use sql_schema::store::Missing;
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -45,6 +45,9 @@ impl StatementContext<'_> {
         mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
+        if snapshots::needs_early_move(&self.open.txn, plan) {
+            self.open.txn.try_early_move().await.or_sql()?;
+        }
         if plan.looks_up > CatalogPreload::Nothing {
             Box::pin(descriptors::load(self, plan, params)).await?;
         }

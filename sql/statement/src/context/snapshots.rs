@@ -1,13 +1,13 @@
-//! Chooses the snapshot at which a READ COMMITTED statement reads its tables
-//! (`coordinator::snapshot` of `txn`).
+//! Chooses the snapshot at which a statement reads its tables (`coordinator::snapshot` and
+//! `coordinator::certainty` of `txn`).
 
 use sql_catalog::descriptor::locality::TableLocality;
 use sql_exec::Execution;
-use sql_plan::Plan;
+use sql_plan::{Node, Plan};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::{StatementSnapshot, Txn};
+use txn::db::{EarlyMove, StatementSnapshot, Txn};
 
 use super::transaction::OpenTxn;
 use crate::engine::SqlEngine;
@@ -80,6 +80,26 @@ async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResu
 pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> SqlResult<()> {
     let scope = txn.enter_snapshot(Some(&mut execution.snapshot));
     scope.txn.resolve_uncertainty().await.or_sql()
+}
+
+/// Returns whether the transaction should try to end its uncertainty before `plan` runs.
+pub(super) fn needs_early_move(txn: &Txn, plan: &Plan) -> bool {
+    match txn.early_move() {
+        EarlyMove::Never => false,
+        EarlyMove::BeforeFullScan => {
+            plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&is_full_scan))
+        }
+        EarlyMove::BeforeAnyPlan => true,
+    }
+}
+
+/// True for a plain scan of a whole index that other sessions may write often.
+fn is_full_scan(node: &Node) -> bool {
+    let Node::Scan(scan) = node else { return false };
+    let is_narrowed = !scan.spans.is_empty() || scan.limit.is_some() || scan.search.is_some();
+    let is_quiet =
+        || scan.table.is_temporary() || matches!(scan.table.locality(), TableLocality::Global);
+    !(is_narrowed || scan.is_locking() || is_quiet())
 }
 
 /// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
