@@ -196,10 +196,8 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
         // Allow time per table: with one-key batches, an index lookup takes a round trip per row.
         match tokio::time::timeout(TIMEOUT * (long_txns::TABLES as u32 + 2), work).await {
             Ok(Ok(_)) => return Vec::new(),
-            // The client cancelled the statement itself, so restart the deadline.
-            Ok(Err(AttemptError::Fail(description)))
-                if description.starts_with("57014") && cancelled < MAX_CANCELS =>
-            {
+            // The client cancelled the attempt itself, so restart the deadline.
+            Ok(Err(error)) if error.is_injected() && cancelled < MAX_CANCELS => {
                 (deadline, cancelled) = (Instant::now() + GATE, cancelled + 1);
             }
             Ok(Err(error)) => last = Some(error),

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::NoTls;
 use tokio_postgres::error::Error;
 
-use super::outcome::{AttemptError, describe, is_tolerated, judge};
+use super::outcome::{AttemptError, HUNG_UP, describe, is_tolerated, judge};
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
 use crate::activity::Activity;
@@ -327,7 +327,7 @@ impl Link {
         let roll = self.roll(1_000);
         if roll < HANG_UP_BEFORE {
             self.cut();
-            return Err(AttemptError::Fail("the client hung up before its commit".into()));
+            return Err(AttemptError::Fail(format!("{HUNG_UP} before its commit")));
         }
         if roll < HANG_UP_BEFORE + HANG_UP_AFTER {
             let timeout = self.rng.duration_between(Duration::ZERO, Duration::from_millis(5));
@@ -336,7 +336,7 @@ impl Link {
                 Ok(result) => self.committed(result),
                 Err(_) => {
                     self.cut();
-                    Err(AttemptError::Unknown("the client hung up at its commit".into()))
+                    Err(AttemptError::Unknown(format!("{HUNG_UP} at its commit")))
                 }
             };
         }

@@ -23,6 +23,20 @@ pub enum AttemptError {
     Unknown(String),
 }
 
+/// Begins the description of a disconnect that the client has injected.
+pub(super) const HUNG_UP: &str = "the client hung up";
+
+impl AttemptError {
+    /// True if the client ended the attempt itself, by a cancel or a disconnect.
+    pub(crate) fn is_injected(&self) -> bool {
+        match self {
+            Self::Fail(text) => text.starts_with("57014") || text.starts_with(HUNG_UP),
+            Self::Unknown(text) => text.starts_with(HUNG_UP),
+            Self::Retry(_) => false,
+        }
+    }
+}
+
 /// Classifies an error as failed or indeterminate (Q1). `doubt` means the statement may commit.
 pub(crate) fn judge(error: &Error, doubt: bool) -> AttemptError {
     let description = describe(error);
