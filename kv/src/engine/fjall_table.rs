@@ -45,6 +45,8 @@ const HEADER: usize = Header::serialized_len();
 /// length (8) of its contents.
 const FILE_TRAILER: usize = 38;
 const FILE_TRAILER_START: &[u8] = b"SFA!\x01\x00";
+/// The place in a block's trailer of the flag for shared key prefixes, which no reader consults.
+const PREFIX_FLAG_AT: usize = 18;
 /// Far more than the table of contents takes.
 const CONTENTS_MAX: u64 = 4_096;
 /// The search for a flipped bit is quadratic, and takes about a second at this size.
@@ -95,21 +97,28 @@ fn encode(body: &[u8], kind: BlockType, codec: CompressionType) -> Option<Vec<u8
 /// Builds a data block of exactly the handle's size. The filler before the trailer is never read.
 fn placeholder(handle: &KeyedBlockHandle, codec: CompressionType) -> Option<Vec<u8>> {
     let last = InternalValue::new_tombstone(handle.end_key().clone(), handle.seqno());
-    let body = DataBlock::encode_into_vec(&[last], 1, 0.0).ok()?;
-    let (front, trailer) = body.split_at(body.len() - TRAILER_BYTES);
+    let mut front = DataBlock::encode_into_vec(&[last], 1, 0.0).ok()?;
+    let mut trailer = front.split_off(front.len() - TRAILER_BYTES);
     let size = handle.size() as usize;
     let noise = (0..=size as u64 / 8).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
     let noise: Vec<u8> = noise.collect();
     let mut len = 0;
-    // A compressed length skips some values as the noise grows. Leading zeros shift which.
-    for zeros in 0..64 {
-        for _ in 0..4 {
-            let body = [front, &vec![0; zeros], &noise[..len], trailer].concat();
-            let block = encode(&body, BlockType::Data, codec)?;
-            if block.len() == size {
-                return Some(block);
+    // A compressed length skips some values as the noise grows, because LZ4 probes at growing
+    // distances from its last match. A run of zeros at a different place shifts which.
+    for zeros in 0..256 {
+        // A block of one entry may have compressed better than its tombstone does. These two fields
+        // mean nothing for one entry, and other values can save the missing bytes.
+        for (restart_interval, shares_prefixes) in [(1, 1), (1, 0), (2, 0), (16, 0), (16, 1)] {
+            (trailer[0], trailer[PREFIX_FLAG_AT]) = (restart_interval, shares_prefixes);
+            for _ in 0..4 {
+                let (before, after) = noise[..len].split_at(zeros.min(len));
+                let body = [&front, before, &vec![0; zeros], after, &trailer].concat();
+                let block = encode(&body, BlockType::Data, codec)?;
+                if block.len() == size {
+                    return Some(block);
+                }
+                len = (len + size).saturating_sub(block.len()).min(size);
             }
-            len = (len + size).saturating_sub(block.len()).min(size);
         }
     }
     None
@@ -431,4 +440,59 @@ fn rewrite(keyspace: &Path, path: &Path, id: TableId) -> Result<bool, fjall::Err
     fs::rename(new, path)?;
     File::open(keyspace.join("tables"))?.sync_all()?;
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use lsm_tree::ValueType;
+
+    use super::*;
+
+    /// Keys that compress not at all, partly or well.
+    fn key(seed: u64, len: usize) -> Vec<u8> {
+        let values = [256, 2, 1, 5][seed as usize % 4];
+        let byte = |at: usize| xxh3_64(&((seed << 32) | at as u64).to_le_bytes()) % values;
+        (0..len).map(|at| byte(at) as u8).collect()
+    }
+
+    fn assert_replaced(key: &[u8], seqno: u64, size: usize, codec: CompressionType) {
+        let place = BlockHandle::new(BlockOffset(0), size as u32);
+        let bytes = placeholder(&KeyedBlockHandle::new(key.into(), seqno, place), codec)
+            .unwrap_or_else(|| panic!("no placeholder of {size} bytes for {key:?} at {seqno}"));
+        assert!(bytes.len() == size && is_intact(&bytes));
+        let block = DataBlock::new(Block::from_reader(&mut &bytes[..], codec).unwrap());
+        let items = block.iter().map(|item| item.materialize(block.as_slice()).key);
+        let items: Vec<_> =
+            items.map(|it| (it.user_key.to_vec(), it.seqno, it.value_type)).collect();
+        assert_eq!(items, [(key.to_vec(), seqno, ValueType::Tombstone)]);
+    }
+
+    #[test]
+    fn a_block_of_any_size_has_a_placeholder() {
+        for size in (150..9_000).chain([70_000, 1 << 20]) {
+            assert_replaced(&key(size as u64, 1 + size % 61), 777, size, CompressionType::Lz4);
+        }
+    }
+
+    /// A table's last block can be this small.
+    #[test]
+    fn a_block_of_one_entry_has_a_placeholder() {
+        for seed in 0..4_000 {
+            let (last, seqno) = (key(seed, 1 + seed as usize % 97), seed * seed);
+            let entry = match seed as usize % 7 {
+                6 => InternalValue::new_tombstone(&last[..], seqno),
+                len => InternalValue::from_components(
+                    &last[..],
+                    key(seed, len),
+                    seqno,
+                    ValueType::Value,
+                ),
+            };
+            let body = DataBlock::encode_into_vec(&[entry], 16, 0.0).unwrap();
+            for codec in [CompressionType::Lz4, CompressionType::None] {
+                let size = encode(&body, BlockType::Data, codec).unwrap().len();
+                assert_replaced(&last, seqno, size, codec);
+            }
+        }
+    }
 }
