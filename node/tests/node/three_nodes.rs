@@ -92,12 +92,17 @@ async fn a_range_that_has_grown_splits_by_itself_and_all_of_it_is_served() {
     for n in 0..30 {
         cluster.put(NODES[n % 3], format!("\x03{n:02}"), value.clone()).await;
     }
+    let time = RealTime::new();
+    let deadline = time.monotonic() + Duration::from_secs(60);
     let ranges = loop {
         let db = cluster.nodes[&NODES[0]].node().db();
         let ranges = db.ranges(Bytes::from("\x03")..Bytes::from("\x04")).await.unwrap();
-        if ranges.iter().all(|range| range.bytes <= 50_000) {
+        // A size counts a commit once it is applied, which can follow its acknowledgement.
+        let is_counted = ranges.iter().map(|range| range.bytes).sum::<u64>() > 300_000;
+        if is_counted && ranges.iter().all(|range| range.bytes <= 50_000) {
             break ranges;
         }
+        assert!(time.monotonic() < deadline, "{ranges:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     assert!((7..=15).contains(&ranges.len()), "{ranges:?}");
