@@ -89,6 +89,10 @@ gates! {
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
     Regions = 3, "regions, survival goals and voter constraints";
     ReadLeases = 3, "current reads on replicas that hold a read lease";
+    StoredLocks = 4, "unlimited row locks, and intents with the strength of their locks";
+    MovedRows = 4, "locks that follow a row whose key changes";
+    NameOrder = 4, "name resolution in the order of the search path";
+    Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }
 
 /// The command that activates a new version, for messages.
@@ -102,7 +106,7 @@ impl ClusterVersion {
     /// The version of a cluster that has never recorded one.
     pub const BASE: Self = ClusterVersion(1);
     /// The newest version that this build supports.
-    pub const NEWEST: Self = ClusterVersion(3);
+    pub const NEWEST: Self = ClusterVersion(4);
 
     /// Reads a protobuf field. An absent field means [`Self::BASE`].
     pub fn from_field(field: u32) -> Self {
