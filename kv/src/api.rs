@@ -556,6 +556,8 @@ pub enum RangeEvent {
         lease: Lease,
         /// After a transfer, the previous leaseholder's reads, which may be above `lease.start`.
         summary: Option<ReadSummary>,
+        /// The start of the previous lease, or a later timestamp if that is unknown.
+        previous_start: Timestamp,
     },
     /// This replica's lease was succeeded by another's.
     LeaseLost {

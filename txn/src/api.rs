@@ -189,6 +189,9 @@ pub struct TxnMeta {
     /// When the transaction began; never changes. Zero in intents and locks of older stores.
     #[prost(fixed64, tag = "12")]
     pub began: u64,
+    /// Its intents record the locks that they replace. Requires `Gate::StoredLocks`; never changes.
+    #[prost(bool, tag = "13")]
+    pub stores_locks: bool,
 }
 
 /// An inclusive range of write sequence numbers.
@@ -384,7 +387,7 @@ requests! {
     ("17", boxed) Recover(Box<Recover>): Recover;
     /// Writes a sorted run of committed versions. Must be alone in its batch.
     ("18", boxed) Ingest(Box<Ingest>): Ingest;
-    /// Lists lock holders and waiters in a span. In-memory only.
+    /// Lists lock holders and waiters in a span.
     ("20") ShowLocks(ShowLocks): ShowLocks;
     /// Runs a program over the rows of a span. Must be alone in its batch.
     ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
@@ -449,8 +452,7 @@ pub struct LockMode {
     /// The lock is replicated, and outlives its lease holder.
     #[prost(bool, tag = "4")]
     pub replicated: bool,
-    /// The lock table must not evict the lock (`coordinator::async_locks`). Requires
-    /// `Gate::AsyncLocks`.
+    /// The lock is asynchronous (`coordinator::async_locks`). Requires `Gate::AsyncLocks`.
     #[prost(bool, tag = "810")]
     pub is_async: bool,
 }
@@ -479,7 +481,7 @@ pub struct KeyLocks {
     /// The locks.
     #[prost(message, repeated, tag = "3")]
     pub locks: Vec<NumberedLock>,
-    /// For asynchronous locks: every change of the key after this timestamp was made under them.
+    /// If set, every change of the key after this timestamp was made under them.
     #[prost(fixed64, optional, tag = "810")]
     pub held_since: Option<u64>,
 }
@@ -875,8 +877,8 @@ pub struct Resolve {
     /// Rolled-back writes, which are not committed.
     #[prost(message, repeated, tag = "5")]
     pub ignored: Vec<SequenceRange>,
-    /// Set for a savepoint rollback of a running transaction. Releases only the locks of locking
-    /// reads, on keys whose lock numbers all lie in this range.
+    /// Set for a savepoint rollback of a running transaction. Releases the locks with these
+    /// numbers, and removes the `ignored` writes. Those and `spans` then require `Gate::StoredLocks`.
     #[prost(message, optional, tag = "8")]
     pub rolled_back: Option<LockNumbers>,
     /// Resolves the ascending `keys` as a sorted run. Only the leaseholder itself sets this.

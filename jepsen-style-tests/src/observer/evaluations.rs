@@ -267,6 +267,10 @@ fn answered(
             }
         }
         RequestKind::Recover(it) => releases(model, txn_id(&it.txn_id), &it.resolve, it.committed),
+        RequestKind::Resolve(it) if it.rolled_back.is_some() => {
+            model.txn(txn_id(&it.txn_id)).undone.extend(&it.ignored);
+            releases(model, txn_id(&it.txn_id), &[], false);
+        }
         RequestKind::Resolve(it) => releases(model, txn_id(&it.txn_id), &it.keys, false),
         RequestKind::HandOff(it) => {
             releases(model, txn_id(&it.txn_id), &[], false);

@@ -259,6 +259,8 @@ pub(super) struct Txn {
     /// Its locks may have been released.
     pub(super) is_releasing: bool,
     pub(super) has_written: bool,
+    /// The writes whose removal a savepoint rollback has requested.
+    pub(super) undone: Vec<SequenceRange>,
     /// The latest read that passed over one of its intents.
     pub(super) passed_over: u64,
     /// Another transaction wrote a key that it refreshed.

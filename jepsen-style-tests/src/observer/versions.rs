@@ -219,7 +219,7 @@ fn resolved(model: &mut Model, key: &[u8], version: Option<Version>) -> Check {
             "the committed write of {id:x} to {shown} was removed"
         );
         let txn = model.txn(id);
-        if !txn.is_commit_evaluated {
+        if !txn.is_commit_evaluated && surviving(&intent, &txn.undone).is_some() {
             txn.fate.get_or_insert(Fate::Aborted);
         }
         return Ok(());

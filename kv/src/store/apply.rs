@@ -344,7 +344,9 @@ impl Applier {
         if let Some(lease) = own.cloned() {
             // A transferred lease's start comes from another node's clock.
             let _ = self.env.clock.update(lease.start_ts());
-            self.observer.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary: None });
+            let (summary, previous_start) = (None, lease.start_ts());
+            let event = RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start };
+            self.observer.on_event(&event);
         }
         let mut shown = None;
         self.shared.publish(&state, |_, state| {
@@ -602,12 +604,14 @@ fn lease_event(holder: Holder, state: &RangeState, replaced: LeaseReplaced) -> O
     let lease = state.lease.clone().expect("a lease was just applied");
     let (is_ours, previous) = (lease.is_held_by(holder), replaced.previous);
     let is_extension = previous.as_ref().is_some_and(|p| p.sequence == lease.sequence);
+    let previous_start = previous.as_ref().unwrap_or(&lease).start_ts();
     let was_ours = previous.is_some_and(|previous| previous.is_held_by(holder));
     let descriptor = state.descriptor.clone();
     match is_ours {
         // An extension continues the same sequence, so the in-memory state is still complete.
         true if !is_extension => {
-            Some(RangeEvent::LeaseAcquired { descriptor, lease, summary: replaced.summary })
+            let summary = replaced.summary;
+            Some(RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start })
         }
         false if was_ours => Some(RangeEvent::LeaseLost { descriptor }),
         _ => None,

@@ -39,7 +39,7 @@ use super::setup::{
 use super::store_lock::StoreLock;
 use super::transport::LinkDelay;
 use super::unix_socket::{self, SocketFile};
-use super::{alone, audit_file, isolation, os_rng, ports, revocation};
+use super::{alone, audit_file, earlier_defaults, isolation, os_rng, ports, revocation};
 use crate::node::{Node, NodeConfig};
 use crate::pg::SessionFactory;
 use crate::sessions::Sessions;
@@ -282,6 +282,7 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
                 let follow = revocation::follow(node.clone(), list, revoked, secrets.token_id());
                 node.env().tasks.spawn("revocations", Box::pin(follow));
             }
+            earlier_defaults::keep(node);
             // This precedes the first session, which must not run at another level.
             if (is_founding || level.is_some())
                 && let Err(why) = isolation::initialize(node, level).await

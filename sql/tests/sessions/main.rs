@@ -41,6 +41,7 @@ mod lock_levels;
 mod lock_matrix;
 mod locks;
 mod logins;
+mod many_locks;
 mod monitoring;
 mod newer_writes;
 mod object_changes;

@@ -1,9 +1,8 @@
 //! The lock table: lock holders and wait queues per key.
 //!
 //! Conflicting requests acquire a key in arrival order. Non-locking readers wait only for intents.
-//! Except for replicated locks (I7), the table is best effort and lost on a crash. It provides
-//! fairness, while serializability rests on intents, the timestamp cache and refreshes. Lease
-//! transfers carry the locks along ([`transfer`]).
+//! A crash loses the table, so serializability rests on intents, replicated locks, the timestamp
+//! cache and refreshes. Lease transfers carry the locks along ([`transfer`]).
 //!
 //! A key has compatible holders: transactions that made a locking read (known only here), or one
 //! whose intent an evaluation discovered (the lock space is authoritative). A blocked request keeps
@@ -20,20 +19,22 @@
 //!   releases it when none remains. A reacquired lock has a new number, so a late release cannot
 //!   affect it.
 //! - I6. While this node holds the lease, two transactions never hold conflicting locks on a key.
-//! - I7. Replicated locks stay in the table from the time the range serves under a lease until
-//!   their release ([`replicated`]). Correctness depends on this, because requests check for them
-//!   nowhere else.
+//! - I7. A granted lock stays in the table until its release, unless its range has it: in an intent,
+//!   or as a replicated lock in a span that is marked as [`spilled`].
 //! - I8. Queue positions have one order across all keys. The earliest request thus waits only for
 //!   holders, and requests for several free keys cannot livelock.
 //!
-//! The number of keys is bounded. A full table refuses replicated and asynchronous locks and does
-//! not record others, and a discovered intent evicts those others unless they have waiters. Each
-//! request adds at most one waiter, and each lock has a bounded list of numbers.
+//! The number of keys is bounded. A full table evicts what the ranges have, and then admits only
+//! replicated locks, which leave it once they are stored. Each request adds at most one waiter, and
+//! each lock has a bounded list of numbers.
 
 mod contention;
+mod history;
 mod replicated;
+mod spilled;
 mod transfer;
 
+pub use history::GrantHistory;
 pub use transfer::TxnLocks;
 
 use std::collections::BTreeMap;
@@ -48,8 +49,12 @@ use super::shards::{SHARDS, ShardSet, Shards};
 use crate::api::{LockNumbers, LockStrength, TxnMeta};
 use crate::sync::MutexGuard;
 
-/// Approximate maximum number of keys per shard.
-const MAX_KEYS: usize = 104_000 / SHARDS;
+/// The default capacity. It has room for a transaction's full buffer and another one in flight.
+pub(super) const DEFAULT_KEYS: usize = 256_000;
+/// One key in this many is reserved for requests that lock few keys.
+const RESERVE_SHARE: usize = 8;
+/// An eviction passes over a whole shard, so it waits until it may free one key in this many.
+const EVICTION_SHARE: usize = 32;
 /// Maximum savepoint numbers per lock. Beyond this, a lock is released only when the transaction
 /// ends, or slightly early.
 const MAX_NUMBERS: usize = 16;
@@ -63,50 +68,54 @@ pub struct Holder {
     pub txn: TxnMeta,
     /// When it was certainly alive.
     pub last_active: Timestamp,
-    /// An intent was seen, so that readers wait too.
-    pub intent: bool,
+    /// The strength of its intent, if one was seen. Readers then wait too.
+    intent: Option<LockStrength>,
     /// Locks of locking reads, with their savepoints' numbers, ascending.
     locks: Vec<(u32, LockStrength)>,
     /// The replicated state of `locks`, if any.
     replicated: Option<Vec<(u32, LockStrength)>>,
-    /// For asynchronous locks: every version above this timestamp was written while they were held.
+    /// If set, every version above this timestamp was written while they were held.
     held_since: Option<Timestamp>,
-    /// It has an asynchronous lock that no intent has replaced, and must not be evicted.
+    /// Requests would find one of its locks nowhere else, so it must not be evicted (I7).
     is_pinned: bool,
 }
 
 impl Holder {
-    /// The holder of an intent.
-    pub fn of_intent(txn: &TxnMeta, last_active: Timestamp) -> Self {
-        Holder { intent: true, ..Holder::new(owned(txn), last_active) }
-    }
-
     /// A holder of nothing yet.
     fn new(txn: TxnMeta, last_active: Timestamp) -> Self {
         let (locks, replicated, held_since) = (Vec::new(), None, None);
-        Holder { txn, last_active, intent: false, locks, replicated, held_since, is_pinned: false }
+        Holder { txn, last_active, intent: None, locks, replicated, held_since, is_pinned: false }
     }
 
-    /// Records an asynchronous lock, if `since` is set.
-    fn pin(&mut self, since: Option<Timestamp>) {
-        self.is_pinned |= since.is_some();
+    fn note_held(&mut self, since: Option<Timestamp>) {
         self.held_since = self.held_since.into_iter().chain(since).min();
     }
 
     fn conflicts(&self, strength: LockStrength) -> bool {
-        self.intent || self.locks.iter().any(|(_, held)| held.conflicts(strength))
+        let locks = self.locks.iter().map(|(_, held)| held);
+        locks.chain(&self.intent).any(|held| held.conflicts(strength))
     }
 }
 
 /// The lock table of a node. Cheap to clone; clones share the state.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct LockTable(Arc<Table>);
+
+impl Default for LockTable {
+    fn default() -> Self {
+        LockTable::new(DEFAULT_KEYS)
+    }
+}
 
 #[derive(Debug, Default)]
 struct Table {
     /// Counter for queue positions, which have one order across shards (I8).
     places: AtomicU64,
     shards: Shards<State>,
+    /// The capacity of each shard.
+    shard_keys: usize,
+    spilled: spilled::SpilledSpans,
+    tenures: history::Tenures,
 }
 
 /// The keys of a shard.
@@ -115,6 +124,9 @@ struct State {
     keys: BTreeMap<Bytes, KeyState>,
     /// Maps a connection and the unique part of a position to the key and the full position.
     places: BTreeMap<(i32, u64), (Bytes, (u64, u64))>,
+    /// The holders that have become evictable since the last eviction. Some may be gone.
+    unpinned: usize,
+    grants: history::RecentGrants,
 }
 
 #[derive(Debug, Default)]
@@ -183,6 +195,25 @@ pub struct Blocked {
 }
 
 impl LockTable {
+    /// Creates a table for about this many keys.
+    pub fn new(keys: usize) -> Self {
+        LockTable(Arc::new(Table { shard_keys: keys.div_ceil(SHARDS), ..Table::default() }))
+    }
+
+    /// Returns a shard's capacity without its reserve.
+    fn bulk_keys(&self) -> usize {
+        self.0.shard_keys - self.0.shard_keys / RESERVE_SHARE
+    }
+
+    /// Returns whether a lock on the key can stay in the table. One of many (`is_bulk`) may not use
+    /// the reserve.
+    pub fn has_room(&self, key: &[u8], is_bulk: bool) -> bool {
+        let limit = if is_bulk { self.bulk_keys() } else { self.0.shard_keys };
+        self.with(key, |state| {
+            state.make_room(limit) || state.keys.get(key).is_some_and(KeyState::must_stay)
+        })
+    }
+
     fn with<T>(&self, key: &[u8], f: impl FnOnce(&mut State) -> T) -> T {
         f(&mut self.0.shards.of(key))
     }
@@ -222,10 +253,12 @@ impl LockTable {
         first.min()
     }
 
-    /// Returns whether the span has no holders or waiters.
+    /// Returns whether the span has no holders or waiters, and no spilled locks.
     pub fn has_nothing(&self, start: &Bytes, end: &Bytes) -> bool {
-        self.shards(start, end)
-            .all(|state| state.keys.range::<Bytes, _>(start..end).next().is_none())
+        !self.has_spilled(start, end)
+            && self
+                .shards(start, end)
+                .all(|state| state.keys.range::<Bytes, _>(start..end).next().is_none())
     }
 
     /// Joins a key's queue or its readers, at the end or at the request's earlier position (I4).
@@ -261,7 +294,8 @@ impl LockTable {
             let key = state.keys.get_mut(&place.key)?;
             let (sender, wake) = oneshot::channel();
             let Some(strength) = place.strength else {
-                let of_other = |holder: &&Holder| holder.intent && holder.txn.id != txn_id;
+                let of_other =
+                    |holder: &&Holder| holder.intent.is_some() && holder.txn.id != txn_id;
                 let holders: Vec<_> = key.holders.iter().filter(of_other).cloned().collect();
                 if holders.is_empty() {
                     return None;
@@ -322,8 +356,8 @@ impl LockTable {
         self.acquire_since(key, txn, lock, now, None)
     }
 
-    /// Like [`LockTable::acquire`]. With `since`, above which the key must have no version, the lock
-    /// is asynchronous.
+    /// Like [`LockTable::acquire`]. With `since`, above which the key must have no version, the
+    /// owner can later check that it has held the lock throughout.
     pub fn acquire_since(
         &self,
         key: &Bytes,
@@ -333,12 +367,7 @@ impl LockTable {
         since: Option<Timestamp>,
     ) -> bool {
         self.with(key, |state| {
-            let full = state.keys.len() >= MAX_KEYS;
-            // An unrecorded lock does not block writers. This transaction's refresh detects them.
-            // The caller has found room for an asynchronous one, which another key may have taken.
-            if full && since.is_none() && !state.keys.contains_key(key) {
-                return true;
-            }
+            state.grants.record(&self.0.tenures, key, txn, strength, since);
             let entry = match state.keys.get_mut(key) {
                 Some(entry) => entry,
                 None => state.keys.entry(Bytes::copy_from_slice(key)).or_default(),
@@ -346,13 +375,14 @@ impl LockTable {
             if let Some(holder) = entry.holders.iter_mut().find(|h| h.txn.id == txn.id) {
                 holder.last_active = holder.last_active.max(now);
                 holder.add_lock(number, strength);
-                holder.pin(since);
+                holder.note_held(since);
+                holder.is_pinned = true;
                 return false;
             }
             let locks = vec![(number, strength)];
-            let mut holder = Holder { locks, ..Holder::new(txn.clone(), now) };
-            holder.pin(since);
-            entry.holders.push(holder);
+            let mut holder = Holder { locks, is_pinned: true, ..Holder::new(txn.clone(), now) };
+            holder.note_held(since);
+            entry.add(holder);
             // Other requests of the same transaction have it now too.
             entry.wake(|waiter| waiter.txn.id == txn.id);
             true
@@ -360,21 +390,27 @@ impl LockTable {
     }
 
     /// Records an intent of `txn` that an evaluation found on the key. Call under the key's latch.
-    pub fn discover(&self, key: &Bytes, txn: &TxnMeta, last_active: Timestamp) {
+    pub fn discover(
+        &self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        last_active: Timestamp,
+        strength: LockStrength,
+    ) {
         self.with(key, |state| {
-            if state.keys.len() >= MAX_KEYS && !state.keys.contains_key(key) {
-                // The request must be able to wait for this intent, so make room instead of
-                // dropping it.
-                state.forget();
-            }
-            let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
-            match entry.holders.iter_mut().find(|h| h.txn.id == txn.id) {
-                Some(holder) => {
-                    holder.intent = true;
-                    holder.last_active = holder.last_active.max(last_active);
-                }
-                None => entry.holders.push(Holder::of_intent(txn, last_active)),
-            }
+            state.enter(key, txn, last_active, self.0.shard_keys).intent = Some(strength);
+        });
+    }
+
+    /// Forgets an intent that a savepoint rollback has changed. Its waiters evaluate again.
+    pub fn forget_intent(&self, key: &Bytes, txn_id: &[u8]) {
+        self.with(key, |state| {
+            let Some(entry) = state.keys.get_mut(key) else { return };
+            entry.holders.retain_mut(|holder| {
+                holder.intent = holder.intent.filter(|_| holder.txn.id != txn_id);
+                holder.intent.is_some() || !holder.locks.is_empty()
+            });
+            state.settle(key);
         });
     }
 
@@ -402,7 +438,7 @@ impl LockTable {
                     // The replicated state has already been updated.
                     let left = Some(&holder.locks).filter(|locks| !locks.is_empty());
                     holder.replicated = holder.replicated.take().and_then(|_| left.cloned());
-                    holder.intent || !holder.locks.is_empty()
+                    holder.intent.is_some() || !holder.locks.is_empty()
                 });
                 state.settle(key);
             }
@@ -428,6 +464,8 @@ impl LockTable {
     /// Drops the holders of a span that this node no longer serves and wakes all waiters, whose
     /// retries are then refused.
     pub fn clear(&self, start: &Bytes, end: &Bytes) {
+        self.0.spilled.clear(start, end);
+        self.0.tenures.end(start, end);
         self.shards(start, end).for_each(|mut state| {
             let keys: Vec<Bytes> =
                 state.keys.range::<Bytes, _>(start..end).map(|(key, _)| key.clone()).collect();
@@ -472,6 +510,20 @@ impl Holder {
 }
 
 impl KeyState {
+    fn add(&mut self, holder: Holder) {
+        // Most keys have one holder, and a vector would start with room for four.
+        self.holders.reserve_exact(usize::from(self.holders.is_empty()));
+        self.holders.push(holder);
+    }
+
+    fn has_waiters(&self) -> bool {
+        !self.queue.is_empty() || !self.readers.is_empty()
+    }
+
+    fn must_stay(&self) -> bool {
+        self.has_waiters() || self.holders.iter().any(|holder| holder.is_pinned)
+    }
+
     fn release(&mut self, txn_id: &[u8]) {
         // A replicated lock stays until the command that removes it takes effect (I7).
         self.holders.retain(|holder| holder.txn.id != txn_id || holder.replicated.is_some());
@@ -551,19 +603,48 @@ impl KeyState {
 }
 
 impl State {
-    /// Evicts keys without waiters, replicated or asynchronous locks. Intents are rediscovered on
-    /// conflict.
-    fn forget(&mut self) {
-        self.keys.retain(|_, key| {
-            let must_stay = |holder: &Holder| holder.replicated.is_some() || holder.is_pinned;
-            !key.queue.is_empty() || !key.readers.is_empty() || key.holders.iter().any(must_stay)
-        });
+    /// Returns whether the shard has fewer than `limit` keys, if necessary after evicting those that
+    /// requests can find again in their ranges.
+    fn make_room(&mut self, limit: usize) -> bool {
+        if self.keys.len() >= limit && self.unpinned > limit / EVICTION_SHARE {
+            self.keys.retain(|_, key| key.must_stay());
+            self.unpinned = 0;
+        }
+        self.keys.len() < limit
+    }
+
+    fn holder(&mut self, key: &[u8], txn_id: &[u8]) -> Option<&mut Holder> {
+        self.keys.get_mut(key)?.holders.iter_mut().find(|holder| holder.txn.id == txn_id)
+    }
+
+    /// Returns a holder that was found in the range. Even a full shard adds it, because a request
+    /// must be able to wait for it.
+    fn enter(
+        &mut self,
+        key: &[u8],
+        txn: &TxnMeta,
+        last_active: Timestamp,
+        limit: usize,
+    ) -> &mut Holder {
+        if !self.keys.contains_key(key) {
+            self.make_room(limit);
+        }
+        let entry = self.keys.entry(Bytes::copy_from_slice(key)).or_default();
+        let known = entry.holders.iter().position(|holder| holder.txn.id == txn.id);
+        let at = known.unwrap_or(entry.holders.len());
+        if known.is_none() {
+            entry.add(Holder::new(owned(txn), last_active));
+            self.unpinned += 1;
+        }
+        let holder = &mut entry.holders[at];
+        holder.last_active = holder.last_active.max(last_active);
+        holder
     }
 
     /// Wakes the waiters that can proceed, and removes the key if it is unused.
     fn settle(&mut self, key: &Bytes) {
         let Some(entry) = self.keys.get_mut(key) else { return };
-        if !entry.holders.iter().any(|holder| holder.intent) {
+        if !entry.holders.iter().any(|holder| holder.intent.is_some()) {
             entry.readers.values_mut().filter_map(Option::take).for_each(wake);
         }
         entry.wake_admitted();
@@ -578,7 +659,9 @@ pub fn owned(txn: &TxnMeta) -> TxnMeta {
     TxnMeta {
         id: Bytes::copy_from_slice(&txn.id),
         anchor: Bytes::copy_from_slice(&txn.anchor),
-        ..txn.clone()
+        // Each lock would copy this list, and none needs it.
+        ignored: Vec::new(),
+        ..*txn
     }
 }
 
@@ -627,6 +710,16 @@ mod tests {
         assert!(blocked.before.is_empty());
     }
 
+    #[test]
+    fn a_large_holder_costs_no_other_its_place_in_a_transfer() {
+        let (old, new) = (LockTable::default(), LockTable::default());
+        (0..100).for_each(|n| acquire(&old, &format!("b{n}").into(), 1, 1, Update));
+        acquire(&old, &"c".into(), 2, 1, Update);
+        let (locks, is_whole) = old.prepare_transfer(&"a".into(), &"z".into(), 200);
+        new.take_over(&locks);
+        assert!(!is_whole && new.len() == 1 && new.is_held_by(b"c", &txn(2).id));
+    }
+
     /// PostgreSQL's table of conflicting row-level locks.
     #[test]
     fn strengths_conflict_as_in_postgresql() {
@@ -644,20 +737,24 @@ mod tests {
     }
 
     #[test]
-    fn readers_wait_for_intents_and_the_table_is_bounded() {
-        let table = LockTable::default();
+    fn a_full_table_evicts_intents_and_no_lock() {
+        let (most, last) = (8 * SHARDS, 1_000);
+        let table = LockTable::new(most);
         let key = |n: usize| Bytes::from(n.to_be_bytes().to_vec());
-        let (most, last) = (SHARDS * MAX_KEYS, 2 * SHARDS * MAX_KEYS);
-        for n in 0..=last {
-            acquire(&table, &key(n), 1, 0, Update);
+        let mut granted = Vec::new();
+        for (is_bulk, keys) in [(true, most - SHARDS), (false, most)] {
+            for n in (0..last).filter(|n| table.has_room(&key(*n), is_bulk)) {
+                acquire(&table, &key(n), 1, 0, Update);
+                granted.push(key(n));
+            }
+            assert_eq!(table.len(), keys);
         }
-        assert_eq!(table.len(), most);
-        assert!(table.admits(&key(last), b"\x02", Update, None), "not remembered");
-        let shard = |n: usize| ShardSet::of_span(&key(n), &kv::keys::successor(&key(n)));
-        let beside = (0..last).find(|n| shard(*n) == shard(last)).unwrap();
-        let place = table.enqueue(&key(beside), &txn(2), Some(Update), None);
-        table.discover(&key(last), &txn(1), Timestamp::ZERO);
-        assert_eq!(table.len(), most - MAX_KEYS + 2, "what is waited for, and what was met");
+        let place = table.enqueue(&key(0), &txn(2), Some(Update), None);
+        for n in last / 2..=last {
+            table.discover(&key(n), &txn(1), Timestamp::ZERO, Update);
+        }
+        assert_eq!(table.len(), most + SHARDS);
+        assert!(granted.iter().all(|key| !table.admits(key, b"\x02", KeyShare, None)));
         let reader = table.enqueue(&key(last), &txn(2), None, None);
         let blocked = table.block(&reader, b"\x02").unwrap();
         table.clear(&key(0), &key(last + 1));

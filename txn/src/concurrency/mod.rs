@@ -10,6 +10,7 @@
 mod key;
 mod proposed;
 mod shards;
+mod span_map;
 
 mod dead_spans;
 mod ended;
@@ -23,7 +24,7 @@ pub use dead_spans::{DeadSpan, DeadSpans, without};
 pub use ended::EndedTxns;
 pub(crate) use latches::Predecessor;
 pub use latches::{LatchGuard, LatchSpan, Latches};
-pub use lock_table::{Blocked, Holder, LockTable, QueueGuard, TxnLocks, owned};
+pub use lock_table::{Blocked, GrantHistory, Holder, LockTable, QueueGuard, TxnLocks, owned};
 pub(crate) use proposed::{Passes, ProposedCommit, ProposedWrite};
 pub use timestamp_cache::{Mark, Marked, TimestampCache};
 pub use waits::{Search, Waiting, Waits, order};
@@ -42,6 +43,8 @@ pub struct CacheConfig {
     /// Timestamp cache capacity. It exceeds the number of keys in a one-phase commit: evicting that
     /// transaction's own reads would push its timestamp and force a full refresh.
     pub read_spans: usize,
+    /// Keys in the lock table. Further locks are kept only in their ranges.
+    pub lock_keys: usize,
     /// Minimum run of deleted keys that is recorded as a dead span.
     pub dead_keys: usize,
     /// Number of reads after which a range is checked for intents again. If it has none, later reads
@@ -66,6 +69,7 @@ impl Default for CacheConfig {
     fn default() -> Self {
         CacheConfig {
             read_spans: 3 * MAX_ONE_PHASE_WRITES / 2,
+            lock_keys: lock_table::DEFAULT_KEYS,
             dead_keys: 32,
             reads_unlooked: 1_000,
             column_bytes: 256 << 20,

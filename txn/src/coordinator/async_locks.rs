@@ -8,10 +8,10 @@
 //!
 //! A leaseholder never evicts such a lock, and passes it on in a lease transfer, split or merge.
 //! Only its failure loses the lock. To *take a lock again* is to check that its row has not changed
-//! since the grant, and that no other transaction holds it (`command::refresh`).
+//! since the grant, and that no other transaction has held it (`command::refresh`).
 //!
-//! - A1. A write of a row carries the row's pending lock, and fails if the row has changed since the
-//!   grant. It needs no other check.
+//! - A1. A write of a row carries the row's pending lock, and fails if the row has changed or had
+//!   another holder since the grant. It needs no other check.
 //! - A2. A transaction commits only at a timestamp at which it has taken its other pending locks
 //!   again. They include FOR KEY SHARE on a written row, for the time before its stronger lock.
 //! - A3. A lock stops being pending only when its replication is acknowledged, its row's write is
@@ -27,9 +27,8 @@
 //!
 //! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
 //!
-//! HAZARD: another transaction may take and release a lost lock without changing the row. Nothing
-//! detects that, so a lock that protects other data than its row must be synchronous, or the commit
-//! must validate that data ([`Txn::rely`]).
+//! Above READ COMMITTED, protected locks are pending too, so that A1 and A2 detect a second holder.
+//! They are never replicated, and A2 skips those that are too young to have outlasted a failover.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -42,12 +41,12 @@ use kv::mutant::Mutant;
 use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
-use super::Txn;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, beat_once};
 use super::heartbeat_state::HeartbeatState;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
+use super::{Isolation, Txn};
 use crate::api::{
     BatchRequest, ErrorKind, HeldLock, LOCK_LOST, LockMode, LockStrength, Put, Refresh,
     RequestKind, Span, TxnMeta, WaitPolicy,
@@ -70,8 +69,8 @@ struct Grant {
 }
 
 impl Grant {
-    fn slot(&self) -> (Bytes, bool) {
-        (self.key.clone(), self.strength == LockStrength::KeyShare)
+    fn slot(&self) -> (Bytes, LockStrength) {
+        (self.key.clone(), self.strength)
     }
 }
 
@@ -90,8 +89,8 @@ impl Piece for Grant {
 /// The state that a transaction shares with its background task.
 #[derive(Default)]
 struct Pending {
-    /// By key, and by whether the lock is FOR KEY SHARE, which admits writes.
-    grants: BTreeMap<(Bytes, bool), Grant>,
+    /// Each strength has its own entry, because a rollback may release only the stronger lock.
+    grants: BTreeMap<(Bytes, LockStrength), Grant>,
     /// The number of the running task. Any other task must leave this state alone.
     task: Option<u64>,
     tasks_started: u64,
@@ -101,6 +100,14 @@ struct Pending {
     is_doubted: bool,
     /// The node was found to be alone, which is not checked again before this read timestamp.
     is_single_node_until: Timestamp,
+}
+
+impl Pending {
+    /// Returns a key's grants of at least this strength, strongest first.
+    fn at_least(&self, key: &Bytes, strength: LockStrength) -> impl Iterator<Item = &Grant> {
+        let slots = (key.clone(), LockStrength::Update)..=(key.clone(), strength);
+        self.grants.range(slots).map(|(_, grant)| grant)
+    }
 }
 
 fn state_of(pending: &Mutex<Pending>) -> MutexGuard<'_, Pending> {
@@ -135,14 +142,18 @@ impl AsyncLocks {
                 since: grant.since.raw(),
                 strength: grant.strength as i32,
             };
-            put.lock = state.grants.get(&(put.key.clone(), false)).map(held);
+            // FOR KEY SHARE admits changes, so the write cannot check it.
+            let locks = state.at_least(&put.key, LockStrength::Share).map(held);
+            put.lock = locks.reduce(|a, b| HeldLock { since: a.since.min(b.since), ..a });
         }
     }
 
     /// Forgets the lock that the write of an intent has checked.
     pub(super) fn forget(&self, key: &Bytes) {
         if let Some(mut state) = self.state() {
-            state.grants.remove(&(key.clone(), false));
+            for strength in [LockStrength::Update, LockStrength::NoKeyUpdate, LockStrength::Share] {
+                state.grants.remove(&(key.clone(), strength));
+            }
         }
     }
 
@@ -260,7 +271,7 @@ impl Replicator {
             let result = Box::pin(self.round(grants.clone())).await;
             self.with_state(|state| match result {
                 Ok(()) => {
-                    // A lock that has become stronger meanwhile stays pending.
+                    // A lock that was released and granted again meanwhile stays pending.
                     for grant in &grants {
                         if state.grants.get(&grant.slot()) == Some(grant) {
                             state.grants.remove(&grant.slot());
@@ -303,21 +314,41 @@ impl Txn {
         keys: impl Iterator<Item = Bytes>,
     ) {
         let since = self.state.read_ts();
-        let mut state = state_of(self.locks.asynchronous.pending.get_or_insert_default());
+        let pending = self.locks.asynchronous.pending.get_or_insert_default().clone();
+        let mut state = state_of(&pending);
         for key in keys {
-            // The check of an earlier, stronger lock covers this one.
-            let is_weak = strength == LockStrength::KeyShare;
-            if is_weak && state.grants.contains_key(&(key.clone(), false)) {
-                continue;
+            // The check of an earlier lock covers this one, and also the time between the two.
+            if state.at_least(&key, strength).next().is_none() {
+                let grant =
+                    Grant { number: self.locks.number(&key, strength), key, strength, since };
+                state.grants.insert(grant.slot(), grant);
             }
-            let number = self.locks.keys.get(&key).copied().unwrap_or_default();
-            let grant = Grant { key, number, strength, since };
-            // An earlier grant keeps its timestamp, because the lock may have been lost in between.
-            let known = state.grants.entry(grant.slot()).or_insert(grant);
-            known.strength = known.strength.min(strength);
         }
         drop(state);
         self.start_replicator();
+    }
+
+    /// Records that a read has locked a key, if it has, and whether it has found a row there.
+    pub(super) fn note_row_lock(
+        &mut self,
+        key: &[u8],
+        lock: Option<(RowLock, Replication)>,
+        has_row: bool,
+    ) {
+        let Some((RowLock { strength, .. }, replication)) = lock else { return };
+        self.locks.note_granted(key, strength);
+        self.note_locked_row(key, lock.filter(|_| has_row));
+        // The refresh checks FOR KEY SHARE (V5 of `isolation`), and a single node loses no lock.
+        if has_row
+            && replication == Replication::Never
+            && self.locks.are_protected
+            && self.state.meta.stores_locks
+            && strength != LockStrength::KeyShare
+            && !self.mutation(Mutant::CommitOverLostLocks)
+            && (self.locks.asynchronous.pending.is_some() || !self.is_on_single_node())
+        {
+            self.note_grants(strength, std::iter::once(Bytes::copy_from_slice(key)));
+        }
     }
 
     /// Starts the background task, if it is needed and not running.
@@ -327,6 +358,9 @@ impl Txn {
         else {
             return;
         };
+        if self.isolation != Isolation::ReadCommitted {
+            return;
+        }
         let mut state = state_of(pending);
         let is_needed = state.task.is_none() && !state.is_doubted && !state.grants.is_empty();
         if !is_needed || self.read_ts() < state.is_single_node_until {
@@ -439,6 +473,10 @@ impl Txn {
             grant.strength == LockStrength::KeyShare || self.buffer.get(&grant.key).is_none()
         };
         locks.unwritten = state.grants.values().filter(is_unwritten).cloned().collect();
+        if self.isolation != Isolation::ReadCommitted && locks.has_unwritten() {
+            let young = self.sender.env.clock.now().saturating_sub(ROUND_DELAY);
+            locks.unwritten.retain(|grant| grant.since < young);
+        }
         locks.verified_at = Timestamp::ZERO;
     }
 

@@ -274,7 +274,7 @@ pub(super) async fn commit_resolving(
 }
 
 /// Resolves ascending pieces, following resume keys. Returns whether all were confirmed.
-async fn resolve_all<P: Piece>(
+pub(super) async fn resolve_all<P: Piece>(
     sender: &Sender,
     pieces: Vec<P>,
     of: impl Fn(&[P]) -> Resolve,

@@ -33,14 +33,14 @@ pub struct Config {
     pub max_buffer_bytes: usize,
     /// Buffered keys beyond which [`crate::db::Txn::make_room`] sends them.
     pub flush_keys: usize,
-    /// Replaces `flush_keys` for a transaction whose locks cannot be evicted.
+    /// Replaces `flush_keys` for a transaction whose locks are replicated.
     pub flush_locks: usize,
     /// Buffered bytes beyond which [`crate::db::Txn::make_room`] sends them.
     pub flush_bytes: usize,
     /// Minimum number of keys for which a range tombstone is used
     /// ([`crate::db::Txn::delete_spans`]).
     pub erase_from: usize,
-    /// Keys that a transaction may lock.
+    /// Locked keys that a transaction lists. It stores further locks, and tracks only their spans.
     pub max_locks: usize,
     /// Maximum spans in the read set. Beyond this, nearby spans are merged.
     pub max_read_spans: usize,
@@ -80,7 +80,7 @@ impl Default for Config {
             flush_locks: 10_000,
             flush_bytes: 16 << 20,
             erase_from: 1_000,
-            max_locks: 1_000_000,
+            max_locks: 220_000,
             max_read_spans: 10_000,
             max_read_span_bytes: 4 << 20,
             batch_requests: 1_000,

@@ -61,7 +61,7 @@ impl Txn {
     /// Returns the flush threshold of [`Txn::make_room`] in keys and bytes.
     pub fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
-        let keys = match self.replication() {
+        let keys = match self.lock_replication() {
             Replication::Never => config.flush_keys,
             // These locks occupy leaseholder memory until intents replace them.
             Replication::Async | Replication::Sync => config.flush_locks,
@@ -201,7 +201,9 @@ impl Txn {
         self.hold(&first);
         let keys = self.buffer.iter().map(|(key, ..)| key.clone());
         let keys: Vec<Bytes> = keys.filter(|key| !self.buffer.is_withheld(key)).collect();
-        self.sent_spans.cover(&keys, &self.sender.config);
+        self.cover_keys(&keys);
+        // The intents will make room in the lock tables.
+        self.locks.was_refused = false;
         keys
     }
 

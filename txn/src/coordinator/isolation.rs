@@ -89,7 +89,8 @@ impl Txn {
     }
 
     /// Sets whether new locks at READ COMMITTED must last until the commit, because the caller
-    /// cannot retry the transaction. Ends the effect of [`Txn::replicate_locks`].
+    /// cannot retry the transaction. At other levels, the commit checks that they had no second holder.
+    /// Ends the effect of [`Txn::replicate_locks`].
     pub fn protect_locks(&mut self, protect: bool) {
         (self.locks.are_protected, self.replicates) = (protect, false);
     }

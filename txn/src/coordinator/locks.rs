@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Clock;
+use kv::mutant::Mutant;
 use kv::regions::trips::Background;
 use tokio::sync::oneshot;
 
 use super::async_locks::AsyncLocks;
 use super::buffer::Savepoint;
-use super::sender::{FanOutDeadline, Sender, request};
+use super::cleanup::resolve_all;
+use super::config::Config;
+use super::sender::Sender;
+use super::spans::SpanSet;
 use crate::api::{
-    BatchRequest, BatchResponse, HeldLock, LockNumbers, LockStrength, Put, RequestKind, Resolve,
+    BatchResponse, HeldLock, LockNumbers, LockStrength, Put, Resolve, SequenceRange, Span, TxnMeta,
 };
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
@@ -22,10 +26,29 @@ pub type Released = oneshot::Receiver<()>;
 /// Maximum time to wait for a background lock release.
 const RELEASE: Duration = Duration::from_secs(1);
 
+/// The numbers of a key's locks.
+pub(super) struct KeyNumbers {
+    /// Covers all requests, since even a failed one may have locked the key.
+    requested: LockNumbers,
+    /// The first grant of each strength, strongest first, or zero.
+    granted: [u32; 4],
+}
+
+impl KeyNumbers {
+    /// Returns the number of the first grant that has at least this strength.
+    fn of(&self, strength: LockStrength) -> Option<u32> {
+        self.granted[..=strength as usize].iter().copied().filter(|number| *number > 0).min()
+    }
+}
+
 /// A transaction's locks, other than its intents.
 pub(super) struct HeldLocks {
     /// Locked keys, with the numbers of their locks.
-    pub(super) keys: BTreeMap<Bytes, u32>,
+    pub(super) keys: BTreeMap<Bytes, KeyNumbers>,
+    /// The locks of the last request are not in `keys` (`stored_locks`).
+    pub(super) are_stored: bool,
+    /// A lock table was full since the last flush.
+    pub(super) was_refused: bool,
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (V5 of `isolation`).
     pub(super) kept: BTreeSet<Bytes>,
@@ -47,6 +70,8 @@ impl HeldLocks {
     pub(super) fn new() -> Self {
         HeldLocks {
             keys: BTreeMap::new(),
+            are_stored: false,
+            was_refused: false,
             kept: BTreeSet::new(),
             exclusive: BTreeSet::new(),
             asynchronous: AsyncLocks::default(),
@@ -58,10 +83,38 @@ impl HeldLocks {
         }
     }
 
+    /// Lists a request for a lock, unless an earlier grant covers it.
+    pub(super) fn add(&mut self, key: Bytes, strength: LockStrength) {
+        let requested = LockNumbers { first: self.numbers.current, last: self.numbers.current };
+        let numbers = self.keys.entry(key).or_insert(KeyNumbers { requested, granted: [0; 4] });
+        if numbers.of(strength).is_none() {
+            numbers.requested.last = requested.last;
+        }
+    }
+
+    /// Notes the grant of a lock, if its key is listed.
+    pub(super) fn note_granted(&mut self, key: &[u8], strength: LockStrength) {
+        if let Some(numbers) = self.keys.get_mut(key).filter(|it| it.of(strength).is_none()) {
+            numbers.granted[strength as usize] = self.numbers.current;
+            numbers.requested.last = self.numbers.current;
+        }
+    }
+
+    /// Returns whether the key is listed with a grant of at least this strength.
+    pub(super) fn has(&self, key: &Bytes, strength: LockStrength) -> bool {
+        self.keys.get(key).is_some_and(|numbers| numbers.of(strength).is_some())
+    }
+
+    /// Returns the number under which to request a lock. A stronger lock has a number of its own, so
+    /// that a rollback can return to the weaker one.
+    pub(super) fn number(&self, key: &Bytes, strength: LockStrength) -> u32 {
+        self.keys.get(key).and_then(|numbers| numbers.of(strength)).unwrap_or(self.numbers.current)
+    }
+
     /// Records the keys that a failed batch locked.
-    pub(super) fn note_locked(&mut self, response: &BatchResponse) {
-        for key in &response.locked {
-            self.keys.entry(key.clone()).or_insert(self.numbers.current);
+    pub(super) fn note_locked(&mut self, response: &BatchResponse, strength: LockStrength) {
+        if !self.are_stored {
+            response.locked.iter().for_each(|key| self.add(key.clone(), strength));
         }
     }
 
@@ -84,22 +137,40 @@ impl HeldLocks {
         }
     }
 
-    /// Releases the locks taken since a savepoint, in the background.
-    pub(super) fn release_since(&mut self, savepoint: Savepoint, sender: &Sender, txn_id: &Bytes) {
+    /// Releases the locks taken since a savepoint and the intents of the `undone` writes, in the
+    /// background.
+    pub(super) fn release_since(
+        &mut self,
+        savepoint: Savepoint,
+        undone: Option<SequenceRange>,
+        sender: &Sender,
+        meta: &TxnMeta,
+    ) {
+        let spans = self.numbers.take_spans(savepoint);
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
         self.asynchronous.roll_back(numbers.first);
         let mut keys = Vec::new();
-        self.keys.retain(|key, number| {
-            let stays = *number < numbers.first;
-            if !stays {
-                self.kept.remove(key);
-                self.exclusive.remove(key);
-                keys.push(key.clone());
+        self.keys.retain(|key, held| {
+            if held.requested.last < numbers.first {
+                return true;
             }
-            stays
+            keys.push(key.clone());
+            held.requested.last = numbers.first - 1;
+            held.granted = held.granted.map(|it| if it < numbers.first { it } else { 0 });
+            if held.of(LockStrength::KeyShare).is_none() {
+                self.kept.remove(key);
+            }
+            if held.of(LockStrength::Update).is_none() {
+                self.exclusive.remove(key);
+            }
+            held.requested.first < numbers.first
         });
-        if !keys.is_empty() {
-            self.releasing = Some(release(sender, txn_id.clone(), keys, numbers));
+        if !keys.is_empty() || !spans.is_empty() {
+            let (txn_id, rolled_back) = (meta.id.clone(), Some(numbers));
+            let removes = meta.stores_locks && !sender.env.mutation(Mutant::UndoneWritesCommitted);
+            let ignored = undone.into_iter().filter(|_| removes).collect();
+            let all = Resolve { txn_id, keys, spans, ignored, rolled_back, ..Resolve::default() };
+            self.releasing = Some(release(sender, all));
         }
     }
 
@@ -114,30 +185,18 @@ impl HeldLocks {
     }
 }
 
-/// Releases the locks with these numbers in the background. The receiver signals when the attempt
-/// ends.
-pub(super) fn release(
-    sender: &Sender,
-    txn_id: Bytes,
-    keys: Vec<Bytes>,
-    numbers: LockNumbers,
-) -> Released {
+/// Sends a savepoint rollback to its keys and spans in the background. The receiver signals when the
+/// attempt ends.
+pub(super) fn release(sender: &Sender, mut rollback: Resolve) -> Released {
     let (done, released) = oneshot::channel();
     let of_task = sender.clone();
+    let (keys, spans) = (std::mem::take(&mut rollback.keys), std::mem::take(&mut rollback.spans));
     let release = async move {
-        let bound = FanOutDeadline { each: of_task.config.op_timeout, end: Duration::MAX };
-        let sent = of_task.fan_out(keys, bound, |keys| {
-            let resolve = Resolve {
-                txn_id: txn_id.clone(),
-                keys: keys.to_vec(),
-                rolled_back: Some(numbers),
-                ..Resolve::default()
-            };
-            let requests = vec![request(RequestKind::Resolve(Box::new(resolve)))];
-            BatchRequest { requests, ..BatchRequest::default() }
-        });
+        let of_keys = |keys: &[Bytes]| Resolve { keys: keys.to_vec(), ..rollback.clone() };
+        let of_spans = |spans: &[Span]| Resolve { spans: spans.to_vec(), ..rollback.clone() };
         // On failure, waiters detect the locks as orphaned once the transaction has ended.
-        let _ = sent.await;
+        resolve_all(&of_task, keys, of_keys, false).await;
+        resolve_all(&of_task, spans, of_spans, false).await;
         // The receiver may have been dropped.
         let _ = done.send(());
     };
@@ -151,8 +210,16 @@ pub(super) struct LockNumbering {
     current: u32,
     /// Something was locked with the current number.
     used: bool,
-    /// Savepoints, with the first number after each.
-    marks: Vec<(Savepoint, u32)>,
+    marks: Vec<Mark>,
+}
+
+#[derive(Debug)]
+struct Mark {
+    savepoint: Savepoint,
+    /// The first number after the savepoint.
+    first: u32,
+    /// Covers the writes that were sent and the locks that were stored before the next mark.
+    spans: SpanSet,
 }
 
 impl LockNumbering {
@@ -171,27 +238,62 @@ impl LockNumbering {
             self.current = self.current.saturating_add(1);
             self.used = false;
         }
-        self.marks.push((savepoint, self.current));
+        self.marks.push(Mark { savepoint, first: self.current, spans: SpanSet::default() });
+    }
+
+    fn position(&self, savepoint: Savepoint) -> Option<usize> {
+        self.marks.iter().rposition(|mark| mark.savepoint == savepoint)
+    }
+
+    /// Returns the spans of the latest savepoint.
+    pub(super) fn latest_spans(&mut self) -> Option<&mut SpanSet> {
+        self.marks.last_mut().map(|mark| &mut mark.spans)
+    }
+
+    /// Moves the spans of the marks from `at` on to the one before them.
+    fn pass_spans_up(&mut self, at: usize) {
+        let (outer, inner) = self.marks.split_at_mut(at);
+        for mark in inner.iter_mut().filter(|mark| !mark.spans.is_empty()) {
+            let spans = std::mem::take(&mut mark.spans);
+            if let Some(outer) = outer.last_mut() {
+                spans.iter().for_each(|span| outer.spans.insert(span.start, span.end));
+                outer.spans.cover(&[], &Config::default());
+            }
+        }
+    }
+
+    /// Returns the spans that a rollback to the savepoint must visit.
+    fn take_spans(&mut self, savepoint: Savepoint) -> Vec<Span> {
+        let Some(at) = self.position(savepoint) else { return Vec::new() };
+        self.pass_spans_up(at + 1);
+        let spans: Vec<Span> = self.marks[at].spans.iter().collect();
+        // They may also cover earlier writes, which an outer savepoint can still undo.
+        self.pass_spans_up(at);
+        // A rollback needs a number even if it only removes intents.
+        self.used |= !spans.is_empty();
+        spans
     }
 
     /// Drops later savepoints but keeps their locks.
     pub(super) fn keep_since(&mut self, savepoint: Savepoint) {
-        if let Some(at) = self.marks.iter().rposition(|(mark, _)| *mark == savepoint) {
+        if let Some(at) = self.position(savepoint) {
+            self.pass_spans_up(at + 1);
             self.marks.truncate(at + 1);
         }
     }
 
     pub(super) fn forget(&mut self, savepoint: Savepoint) {
-        if let Some(at) = self.marks.iter().rposition(|(mark, _)| *mark == savepoint) {
+        if let Some(at) = self.position(savepoint) {
+            self.pass_spans_up(at);
             self.marks.truncate(at);
         }
     }
 
     /// Returns the lock numbers to release, if any.
     fn roll_back(&mut self, savepoint: Savepoint) -> Option<LockNumbers> {
-        let at = self.marks.iter().rposition(|(mark, _)| *mark == savepoint)?;
+        let at = self.position(savepoint)?;
         self.marks.truncate(at + 1);
-        let first = self.marks[at].1;
+        let first = self.marks[at].first;
         let last = self.current;
         if first == last && !self.used {
             return None;

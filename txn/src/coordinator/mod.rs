@@ -85,6 +85,7 @@ mod sorted;
 mod spans;
 pub(crate) mod spill;
 mod state;
+mod stored_locks;
 mod wait;
 mod write_time;
 
@@ -181,13 +182,13 @@ pub struct Txn {
     survives: bool,
     /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
-    /// Covers the keys of writes that have left the buffer.
+    /// Covers the keys of writes that have left the buffer, and of `stored_locks`.
     sent_spans: SpanSet,
     /// Pipelined writes that are not yet confirmed as intents.
     flight: Option<InFlightWrites>,
     /// The last sorted inserts, until they are confirmed.
     inserts: Option<Box<Inserts>>,
-    /// Intents may exist: in `sent_spans`, and for the buffered writes.
+    /// Intents or unlisted locks may exist: in `sent_spans`, and for the buffered writes.
     flushed: bool,
     /// Plain reads see the transaction's own writes only up to this sequence number. See
     /// `Txn::pin`.
@@ -206,6 +207,7 @@ pub struct Txn {
 impl Txn {
     pub(crate) fn begin(sender: Sender, options: TxnOptions) -> Self {
         let mut state = TxnState::begin(&sender.env, options.priority);
+        state.meta.stores_locks = sender.env.version.is_active(Gate::StoredLocks);
         let mut isolation = match sender.env.mutation(Mutant::SerializableInName) {
             true => Isolation::ReadCommitted,
             false => options.isolation,
@@ -611,10 +613,11 @@ impl Txn {
             return Ok(());
         }
         self.is_marked_as_writer |= !self.has_only_read();
-        if let Some(undone) = self.buffer.rollback_to(savepoint)? {
+        let undone = self.buffer.rollback_to(savepoint)?;
+        if let Some(undone) = undone {
             self.state.ignore(undone);
         }
-        self.locks.release_since(savepoint, &self.sender, &self.state.meta.id);
+        self.locks.release_since(savepoint, undone, &self.sender, &self.state.meta);
         (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         Ok(())
     }

@@ -33,8 +33,8 @@ use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use super::{Isolation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, MAX_KEY_BYTES, RequestKind, Response, Scan,
-    Span,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, RequestKind,
+    Response, Scan, Span,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -84,9 +84,9 @@ impl Txn {
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
-            && (lock.is_none() || self.locks.keys.contains_key(&key))
+            && lock.is_none_or(|lock| self.locks.has(&key, lock.strength))
         {
-            // The key's lock may be weaker than this one.
+            // The leaseholder may have lost that lock.
             lock.into_iter().for_each(|lock| self.lock_at_write(&key, lock));
             return Ok(value.clone());
         }
@@ -100,20 +100,24 @@ impl Txn {
             return Ok(value);
         }
         let chunk = std::slice::from_ref(&key);
-        self.may_lock(lock, chunk)?;
-        if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
-            return Ok(buffered.unwrap_or(value));
-        }
-        let locked = lock.map(|lock| (lock, self.replication()));
-        let (mut responses, _) =
-            self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await?;
+        let (mut responses, locked) = loop {
+            self.may_lock(lock, chunk)?;
+            if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
+                return Ok(buffered.unwrap_or(value));
+            }
+            let locked = lock.map(|lock| (lock, self.lock_replication()));
+            let read = self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await;
+            if let Some((responses, _)) = self.unless_table_is_full(lock, read)? {
+                break (responses, locked);
+            }
+        };
         let response = responses.pop().expect("the sender counts answers");
         if response.skipped {
             return Ok(None);
         }
         self.note_read((key.clone(), successor(&key)), locked, std::iter::once(key.clone()));
         let value = value_of(response, &key)?;
-        self.note_locked_row(&key, locked.filter(|_| value.is_some()));
+        self.note_row_lock(&key, locked, value.is_some());
         Ok(buffered.unwrap_or(value))
     }
 
@@ -165,15 +169,15 @@ impl Txn {
     /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
     /// request is needed, as it always is once the transaction has intents (R3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
-        let replication = self.replication();
+        let replication = self.lock_replication();
         if self.flushed || replication == Replication::Sync {
             return None;
         }
-        let mode = lock.mode(*self.locks.keys.get(key)?, replication);
+        let mode = lock.mode(self.locks.number(key, lock.strength), replication);
         let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
         let covered = (key.clone(), successor(key));
         self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
-        self.note_locked_row(key, read.value.is_some().then_some((lock, replication)));
+        self.note_row_lock(key, Some((lock, replication)), read.value.is_some());
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, key, read.value.as_ref());
         }
@@ -197,11 +201,11 @@ impl Txn {
             let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
             // No such key can have been written, so it needs no request.
             let is_nowhere = key.len() > MAX_KEY_BYTES;
-            is_nowhere || is_buffered && (lock.is_none() || self.locks.keys.contains_key(key))
+            is_nowhere || is_buffered && lock.is_none_or(|lock| self.locks.has(key, lock.strength))
         };
         let mut order: Vec<usize> = (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
         if let Some(lock) = lock.filter(|_| order.len() < keys.len()) {
-            // Their locks may be weaker than this one.
+            // The leaseholders may have lost their locks.
             let known: Vec<&Bytes> = keys.iter().filter(|key| is_known(key)).collect();
             known.into_iter().for_each(|key| self.lock_at_write(key, lock));
         }
@@ -214,10 +218,6 @@ impl Txn {
                 asked.push(keys[at].clone());
             }
             positions[at] = Some(asked.len() - 1);
-        }
-        let more = asked.iter().filter(|key| !self.locks.keys.contains_key(*key)).count();
-        if lock.is_some() && self.locks.keys.len() + more > self.sender.config.max_locks {
-            return Err(TxnError::TooLarge);
         }
         let may_be_fast = lock.or(look).is_none() && asked.len() <= FAST_READS;
         let (mut found, mut own) = (Vec::with_capacity(asked.len()), Vec::new());
@@ -232,16 +232,17 @@ impl Txn {
             self.may_lock(lock, chunk)?;
             // With an empty read set, a batch can move to the newest versions without a refresh.
             // An asynchronous lock leaves the read set as it is.
-            let is_free = self.has_read() || self.replication() == Replication::Async;
+            let is_free = self.has_read() || self.lock_replication() == Replication::Async;
             let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && is_free;
             if is_few && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock)) {
                 found.push(value);
                 rest = &rest[1..];
                 continue;
             }
-            let locked = lock.map(|lock| (lock, self.replication()));
+            let locked = lock.map(|lock| (lock, self.lock_replication()));
             let gets = self.gets(chunk, locked, look);
-            let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;
+            let read = self.read(ReadTarget::Key(first), lock, gets).await;
+            let Some((responses, _)) = self.unless_table_is_full(lock, read)? else { continue };
             let mut read = 0;
             for (key, response) in chunk.iter().zip(responses) {
                 // The response filled up here. The remaining keys go into the next batch.
@@ -261,7 +262,7 @@ impl Txn {
                     own.push((key.clone(), response.own_sequence));
                 }
                 let value = value_of(response, key)?;
-                self.note_locked_row(key, locked.filter(|_| value.is_some()));
+                self.note_row_lock(key, locked, value.is_some());
                 found.push(value);
             }
             if read == 0 {
@@ -303,22 +304,6 @@ impl Txn {
             && range.contains_key(&self.state.meta.anchor)
     }
 
-    /// Records keys as locked before sending, since a request may lock them and lose its response.
-    fn may_lock(&mut self, lock: Option<RowLock>, keys: &[Bytes]) -> Result<(), TxnError> {
-        let (Some(_), Some(first)) = (lock, keys.first()) else { return Ok(()) };
-        if self.locks.keys.len() >= self.sender.config.max_locks
-            && !self.locks.keys.contains_key(first)
-        {
-            return Err(TxnError::TooLarge);
-        }
-        self.hold(first);
-        let number = self.locks.numbers.take();
-        for key in keys {
-            self.locks.keys.entry(key.clone()).or_insert(number);
-        }
-        Ok(())
-    }
-
     /// Returns a function that builds the gets for the keys on a given range.
     fn gets(
         &self,
@@ -328,8 +313,10 @@ impl Txn {
     ) -> impl Fn(&RangeDescriptor) -> Vec<RequestKind> + use<> {
         let look = look.and_then(RowLock::look_mode);
         let get = |key: &Bytes| {
-            let number = self.locks.keys.get(key).copied().unwrap_or_default();
-            let mode = lock.map(|(lock, replication)| lock.mode(number, replication)).or(look);
+            let mode = lock.map(|(lock, replication)| {
+                lock.mode(self.locks.number(key, lock.strength), replication)
+            });
+            let mode = mode.or(look);
             Get { key: key.clone(), lock: lock.is_some(), mode }
         };
         let gets: Vec<Get> = keys.iter().map(get).collect();
@@ -368,16 +355,20 @@ impl Txn {
         let mut rows = RowsBuilder::default();
         // `[start, end)` is the unread remainder.
         while start < end && rows.len() < limit {
-            let mut number = 0;
+            let (mut number, mut page_rows) = (0, PAGE_ROWS);
             if lock.is_some() {
                 // The locked keys are not known yet, but any key can be the anchor except the empty
                 // key, which means "no anchor".
-                self.hold(&start.clone().max(Bytes::from_static(b"\0")));
-                number = self.locks.numbers.take();
+                number = self.begin_locking(&start.clone().max(Bytes::from_static(b"\0")), 1)?;
+                if self.locks.are_stored {
+                    self.cover_span(&start, &end);
+                    // The locks of a page must fit in one command.
+                    page_rows = self.sender.config.batch_requests.max(1);
+                }
             }
-            let locked = lock.map(|lock| (lock, self.replication()));
+            let locked = lock.map(|lock| (lock, self.lock_replication()));
             // The next iteration makes up for rows hidden by buffered deletions.
-            let page = (limit - rows.len()).min(PAGE_ROWS) as u32;
+            let page = (limit - rows.len()).min(page_rows) as u32;
             let is_plain = lock.or(look).is_none();
             let local = is_plain.then(|| self.fast_scan((&start, &end), order, page)).flatten();
             let (found, covered) = match local {
@@ -386,17 +377,16 @@ impl Txn {
                     let mode = locked
                         .map(|(lock, replication)| lock.mode(number, replication))
                         .or(look.and_then(RowLock::look_mode));
-                    self.request_page((&start, &end), order, page, (lock, mode)).await?
+                    let read = self.request_page((&start, &end), order, page, (lock, mode)).await;
+                    let Some(read) = self.unless_table_is_full(lock, read)? else { continue };
+                    read
                 }
             };
             self.note_scanned(&covered.start, found.len());
-            if lock.is_some() {
+            if let Some(lock) = lock.filter(|_| !self.locks.are_stored) {
                 for (key, _) in found.iter() {
-                    self.locks.keys.entry(Bytes::copy_from_slice(key)).or_insert(number);
-                    self.note_locked_row(key, locked);
-                }
-                if self.locks.keys.len() > self.sender.config.max_locks {
-                    return Err(TxnError::TooLarge);
+                    self.locks.add(Bytes::copy_from_slice(key), lock.strength);
+                    self.note_row_lock(key, locked, true);
                 }
             }
             if look.is_none() {
@@ -576,14 +566,17 @@ impl Txn {
             let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
             // A transaction with replicated locks must itself survive lease changes, so write its
             // record with the first lock.
-            let is_replicated = lock.is_some() && self.replication() == Replication::Sync;
+            let is_replicated = lock.is_some() && self.lock_replication() == Replication::Sync;
             let beats = is_replicated && self.needs_record(&range);
             if beats {
                 let now = self.sender.env.clock.now().raw();
                 requests
                     .push(request(RequestKind::Heartbeat(Heartbeat { now, is_committing: false })));
             }
-            let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.batch(requests) };
+            // FOR KEY SHARE passes an update in an intent, as it would one in the writer's buffer.
+            let shares_key = lock.is_some_and(|lock| lock.strength == LockStrength::KeyShare);
+            let may_pass = self.may_pass() || shares_key && self.state.meta.stores_locks;
+            let batch = BatchRequest { may_pass, ..self.state.batch(requests) };
             let batch = BatchRequest { takes_provisional: self.provisional.is_accepted, ..batch };
             let batch = wait.complete(batch, self.wait_budget(&wait)?);
             let sent = self.sender.send(range.clone(), Arc::new(batch), true, deadline);
@@ -595,8 +588,8 @@ impl Txn {
                 Err(error) => return Err(TxnError::from_send(error)),
             };
             self.state.learn(&answer);
-            if lock.is_some() {
-                self.locks.note_locked(&answer.response);
+            if let Some(lock) = lock {
+                self.locks.note_locked(&answer.response, lock.strength);
             }
             if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
                 wait.turn();

@@ -39,7 +39,7 @@ use super::spans::SpanSet;
 use super::state::TxnState;
 use super::wait::{LockWait, report_wait};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, RequestKind,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, RequestKind, Resolve,
     ShowLocks, Span, TxnMeta,
 };
 use crate::sync::{Mutex, MutexGuard};
@@ -213,7 +213,11 @@ impl SessionLocks {
             state.meta.id.clone()
         };
         let numbers = LockNumbers { first: number, last: number };
-        release(&self.sender, txn_id, vec![key.clone()], numbers)
+        let keys = vec![key.clone()];
+        release(
+            &self.sender,
+            Resolve { txn_id, keys, rolled_back: Some(numbers), ..Resolve::default() },
+        )
     }
 
     /// Returns whether the owner was aborted as expired, so that other sessions may hold its locks.

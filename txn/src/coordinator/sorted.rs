@@ -145,12 +145,9 @@ impl Txn {
         let sequence = self.buffer.number_sent_writes()?;
         self.requests.note_write();
         self.hold(first);
-        let config = &self.sender.config;
-        for writes in writes.chunks(config.batch_requests.max(1)) {
-            let (first, last) = (&writes[0].0, &writes[writes.len() - 1].0);
-            self.sent_spans.insert(first.clone(), successor(last));
+        for writes in writes.chunks(self.sender.config.batch_requests.max(1)) {
+            self.cover_span(&writes[0].0, &successor(&writes[writes.len() - 1].0));
         }
-        self.sent_spans.cover(&[], config);
         self.flushed = true;
         (self.state.meta.sequence, self.state.meta.keep) = (sequence, self.buffer.kept());
         let put = |(key, value)| Put { key, value, sequence, lock: None };

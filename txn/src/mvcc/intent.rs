@@ -1,4 +1,4 @@
-//! Intents: provisional writes that also act as exclusive locks.
+//! Intents: provisional writes that also act as locks.
 
 use std::ops::ControlFlow;
 
@@ -8,16 +8,18 @@ use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::Space;
 use prost::Message;
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::{self, decode_varint, encode_varint};
 
 use super::layout::{self, Order};
-use crate::api::{SequenceRange, TxnMeta};
+use crate::api::{LockNumbers, LockStrength, NumberedLock, SequenceRange, TxnMeta};
 use crate::concurrency::without;
 
 const FORMAT: u8 = 1;
 /// The protobuf keys of [`Intent::sequence`] and [`Intent::value`]: a tag and a wire type.
 const SEQUENCE_KEY: u8 = 3 << 3;
 const VALUE_KEY: u8 = (4 << 3) | 2;
+/// Beyond this many locks, an intent drops those that an earlier one covers.
+const MAX_LOCKS: usize = 16;
 
 /// An earlier write of the same transaction to the same key.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,12 +45,16 @@ pub struct Intent {
     #[prost(uint32, tag = "3")]
     pub sequence: u32,
     /// The newest value; none deletes. A resolution copies it from the end of the stored intent,
-    /// so only `history` may have a higher tag.
+    /// so only `history` may follow it there.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub value: Option<Bytes>,
     /// Earlier writes, ascending by sequence.
     #[prost(message, repeated, tag = "5")]
     pub history: Vec<EarlierWrite>,
+    /// The locks that it has replaced. They are stored before the writes.
+    /// Requires `Gate::StoredLocks`.
+    #[prost(message, repeated, tag = "6")]
+    pub locks: Vec<NumberedLock>,
 }
 
 impl Intent {
@@ -69,7 +75,40 @@ impl Intent {
             priority: txn.priority,
             ..TxnMeta::default()
         };
-        Intent { txn, local_ts: clock.min(ts).raw(), sequence, value, history: Vec::new() }
+        Intent { txn, local_ts: clock.min(ts).raw(), sequence, value, ..Intent::default() }
+    }
+
+    /// Returns its strength as a lock. Only an update under FOR NO KEY UPDATE is known to keep the
+    /// row's keys.
+    pub fn strength(&self) -> LockStrength {
+        let deletes = self.value.is_none() || self.history.iter().any(|it| it.value.is_none());
+        match self.locks.iter().map(NumberedLock::strength).min() {
+            Some(LockStrength::NoKeyUpdate) if !deletes => LockStrength::NoKeyUpdate,
+            _ => LockStrength::Update,
+        }
+    }
+
+    /// Takes the place of its owner's `locks`.
+    pub(crate) fn replace_locks(&mut self, locks: Vec<NumberedLock>) {
+        self.locks.extend(locks);
+        self.locks.sort_unstable_by_key(|lock| (lock.number, lock.strength));
+        self.locks.dedup_by_key(|lock| lock.number);
+        if self.locks.len() > MAX_LOCKS {
+            self.locks.dedup_by(|later, earlier| earlier.strength <= later.strength);
+        }
+    }
+
+    /// Drops the writes and locks that a savepoint rollback has undone. Returns false if no write
+    /// remains, in which case only `locks` is meaningful.
+    pub(crate) fn roll_back(&mut self, undone: &[SequenceRange], numbers: LockNumbers) -> bool {
+        let is_undone = |number| undone.iter().any(|it| (it.first..=it.last).contains(&number));
+        self.locks.retain(|lock| !(numbers.first..=numbers.last).contains(&lock.number));
+        self.history.retain(|write| !is_undone(write.sequence));
+        if is_undone(self.sequence) {
+            let Some(last) = self.history.pop() else { return false };
+            (self.sequence, self.value) = (last.sequence, last.value);
+        }
+        true
     }
 
     /// Its timestamp. The transaction commits at it or later.
@@ -145,7 +184,7 @@ impl Intent {
     }
 }
 
-/// An intent's owner and timestamps, with their stored form. The intents of a run have these in
+/// An intent's owner, timestamps and locks, with their stored form. The intents of a run have these in
 /// common, and so share the work of encoding and decoding them.
 pub(crate) struct Template {
     intent: Intent,
@@ -156,15 +195,15 @@ impl Template {
     /// Keeps the fields of an intent that precede its writes.
     pub(crate) fn of(intent: &Intent) -> Self {
         let (txn, local_ts) = (intent.txn.clone(), intent.local_ts);
-        let intent = Intent { txn, local_ts, ..Intent::default() };
+        let intent = Intent { txn, local_ts, locks: intent.locks.clone(), ..Intent::default() };
         let mut stored = vec![FORMAT];
         intent.encode(&mut stored).expect("a Vec grows");
         Template { intent, stored }
     }
 
-    /// As [`Intent::ts`].
-    pub(crate) fn ts(&self) -> Timestamp {
-        self.intent.ts()
+    /// Returns whether its intents have this timestamp and these locks.
+    pub(crate) fn has(&self, ts: Timestamp, locks: &[NumberedLock]) -> bool {
+        self.intent.ts() == ts && self.intent.locks == locks
     }
 
     /// Returns the stored form of the intent with one write, whose number must not be zero.
@@ -281,7 +320,20 @@ pub(super) fn visit_foreign<T>(
 pub fn put(batch: &mut WriteBatch, key: Bytes, intent: &Intent, replaced: Option<usize>) {
     let mut out = BytesMut::with_capacity(intent.stored_len());
     out.put_u8(FORMAT);
-    intent.encode(&mut out).expect("a BytesMut grows");
+    // The derived encoding would put the locks after the value.
+    let Intent { txn, local_ts, sequence, value, history, locks } = intent;
+    encoding::message::encode(1, txn, &mut out);
+    if *local_ts != 0 {
+        encoding::fixed64::encode(2, local_ts, &mut out);
+    }
+    encoding::message::encode_repeated(6, locks, &mut out);
+    if *sequence != 0 {
+        encoding::uint32::encode(3, sequence, &mut out);
+    }
+    if let Some(value) = value {
+        encoding::bytes::encode(4, value, &mut out);
+    }
+    encoding::message::encode_repeated(5, history, &mut out);
     match replaced {
         Some(old) => batch.replace(Space::Lock, key, Bytes::new(), out.freeze(), old),
         None => batch.put(Space::Lock, key, Bytes::new(), out.freeze()),
@@ -306,12 +358,17 @@ mod tests {
             put(&mut batch, Bytes::from_static(b"k"), intent, None);
             batch.ops[0].value.clone().unwrap()
         };
-        let template = Template::of(&Intent::new(&txn, ts(6), ts(5), 9, Some("other".into())));
+        let locked = |sequence, value| Intent {
+            locks: vec![NumberedLock { number: 3, strength: 1 }],
+            ..Intent::new(&txn, ts(6), ts(5), sequence, value)
+        };
+        let template = Template::of(&locked(9, Some("other".into())));
         for (sequence, value) in
             [(2, None), (127, Some(&[][..])), (128, Some(&[7; 127][..])), (2, Some(&[7; 128][..]))]
         {
             let copy = value.map(Bytes::copy_from_slice);
-            let mut intent = Intent::new(&txn, ts(6), ts(5), sequence, copy);
+            let mut intent = locked(sequence, copy);
+            assert_eq!(intent.stored_len(), stored(&intent).len());
             assert_eq!(template.encode(sequence, value), stored(&intent));
             assert_eq!(template.decode(&stored(&intent)).as_ref(), Some(&intent));
             assert_eq!(template.decode(&stored(&Intent { local_ts: 4, ..intent.clone() })), None);

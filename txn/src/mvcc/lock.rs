@@ -18,15 +18,25 @@ pub fn scan<'s>(
 ) -> impl Iterator<Item = Result<(Bytes, KeyLocks), EngineError>> + 's {
     snapshot.scan(Space::Held, start, end).map(|entry| {
         let (key, _, stored) = entry?;
-        let locks = match stored.first() {
-            Some(&FORMAT) => KeyLocks::decode(stored.slice(1..))
-                .map_err(|e| EngineError::Corrupt(format!("undecodable lock: {e}")))?,
-            other => {
-                return Err(EngineError::Corrupt(format!("a lock of unknown format {other:?}")));
-            }
-        };
-        Ok((key, locks))
+        Ok((key, decode(stored)?))
     })
+}
+
+/// Returns a transaction's replicated locks on a key.
+pub fn get(
+    snapshot: &RangeSnapshot,
+    key: &[u8],
+    id: &[u8],
+) -> Result<Option<KeyLocks>, EngineError> {
+    snapshot.get(Space::Held, key, id)?.map(decode).transpose()
+}
+
+fn decode(stored: Bytes) -> Result<KeyLocks, EngineError> {
+    match stored.first() {
+        Some(&FORMAT) => KeyLocks::decode(stored.slice(1..))
+            .map_err(|e| EngineError::Corrupt(format!("undecodable lock: {e}"))),
+        other => Err(EngineError::Corrupt(format!("a lock of unknown format {other:?}"))),
+    }
 }
 
 /// Writes a transaction's locks on a key, replacing its previous entry.

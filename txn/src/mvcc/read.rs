@@ -13,6 +13,7 @@
 //! - I6. A dead span is read as empty ([`crate::concurrency::DeadSpans`]).
 //! - I7. An intent whose owner was pushed above the read timestamp is no conflict. It is not
 //!   uncertain either, because its owner was still open after the reader began.
+//! - I8. A locking reader applies I4 and I7 only to intents whose strength admits its lock.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -29,7 +30,7 @@ use super::intent;
 use super::layout::{self, Order};
 use super::range_tombstone::RangeTombstones;
 use super::version::{Times, Version, VersionRef};
-use crate::api::SequenceRange;
+use crate::api::{LockStrength, SequenceRange};
 use crate::concurrency::{DeadSpan, without};
 use crate::mvcc::Intent;
 use crate::rows::{Rows, RowsBuilder};
@@ -84,9 +85,9 @@ pub struct Reader<'a> {
     pub dead: &'a [(Bytes, Bytes)],
     /// Minimum run of deleted keys to report as a dead span.
     pub dead_min: usize,
-    /// The reader needs the newest version: every version above `read_ts` is uncertain, and every
-    /// foreign intent conflicts.
-    pub locking: bool,
+    /// The strength of a locking reader. It needs the newest version: every version above `read_ts`
+    /// is uncertain, and foreign intents conflict at any timestamp.
+    pub lock: Option<LockStrength>,
 }
 
 /// The result of a read.
@@ -561,11 +562,11 @@ impl Reader<'_> {
         outcome.written_later.push(key.clone());
         let mut uncertain = self.is_uncertain(last).then_some(last.ts);
         // The row will be visible once the reader has advanced, so the caller locks it now.
-        if self.locking && is_live {
+        if self.lock.is_some() && is_live {
             outcome.newer.push(key.clone());
         }
         // A version above the global limit is neither visible nor uncertain: start below it.
-        let from = match self.locking || uncertain.is_some() {
+        let from = match self.lock.is_some() || uncertain.is_some() {
             true => self.read_ts,
             false => self.read_ts.max(self.uncertainty.global_limit),
         };
@@ -581,23 +582,27 @@ impl Reader<'_> {
         })?;
         outcome.uncertain = outcome.uncertain.max(uncertain);
         // A locking reader returns a value only after advancing to the newest version.
-        Ok(if self.locking { None } else { visible.and_then(|version| version.value) })
+        Ok(if self.lock.is_some() { None } else { visible.and_then(|version| version.value) })
     }
 
-    /// Returns the outcome of the intent's transaction, except to locking readers, which need the
-    /// intent resolved.
+    /// Returns whether the reader's lock must wait until the intent is resolved (I8).
+    fn is_excluded_by(&self, intent: &Intent) -> bool {
+        self.lock.is_some_and(|lock| lock.conflicts(intent.strength()))
+    }
+
     fn finished_owner(&self, intent: &Intent) -> Option<&Finished> {
-        self.owners.finished.get(&intent.txn.id).filter(|_| !self.locking)
+        self.owners.finished.get(&intent.txn.id).filter(|_| !self.is_excluded_by(intent))
     }
 
     fn is_uncertain(&self, Times { ts, local_ts }: Times) -> bool {
-        self.locking || self.uncertainty.contains(ts, local_ts)
+        self.lock.is_some() || self.uncertainty.contains(ts, local_ts)
     }
 
     fn conflicts_with(&self, intent: &Intent) -> bool {
         let may_be_seen = intent.ts() <= self.read_ts
-            || self.uncertainty.contains(intent.ts(), intent.local_ts());
-        self.locking || may_be_seen && !self.owners.is_pushed_above(intent, self.read_ts)
+            || self.is_uncertain(Times { ts: intent.ts(), local_ts: intent.local_ts() });
+        self.is_excluded_by(intent)
+            || may_be_seen && !self.owners.is_pushed_above(intent, self.read_ts)
     }
 }
 
@@ -704,7 +709,7 @@ mod tests {
             uncertainty: Uncertainty::NONE,
             dead: &[],
             dead_min: 32,
-            locking: false,
+            lock: None,
         };
         for limit in [1, 7, 300, 10_000] {
             let own = (0..60).map(|n| key(20 * n + 1));

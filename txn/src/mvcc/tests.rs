@@ -389,7 +389,7 @@ impl World {
             uncertainty,
             dead: &dead,
             dead_min: 2,
-            locking: reading.locking,
+            lock: reading.locking.then_some(crate::api::LockStrength::Update),
         };
         let (start, end) = self.some_span();
         let (start, end) = (start.max(low.clone()), end.min(high.clone()));

@@ -3,7 +3,6 @@
 //! A large batch yields periodically. Its view stays consistent, because it reads a snapshot and
 //! its latches exclude writers.
 
-use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
@@ -51,9 +50,7 @@ impl Evaluation<'_> {
             return Err(self.must_refresh(self.refresh_ts, "found a newer or uncertain version"));
         }
         if let Some(txn) = &request.txn {
-            // The intents replace the replicated locks.
-            let written: Vec<Bytes> = self.intents.keys().cloned().collect();
-            self.remove_locks(&written, &txn.id, Timestamp::ZERO);
+            self.replace_locks(self.intents.keys().cloned().collect(), &txn.id)?;
         }
         for (key, intent) in std::mem::take(&mut self.intents) {
             // The command must be above the closed timestamp, even if the intent keeps an older
@@ -102,7 +99,7 @@ impl Evaluation<'_> {
             return Ok(());
         }
         let txn = owned(self.txn()?);
-        for key in self.intents.keys() {
+        for key in self.intents.keys().filter(|key| self.server.locks.has_room(key, true)) {
             self.server.locks.acquire(key, &txn, (0, Mode::WRITE.strength), self.now);
         }
         Ok(())

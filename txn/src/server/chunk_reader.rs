@@ -214,7 +214,7 @@ impl ChunkReader<'_> {
             uncertainty,
             dead,
             dead_min: self.server.dead_min,
-            locking: false,
+            lock: None,
         };
         let (rows, bytes) = (growth * self.lookup.max_rows, Some(growth * CHUNK_BYTES));
         self.server.report_damage(reader.scan_within(start, end, Order::Ascending, rows, bytes))

@@ -142,6 +142,12 @@ pub(super) enum Effect {
     Replicated { id: Bytes, key: Bytes },
     /// The transaction's replicated locks on the key were removed.
     Unreplicated { id: Bytes, key: Bytes },
+    /// The transaction's replicated locks on the key leave the lock table.
+    Spilled { id: Bytes, key: Bytes },
+    /// Intents have replaced the transaction's locks on the keys.
+    Replaced { id: Bytes, keys: Vec<Bytes> },
+    /// A savepoint rollback changed or removed the transaction's intent on the key.
+    IntentUndone { id: Bytes, key: Bytes },
     /// A savepoint rollback released the locks with these numbers.
     RollBack { id: Bytes, keys: Vec<Bytes>, numbers: LockNumbers },
 }
@@ -179,6 +185,10 @@ pub(super) struct Evaluation<'a> {
     pub(super) committed: Option<Vec<ProposedWrite>>,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
+    /// The range may have locks that the lock table lacks (`server::spilled`).
+    pub(super) has_spilled: bool,
+    /// This evaluation has marked the range in order to spill locks.
+    pub(super) is_spilling: bool,
     /// The replica's node that is low on disk space, if any.
     pub(super) shortage: Option<DiskShortage>,
     /// Keys that this attempt has locked.
@@ -238,6 +248,8 @@ impl<'a> Evaluation<'a> {
             required_term: None,
             committed: None,
             has_intents: server.may_have_intents(&eval.descriptor),
+            has_spilled: server.may_have_spilled(&eval.descriptor),
+            is_spilling: false,
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),
             owner: None,
@@ -303,7 +315,7 @@ impl<'a> Evaluation<'a> {
     /// Adds intents to the lock table. The latches order this before their resolution.
     pub(super) fn discovered(&self, found: &[(Bytes, Intent)]) {
         for (key, intent) in found {
-            self.server.locks.discover(key, &intent.txn, intent.local_ts());
+            self.server.locks.discover(key, &intent.txn, intent.local_ts(), intent.strength());
         }
     }
 }

@@ -38,7 +38,8 @@ pub(super) fn try_lock(
     let eval = server.ranges.begin_here(&Access::read((key, &span.end), read_ts))?;
     if server.unread.has(&eval.descriptor)
         || server.ended.has(&txn.id)
-        || mode.is_async && !server.locks.has_room(key)
+        || !server.locks.has_room(key, false)
+|| server.locks.has_spilled(key, &span.end)
         || !server.locks.admits(key, &txn.id, mode.strength(), None)
         // The batch decides whether the transaction needs a new ID (A7 of `coordinator::async_locks`).
         || mode.is_async
@@ -59,7 +60,7 @@ pub(super) fn try_lock(
         uncertainty: Uncertainty::NONE,
         dead: &[],
         dead_min: usize::MAX,
-        locking: true,
+        lock: Some(mode.strength()),
     };
     // The fallback batch meets the same error and stops the store.
     let (value, mut outcome) = reader.value(key).ok()?;
@@ -67,7 +68,8 @@ pub(super) fn try_lock(
         return None;
     }
     let now = server.env.clock.now();
-    let (lock, since) = ((mode.number, mode.strength()), mode.is_async.then_some(read_ts));
+    let (lock, since) =
+        ((mode.number, mode.strength()), (mode.is_async || txn.stores_locks).then_some(read_ts));
     server.locks.acquire_since(key, &owned(txn), lock, now, since);
     server.reads.add_key(key, read_ts, Some(&txn.id));
     if server.env.tasks.observer().is_some()

@@ -20,7 +20,9 @@ use kv::keys::{self, Space};
 use kv::mutant::Mutant;
 
 use super::ServerState;
-use crate::api::{ContendedLock, FastRead, FastScan, LocalServer, LockMode, Scan, TxnMeta};
+use crate::api::{
+    ContendedLock, FastRead, FastScan, LocalServer, LockMode, LockStrength, Scan, TxnMeta,
+};
 use crate::mvcc::{Owners, Reader, Uncertainty, VersionRef};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
@@ -226,7 +228,7 @@ impl View {
             uncertainty: self.uncertainty,
             dead: &[],
             dead_min: usize::MAX,
-            locking: self.to_write,
+            lock: self.to_write.then_some(LockStrength::Update),
         })
     }
 

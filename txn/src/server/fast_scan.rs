@@ -60,7 +60,7 @@ pub(super) fn try_scan(
         },
         dead: &server.dead.within((start, end), read_ts),
         dead_min: server.dead_min,
-        locking: false,
+        lock: None,
     };
     let order = if scan.reverse { Order::Descending } else { Order::Ascending };
     // The fallback batch meets the same error and stops the store.

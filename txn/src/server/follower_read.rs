@@ -146,7 +146,7 @@ fn read(
         uncertainty,
         dead: &[],
         dead_min: usize::MAX,
-        locking: false,
+        lock: None,
     };
     match kind {
         RequestKind::Get(get) if !get.lock => reader.get(&get.key).map(Some),

@@ -104,7 +104,7 @@ impl Evaluation<'_> {
             // the newest version like a locking one.
             let uncertainty =
                 Uncertainty { global_limit: Timestamp::MAX, local_limit: Timestamp::MAX };
-            let reader = Reader { owners: &owners, uncertainty, ..self.reader(txn, false) };
+            let reader = Reader { owners: &owners, uncertainty, ..self.reader(txn, None) };
             return Ok(reader.get(key)?);
         }
         Ok(outcome)

@@ -54,6 +54,7 @@ mod garbage;
 mod handoff;
 mod intents;
 mod joint;
+mod lost_locks;
 mod markers;
 mod newest;
 mod node_feed;
@@ -73,8 +74,10 @@ mod records;
 mod recovery;
 mod replicated;
 mod resolve;
+mod roll_back;
 mod scan_load;
 mod sole_get;
+mod spilled;
 mod summary;
 mod wait;
 mod watch;
@@ -100,6 +103,7 @@ use kv::mutant::Mutant;
 use kv::range::command::MAX_COMMAND_BYTES;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
+use kv::version::Gate;
 use prost::Message;
 use tokio::sync::oneshot;
 
@@ -123,8 +127,8 @@ use crate::api::{
     Response, TxnMeta,
 };
 use crate::concurrency::{
-    CacheConfig, DeadSpans, EndedTxns, LatchGuard, LatchSpan, Latches, LockTable, Passes,
-    QueueGuard, TimestampCache, Waits, Watchers,
+    CacheConfig, DeadSpans, EndedTxns, GrantHistory, LatchGuard, LatchSpan, Latches, LockTable,
+    Passes, QueueGuard, TimestampCache, Waits, Watchers,
 };
 use crate::db::{Config, Db};
 use crate::mvcc::Owners;
@@ -238,7 +242,7 @@ impl Server {
             ranges,
             routing,
             collections: Latches::default(),
-            locks: LockTable::default(),
+            locks: LockTable::new(memory.lock_keys),
             waits: Waits::default(),
             ended: EndedTxns::default(),
             watchers: Watchers::default(),
@@ -352,8 +356,9 @@ impl RangeObserver for Server {
                 read_lease::revoke(&inner, grants).await;
             }
             let records = inner.record_latches.acquire(whole((records.start, records.end))).await;
+            let with_history = inner.env.version.is_active(Gate::StoredLocks);
             let (summary, is_whole) =
-                summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks);
+                summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks, with_history);
             LeaseTransferState { summary, is_whole, held: Box::new((latches, records)) }
         }
         .boxed()
@@ -372,15 +377,15 @@ impl RangeObserver for Server {
         inner.newest.follow(event);
         inner.recent.end_epoch(event);
         match event {
-            RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
+            RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
                 let began = lease.start_ts();
                 inner.markers.end_exemptions(start, end);
-                let mut locks = Vec::new();
+                let (mut locks, mut history) = (Vec::new(), None);
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
                         match summary::learn(summary, descriptor, &inner.reads, &inner.markers) {
-                            Ok(handed_over) => locks = handed_over,
+                            Ok(handed_over) => (locks, history) = handed_over,
                             Err(error) => inner.ranges.damaged(&error),
                         }
                     }
@@ -402,6 +407,10 @@ impl RangeObserver for Server {
                 if !inner.env.mutation(Mutant::LocksStayBehind) {
                     inner.locks.take_over(&locks);
                 }
+                // A lease that expired before the previous one served no read within this offset.
+                let first_grant = previous_start.saturating_sub(inner.env.clock.max_offset());
+                let history = history.unwrap_or_else(|| GrantHistory::after_failover(first_grant));
+                inner.locks.begin_tenure(start, end, history);
                 inner.unread.began(descriptor);
                 inner.intents.forget(descriptor.id());
                 // Commands of earlier leases can no longer apply (I1 of `server::quarantine`).
@@ -432,6 +441,8 @@ impl RangeObserver for Server {
                     }
                     inner.dead.forget(start, end);
                     inner.locks.clear(start, end);
+                    let first_grant = until.saturating_sub(inner.env.clock.max_offset());
+                    inner.locks.begin_tenure(start, end, GrantHistory::after_failover(first_grant));
                 }
                 inner.unread.merged(merged, right, served_until.is_some());
                 inner.intents.forget(merged.id());

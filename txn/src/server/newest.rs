@@ -74,7 +74,7 @@ impl NewestVersions {
     /// Covers the versions that a range takes over.
     pub(super) fn follow(&self, event: &RangeEvent) {
         let (from, to) = match event {
-            RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
+            RangeEvent::LeaseAcquired { descriptor, lease, summary, .. } => {
                 // Writes stay below their lease's expiration. A takeover starts after it. A transfer
                 // starts at the old holder's clock, which versions may be ahead of, and keeps it.
                 let ts = if summary.is_some() { lease.expiration_ts() } else { lease.start_ts() };
@@ -110,7 +110,8 @@ mod tests {
         };
         let acquired = |id, summary| {
             let lease = Lease { start: 10, expiration: 20, ..Lease::default() };
-            RangeEvent::LeaseAcquired { descriptor: range(id), lease, summary }
+            let previous_start = Timestamp::ZERO;
+            RangeEvent::LeaseAcquired { descriptor: range(id), lease, summary, previous_start }
         };
         assert_eq!(after(acquired(1, None), 1), 10);
         assert_eq!(after(acquired(2, Some(ReadSummary(Bytes::new()))), 2), 20);

@@ -49,7 +49,7 @@ impl ServerMemory for ServerState {
     }
 
     fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool {
-        self.locks.is_held_by(key, txn_id)
+        self.locks.is_held_by(key, txn_id) || self.locks.has_spilled(key, &kv::keys::successor(key))
     }
 
     fn may_create_record(&self, txn: &TxnMeta) -> bool {

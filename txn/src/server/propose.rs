@@ -221,6 +221,11 @@ impl ServerState {
                 }
                 Effect::Replicated { id, key } => self.locks.replicated(&key, &id),
                 Effect::Unreplicated { id, key } => self.locks.unreplicate(&key, &id),
+                Effect::Spilled { id, key } => self.locks.spill(&key, &id),
+                Effect::Replaced { id, keys } => {
+                    keys.iter().for_each(|key| self.locks.unpin(key, &id))
+                }
+                Effect::IntentUndone { id, key } => self.locks.forget_intent(&key, &id),
                 Effect::RollBack { id, keys, numbers } => {
                     self.ended.add_numbers(&id, numbers);
                     keys.iter().for_each(|key| self.locks.roll_back(key, &id, numbers));
@@ -242,6 +247,9 @@ impl ServerState {
                 Effect::Replicated { id, key } => self.locks.replicated(&key, &id),
                 // These effects lift restrictions, which is unsafe if the batch never applies.
                 Effect::Release { .. }
+                | Effect::Spilled { .. }
+                | Effect::Replaced { .. }
+                | Effect::IntentUndone { .. }
                 | Effect::RollBack { .. }
                 | Effect::Unreplicated { .. }
                 | Effect::Finished { .. } => {}

@@ -226,7 +226,7 @@ impl Evaluation<'_> {
         let (Some(value), Some(durable)) = (version.value, durable) else {
             return Err(Stop::Unsettled);
         };
-        self.lock(key, txn, mode, version.ts.max(self.read_ts));
+        self.lock(key, txn, mode, version.ts.max(self.read_ts))?;
         if version.ts > self.read_ts {
             // The update that follows must lie above the version.
             self.refresh_ts = self.refresh_ts.max(version.ts.next());

@@ -17,9 +17,14 @@ use kv::version::Gate;
 
 use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
-use crate::api::{BatchRequest, ErrorKind, ObservedTs, Response, TxnMeta, WaitPolicy};
+use crate::api::{
+    BatchRequest, ErrorKind, LockStrength, ObservedTs, Response, TxnMeta, WaitPolicy,
+};
 use crate::concurrency::owned;
 use crate::mvcc::{Intent, Outcome, Reader, Uncertainty};
+
+/// A batch's locks beyond this number may not use the lock table's reserve.
+const FEW_LOCKS: usize = 16;
 
 impl ServerState {
     /// Computes the uncertainty limits. Writes on this node after `observed` were not acknowledged
@@ -46,7 +51,7 @@ impl ServerState {
 }
 
 impl Evaluation<'_> {
-    pub(super) fn reader<'b>(&'b self, txn: &'b TxnMeta, locking: bool) -> Reader<'b> {
+    pub(super) fn reader<'b>(&'b self, txn: &'b TxnMeta, lock: Option<LockStrength>) -> Reader<'b> {
         Reader {
             snapshot: &self.eval.snapshot,
             has_intents: self.has_intents,
@@ -59,7 +64,7 @@ impl Evaluation<'_> {
             uncertainty: self.uncertainty(txn),
             dead: &[],
             dead_min: self.server.dead_min,
-            locking,
+            lock,
         }
     }
 
@@ -93,10 +98,8 @@ impl Evaluation<'_> {
         {
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()));
         }
-        if mode.replicated || mode.is_async {
-            self.room_for_lock(key)?;
-        }
-        if self.server.locks.admits(key, &txn.id, mode.strength, self.place)
+        let spilled = self.spilled_conflicts(key, &txn.id, mode.strength)?;
+        if spilled.is_empty() && self.table_admits(key, &txn.id, mode.strength)?
             || self.server.env.mutation(Mutant::LockHeldTwice)
         {
             return Ok(true);
@@ -106,23 +109,59 @@ impl Evaluation<'_> {
         // Skip the key only once its holders are known to be live. A dead transaction's lock would
         // otherwise hide the row from SKIP LOCKED indefinitely.
         if mode.policy == WaitPolicy::Skip
+            && spilled.iter().all(|held| self.alive.contains(&held.txn.id))
             && conflicting_holders().iter().all(|holder| self.alive.contains(&holder.txn.id))
         {
             return Ok(false);
         }
+        spilled.iter().for_each(|held| self.server.locks.restore(key, held, false));
         Err(Stop::Conflict(Conflict::Locked(key.clone(), mode)))
     }
 
-    /// Locks a key that has no version above `since`.
-    pub(super) fn lock(&mut self, key: &Bytes, txn: &TxnMeta, mode: Mode, since: Timestamp) {
+    /// Locks a key that has no version above `since`. Fails if the lock could neither stay in the
+    /// table nor be spilled. The gateway then asks for a replicated one.
+    pub(super) fn lock(
+        &mut self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        mode: Mode,
+        since: Timestamp,
+    ) -> Result<(), Stop> {
+        let is_bulk = self.locked.len() >= FEW_LOCKS;
+        if self.may_spill(txn, mode) || self.server.locks.has_room(key, is_bulk) {
+            return self.grant(key, txn, mode, since);
+        }
+        Err(error(ErrorKind::TooLarge, Timestamp::ZERO, "there are too many locks"))
+    }
+
+    /// A leaseholder with an earlier binary would load all spilled locks into its memory.
+    fn may_spill(&self, txn: &TxnMeta, mode: Mode) -> bool {
+        mode.replicated
+            && (txn.stores_locks || self.server.env.version.is_active(Gate::StoredLocks))
+    }
+
+    /// Like [`Self::lock`], even if the table is full.
+    pub(super) fn grant(
+        &mut self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        mode: Mode,
+        since: Timestamp,
+    ) -> Result<(), Stop> {
+        self.unspill(key, &txn.id)?;
         let owner = self.owner.get_or_insert_with(|| owned(txn));
-        let (lock, since) = ((mode.number, mode.strength), mode.is_async.then_some(since));
+        let lock = (mode.number, mode.strength);
+        let since = (mode.is_async || txn.stores_locks).then_some(since);
         if self.server.locks.acquire_since(key, owner, lock, self.now, since) {
             self.locked.insert(key.clone());
         }
         if mode.replicated {
             self.replicate(key, &txn.id);
         }
+        if self.may_spill(txn, mode) {
+            self.spill_if_crowded(key, &txn.id);
+        }
+        Ok(())
     }
 
     /// Rejects a finished transaction, whose new locks would never be released.
@@ -143,6 +182,15 @@ impl Evaluation<'_> {
     ) -> Result<(), Stop> {
         if mode.is_none() && self.server.env.mutation(Mutant::IntentsPassedOver) {
             outcome.conflicts.clear();
+        }
+        // A lock that an intent admits must still learn whether its owner has committed. It passes
+        // such intents first, as a plain read does (I8 of `mvcc::read`).
+        let admits = |(_, intent): &(Bytes, Intent)| {
+            mode.is_some_and(|mode| !mode.strength.conflicts(intent.strength()))
+        };
+        if outcome.conflicts.iter().any(admits) {
+            outcome.conflicts.retain(admits);
+            return self.no_conflicts(outcome, None);
         }
         let Some((_, first)) = outcome.conflicts.first() else { return Ok(()) };
         // A non-locking reader does not wait for a finished transaction, whose many intents would

@@ -3,14 +3,15 @@
 //! A locking read that requests replication takes its lock in the lock table, also writes it to the
 //! range ([`lock`]), and responds once that write has taken effect. Releasing the lock removes it
 //! from the range. A new leaseholder loads the range's locks before it evaluates any request
-//! ([`UnloadedRanges`]).
+//! ([`UnloadedRanges`]). Those that do not fit in the table are [`super::spilled`].
 //!
 //! - L1. No request is evaluated under a lease before the range's locks are loaded, so a replicated
 //!   lock excludes conflicting locks across lease changes.
 //! - L2. Changing a key's replicated locks requires the key's latch. Loading them all requires a
 //!   latch on the range.
 //! - L3. Waiters detect an abandoned lock by pushing, as for an intent.
-//! - L4. An intent replaces its transaction's replicated lock on the key.
+//! - L4. An intent replaces its transaction's locks on the key. It records them, so that it has their
+//!   strength and a savepoint rollback can restore them.
 //! - L5. A lock held until commit counts as a read at the commit timestamp, which prevents later
 //!   writes below it. (An unreplicated lock's read is refreshed instead,
 //!   V1 of `coordinator::isolation`.)
@@ -34,11 +35,14 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
 
 use super::ServerState;
-use super::evaluation::{Effect, Evaluation, Stop, error};
-use crate::api::{ErrorKind, LockNumbers};
+use super::evaluation::{Effect, Evaluation, Stop};
+use crate::api::{HeldLock, NumberedLock, TxnMeta};
 use crate::concurrency::LatchSpan;
-use crate::mvcc::lock;
+use crate::mvcc::{Intent, lock};
 use crate::sync::{Mutex, MutexGuard};
+
+/// The most locks that a new leaseholder loads for one range, whose requests wait meanwhile.
+const MAX_LOADED: usize = 10_000;
 
 /// Ranges leased by this node whose replicated locks are not loaded yet.
 #[derive(Default)]
@@ -138,12 +142,16 @@ impl ServerState {
             let access = Access { span, ts, oldest_read: None, min_write_ts: None, is_feed: false };
             let eval = self.ranges.begin(range, &access)?;
             if !self.env.mutation(Mutant::ForgetReplicatedLocks) {
-                for found in lock::scan(&eval.snapshot, &start, &end) {
+                for (loaded, found) in lock::scan(&eval.snapshot, &start, &end).enumerate() {
                     let (key, locks) = found.map_err(|error| {
                         self.ranges.damaged(&error);
                         RangeError::from(&error)
                     })?;
-                    self.locks.restore(&key, &locks);
+                    if loaded == MAX_LOADED || !self.locks.has_room(&key, true) {
+                        self.locks.mark_spilled(&start, &end, self.env.clock.monotonic());
+                        break;
+                    }
+                    self.locks.restore(&key, &locks, true);
                 }
             }
             self.unread.change(|ranges| {
@@ -167,12 +175,42 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Fails if the lock table is full, since a replicated or asynchronous lock must be recorded.
-    pub(super) fn room_for_lock(&self, key: &Bytes) -> Result<(), Stop> {
-        match self.server.locks.has_room(key) {
-            true => Ok(()),
-            false => Err(error(ErrorKind::TooLarge, Timestamp::ZERO, "there are too many locks")),
+    /// Returns the locks that a write must add to its intent (L4). `named` is the lock that it relies
+    /// on, and `own` the transaction's earlier intent.
+    pub(super) fn replaced_locks(
+        &self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        named: Option<HeldLock>,
+        own: Option<&Intent>,
+    ) -> Result<Vec<NumberedLock>, Stop> {
+        // A write without a lock may have changed a key, so a later lock must not weaken its intent.
+        let is_unlocked =
+            |own: &Intent| own.locks.is_empty() && own.visible_at(u32::MAX, &txn.ignored).is_some();
+        if !txn.stores_locks || own.is_some_and(is_unlocked) {
+            return Ok(Vec::new());
         }
+        let mut locks = self.server.locks.locks_of(key, &txn.id);
+        // Number zero only reserves the key for a waiting batch, and says nothing about the write.
+        locks.retain(|lock| lock.number > 0);
+        locks.extend(self.spilled_locks(key, &txn.id)?.into_iter().flat_map(|it| it.locks));
+        let mut known = locks.iter().chain(own.into_iter().flat_map(|own| &own.locks));
+        if let Some(HeldLock { strength, .. }) = named
+            && known.all(|lock| lock.strength > strength)
+        {
+            // The lock was lost together with its number, so no rollback may release it.
+            locks.push(NumberedLock { number: 0, strength });
+        }
+        Ok(locks)
+    }
+
+    /// Removes the locks that the batch's intents on `keys` replace (L4).
+    pub(super) fn replace_locks(&mut self, keys: Vec<Bytes>, id: &Bytes) -> Result<(), Stop> {
+        if !keys.is_empty() {
+            self.remove_locks(&keys, id, Timestamp::ZERO)?;
+            self.effects.push(Effect::Replaced { id: id.clone(), keys });
+        }
+        Ok(())
     }
 
     /// Records a lock held until `committed` as a read (L5). Zero means no commit. Doing this
@@ -183,26 +221,32 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Removes a transaction's replicated locks on `keys`, and lets the table evict its others.
-    /// `committed` is its commit timestamp, or zero.
-    pub(super) fn remove_locks(&mut self, keys: &[Bytes], id: &Bytes, committed: Timestamp) {
-        for key in keys.iter().filter(|key| self.server.locks.unpin(key, id)) {
-            self.held_until(key, committed);
-            lock::remove(&mut self.batch, key.clone(), id.clone());
-            self.batch_ts = self.batch_ts.max(self.now);
-            self.effects.push(Effect::Unreplicated { id: id.clone(), key: key.clone() });
-        }
+    /// Returns whether the range has locks of a transaction on a latched key.
+    pub(super) fn is_replicated(&self, key: &Bytes, id: &Bytes) -> Result<bool, Stop> {
+        Ok(self.server.locks.is_replicated(key, id) || self.spilled_locks(key, id)?.is_some())
     }
 
-    /// Updates a transaction's replicated locks after a savepoint rollback.
-    pub(super) fn roll_back_locks(&mut self, keys: &[Bytes], id: &Bytes, numbers: LockNumbers) {
+    /// Removes a transaction's replicated locks on latched keys. `committed` is its commit
+    /// timestamp, or zero.
+    pub(super) fn remove_locks(
+        &mut self,
+        keys: &[Bytes],
+        id: &Bytes,
+        committed: Timestamp,
+    ) -> Result<(), Stop> {
         for key in keys {
-            let Some(left) = self.server.locks.left_without(key, id, numbers) else { continue };
-            match left.locks.is_empty() {
-                true => lock::remove(&mut self.batch, key.clone(), id.clone()),
-                false => lock::put(&mut self.batch, key.clone(), &left),
+            if self.is_replicated(key, id)? {
+                self.remove_lock(key, id, committed);
             }
-            self.batch_ts = self.batch_ts.max(self.now);
         }
+        Ok(())
+    }
+
+    /// Like [`Self::remove_locks`] for one key, without looking for the locks first.
+    pub(super) fn remove_lock(&mut self, key: &Bytes, id: &Bytes, committed: Timestamp) {
+        self.held_until(key, committed);
+        lock::remove(&mut self.batch, key.clone(), id.clone());
+        self.batch_ts = self.batch_ts.max(self.now);
+        self.effects.push(Effect::Unreplicated { id: id.clone(), key: key.clone() });
     }
 }

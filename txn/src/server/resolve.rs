@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::api::Access;
+use kv::api::{Access, RangeSnapshot};
+use kv::engine::EngineError;
 use kv::ids::RangeId;
 use kv::keys::Space;
 use kv::rpc::{RangeError, RangeErrorReason};
@@ -24,7 +25,7 @@ use kv::version::Gate;
 use super::{ServerState, backpressure, refusal};
 use crate::api::{BatchError, BatchRequest, Request, RequestKind, Resolve, Span};
 use crate::concurrency::{LatchGuard, LatchSpan};
-use crate::mvcc::{Finished, intent};
+use crate::mvcc::{Finished, intent, lock};
 
 /// Maximum intents resolved per batch.
 const BATCH_SIZE: usize = 1_000;
@@ -91,7 +92,9 @@ impl ServerState {
         let spans: Vec<LatchSpan> = resolve.spans.iter().map(read).collect();
         // Wait until acknowledged writes are applied (I1).
         let latch = self.latch_in_time(&self.latches, &spans).await?;
-        let (mut keys, mut resume) = self.find_intents(range, resolve, size, latch)?;
+        // A rollback rewrites intents, so it is no sorted run.
+        let size = if resolve.rolled_back.is_some() { BATCH_SIZE } else { size };
+        let (mut keys, mut resume) = self.find_stored(range, resolve, size, latch)?;
         self.add_locked(resolve, &mut keys, &mut resume);
         if !keys.is_empty() {
             let is_run = size > BATCH_SIZE && keys.len() >= self.run_keys;
@@ -109,6 +112,10 @@ impl ServerState {
                 resume = full_at;
             }
         }
+        // The transaction goes on, and the batch has covered its locks in the table too.
+        if resolve.rolled_back.is_some() {
+            return Ok(Ok(resume));
+        }
         // Unreplicated locks exist only in the lock table.
         for Span { start, end } in &resolve.spans {
             // Keys from the resume key on are not resolved yet, so their locks must stay.
@@ -121,8 +128,9 @@ impl ServerState {
         Ok(Ok(resume))
     }
 
-    /// Returns the next batch of the transaction's intent keys, and a resume key.
-    fn find_intents(
+    /// Returns the next batch of keys with the transaction's intents or spilled locks, and a resume
+    /// key.
+    fn find_stored(
         &self,
         range: RangeId,
         resolve: &Resolve,
@@ -140,11 +148,20 @@ impl ServerState {
         let eval = self.ranges.begin(range, &access)?;
         // The snapshot has all acknowledged writes, so writers need not wait for the scan.
         drop(latch);
-        let (mut keys, mut resume) = (Vec::new(), Bytes::new());
-        let (mut visits, mut bytes) = (0, 0);
+        let unavailable =
+            |error: EngineError| refusal(RangeErrorReason::Unavailable, &error.to_string());
+        let (mut spilled, mut resume) = match self.locks.has_spilled(span.0, span.1) {
+            true => find_spilled(&eval.snapshot, resolve).map_err(unavailable)?,
+            false => (Vec::new(), Bytes::new()),
+        };
+        let (mut keys, mut visits, mut bytes) = (Vec::new(), 0, 0);
         for Span { start, end } in &resolve.spans {
+            let end = if resume.is_empty() { end } else { end.min(&resume) }.clone();
+            if *start >= end {
+                break;
+            }
             let scanned =
-                eval.snapshot.visit(Space::Lock, (start, end), false, &mut |key, stored| {
+                eval.snapshot.visit(Space::Lock, (start, &end), false, &mut |key, stored| {
                     if keys.len() == size || visits == VISITS_PER_KEY * size || bytes >= BATCH_BYTES
                     {
                         resume = Bytes::copy_from_slice(key);
@@ -160,22 +177,30 @@ impl ServerState {
                     }
                     Ok(ControlFlow::Continue(()))
                 });
-            scanned.map_err(|error| refusal(RangeErrorReason::Unavailable, &error.to_string()))?;
-            if !resume.is_empty() {
-                break;
-            }
+            scanned.map_err(unavailable)?;
+        }
+        if !spilled.is_empty() {
+            spilled.retain(|key| resume.is_empty() || *key < resume);
+            keys.extend(spilled);
+            keys.sort_unstable();
+            keys.dedup();
         }
         Ok((keys, resume))
     }
 
-    /// Adds the keys of the transaction's replicated locks to a batch.
+    /// Adds the keys of the transaction's replicated locks to a batch, or for a rollback all its locks.
     fn add_locked(&self, resolve: &Resolve, keys: &mut Vec<Bytes>, resume: &mut Bytes) {
-        let mut locked = Vec::new();
+        let (mut locked, only_replicated) = (Vec::new(), resolve.rolled_back.is_none());
         for Span { start, end } in &resolve.spans {
             let end = if resume.is_empty() { end } else { end.min(resume) };
             let left = (BATCH_SIZE + 1).saturating_sub(locked.len());
             if start < end {
-                locked.extend(self.locks.replicated_in((start, end), &resolve.txn_id, left));
+                locked.extend(self.locks.held_in(
+                    (start, end),
+                    &resolve.txn_id,
+                    only_replicated,
+                    left,
+                ));
             }
         }
         if locked.is_empty() {
@@ -260,6 +285,27 @@ impl ServerState {
         }
         Ok(())
     }
+}
+
+/// Returns the next batch of keys with the transaction's stored locks, and a resume key.
+fn find_spilled(
+    snapshot: &RangeSnapshot,
+    resolve: &Resolve,
+) -> Result<(Vec<Bytes>, Bytes), EngineError> {
+    let (mut keys, mut previous) = (Vec::new(), Bytes::new());
+    let all = resolve.spans.iter().flat_map(|span| lock::scan(snapshot, &span.start, &span.end));
+    for (visits, entry) in all.enumerate() {
+        let (key, held) = entry?;
+        // A batch cannot resume between the holders of one key.
+        if (keys.len() == BATCH_SIZE || visits >= VISITS_PER_KEY * BATCH_SIZE) && key != previous {
+            return Ok((keys, key));
+        }
+        if held.txn.id == resolve.txn_id {
+            keys.push(key.clone());
+        }
+        previous = key;
+    }
+    Ok((keys, Bytes::new()))
 }
 
 fn of_one(resolve: Resolve) -> BatchRequest {

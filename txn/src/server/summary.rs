@@ -21,7 +21,7 @@ use prost::Message;
 
 use super::markers::{Creation, Markers};
 use super::plan::record_key;
-use crate::concurrency::{LockTable, Marked, TimestampCache, TxnLocks};
+use crate::concurrency::{GrantHistory, LockTable, Marked, TimestampCache, TxnLocks};
 
 const VERSION: u8 = 1;
 /// Size limit for reads, and separately for markers.
@@ -42,6 +42,9 @@ struct Summary {
     /// `server::markers`).
     #[prost(bytes = "bytes", repeated, tag = "4")]
     exempt: Vec<Bytes>,
+    /// Absent if the locks did not fit, whose loss then counts as a failover.
+    #[prost(message, optional, tag = "5")]
+    history: Option<GrantHistory>,
 }
 
 /// The summary of a timestamp cache.
@@ -72,16 +75,17 @@ pub(super) fn of_range(
     range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
-    locks: &LockTable,
+    table: &LockTable,
+    with_history: bool,
 ) -> (ReadSummary, bool) {
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
-    let locks = locks.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
-    let is_whole = locks.is_some();
+    let (locks, is_whole) = table.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
     let mut summary = Summary {
         reads: memory(reads, &range.start, &range.end),
         markers: memory(markers.cache(), &records.start, &records.end),
-        locks: locks.unwrap_or_default(),
+        locks,
         exempt: Vec::new(),
+        history: (with_history && is_whole).then(|| table.history(&range.start, &range.end)),
     };
     for TxnLocks { txn, .. } in &summary.locks {
         // The low-water mark would abort this transaction although its locks are transferred
@@ -98,13 +102,13 @@ pub(super) fn of_range(
     (ReadSummary(out.into()), is_whole)
 }
 
-/// Merges a summary into the timestamp cache and markers, and returns its locks.
+/// Merges a summary into the timestamp cache and markers, and returns its locks and grants.
 pub(super) fn learn(
     summary: &ReadSummary,
     range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
-) -> Result<Vec<TxnLocks>, EngineError> {
+) -> Result<(Vec<TxnLocks>, Option<GrantHistory>), EngineError> {
     let understood = match summary.0.split_first() {
         Some((&VERSION, body)) => Summary::decode(body).ok(),
         _ => None,
@@ -116,7 +120,7 @@ pub(super) fn learn(
     remember(reads, summary.reads, &range.start, &range.end);
     remember(markers.cache(), summary.markers, &records.start, &records.end);
     markers.exempt(summary.exempt);
-    Ok(summary.locks)
+    Ok((summary.locks, summary.history))
 }
 
 fn memory(cache: &TimestampCache, start: &Bytes, end: &Bytes) -> CacheSummary {
@@ -157,11 +161,11 @@ mod tests {
         reads.add(&key("c"), &key("f"), ts, Some(&txn.id));
         markers.refuse(&txn.anchor, &txn.id, ts);
         locks.acquire(&key("k"), &txn, (1, LockStrength::Update), ts);
-        let (whole, _) = of_range(&range, &reads, &markers, &locks);
+        let (whole, _) = of_range(&range, &reads, &markers, &locks, true);
         // Returns the resulting read timestamp of a key that was never read.
         let learned = |bytes: Bytes| {
             let (reads, markers, locks) = memory();
-            locks.take_over(&learn(&ReadSummary(bytes), &range, &reads, &markers).ok()?);
+            locks.take_over(&learn(&ReadSummary(bytes), &range, &reads, &markers).ok()?.0);
             Some(reads.max(b"x").0)
         };
         assert!(learned(whole.0.clone()).is_some_and(|read| read < ts));

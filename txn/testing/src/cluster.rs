@@ -368,6 +368,11 @@ impl LocalCluster {
         Self::build(splits, None)
     }
 
+    /// A cluster with other cache sizes.
+    pub fn with_memory(memory: CacheConfig) -> Arc<LocalCluster> {
+        Self::within((paused_time(), Arc::new(TestTasks), None), &[], memory)
+    }
+
     /// A cluster with a deliberate bug.
     pub fn with_mutant(mutant: Mutant) -> Arc<LocalCluster> {
         Self::build(&[], Some(mutant))
@@ -466,7 +471,9 @@ impl LocalCluster {
         });
         let server = Server::new(env, cluster.clone(), cluster.clone(), memory);
         for (descriptor, lease) in cluster.ranges.lock().unwrap().clone() {
-            server.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary: None });
+            let (summary, previous_start) = (None, start);
+            let event = RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start };
+            server.on_event(&event);
         }
         assert!(cluster.server.set(server).is_ok());
         cluster
@@ -570,17 +577,18 @@ impl LocalCluster {
     }
 
     fn begin_lease_with(&self, key: &[u8], steps: u64, summary: Option<ReadSummary>) {
-        let (descriptor, lease) = {
+        let (descriptor, lease, previous_start) = {
             let mut ranges = self.ranges.lock().unwrap();
             let found = ranges.iter_mut().find(|(d, _)| d.contains_key(key));
             let (descriptor, lease) = found.expect("the ranges cover all");
             lease.sequence += steps;
+            let previous_start = lease.start_ts();
             lease.start = self.env.clock.now().raw();
-            (descriptor.clone(), lease.clone())
+            (descriptor.clone(), lease.clone(), previous_start)
         };
         let server = self.server();
         server.on_event(&RangeEvent::LeaseLost { descriptor: descriptor.clone() });
-        server.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary });
+        server.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start });
     }
 
     fn write_bound(&self, range: RangeId) -> Timestamp {

@@ -181,7 +181,7 @@ impl RangeObserver for Watcher {
 
     fn on_event(&self, event: &RangeEvent) {
         let text = match event {
-            RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
+            RangeEvent::LeaseAcquired { descriptor, lease, summary, .. } => {
                 let until = lease.expiration_ts().wall_ms() - BEGIN_MS;
                 let with = summary.as_ref().map(|summary| summary.0.escape_ascii().to_string());
                 let with = with.map_or_else(String::new, |with| format!(", with {with}"));

@@ -444,7 +444,7 @@ impl OpenTxn {
     pub fn set_alone(&mut self, alone: bool) {
         self.alone = alone;
         // A single statement can simply retry if its commit finds a lock lost.
-        self.txn.protect_locks(self.is_read_committed() && !alone);
+        self.txn.protect_locks(!alone);
     }
 
     /// Ends a successful statement.

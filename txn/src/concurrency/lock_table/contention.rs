@@ -16,9 +16,7 @@ const MAX_BLOCKERS: usize = 64;
 impl LockTable {
     /// Returns whether a request waits for the key.
     pub fn has_waiters(&self, key: &[u8]) -> bool {
-        self.with(key, |state| {
-            state.keys.get(key).is_some_and(|key| !key.queue.is_empty() || !key.readers.is_empty())
-        })
+        self.with(key, |state| state.keys.get(key).is_some_and(KeyState::has_waiters))
     }
 
     /// Lists the blocked requests, and the holders of their keys.
@@ -64,7 +62,7 @@ fn entry(
 /// counts as the weakest lock.
 fn blockers(key: &KeyState, number: (u64, u64)) -> (LockStrength, Vec<i32>) {
     let Some(waiter) = key.queue.get(&number) else {
-        let writers = key.holders.iter().filter(|holder| holder.intent);
+        let writers = key.holders.iter().filter(|holder| holder.intent.is_some());
         return (LockStrength::KeyShare, writers.map(|holder| holder.txn.connection).collect());
     };
     let strength = waiter.strength;

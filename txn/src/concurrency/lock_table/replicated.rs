@@ -1,44 +1,36 @@
-//! Tracks replicated and asynchronous locks, which the table must never evict.
+//! Tracks the table's copies of replicated locks.
 //!
 //! - R1. A request that changes replicated locks holds the key's latch and updates the table when
 //!   the change applies. The table thus mirrors the range.
 //! - R2. A holder stays in the table until its replicated locks are removed from the range,
-//!   regardless of other releases.
+//!   regardless of other releases, unless they are spilled.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
 
-use super::{Holder, LockTable, MAX_KEYS, State};
+use super::{Holder, LockTable};
 use crate::api::{KeyLocks, LockInfo, LockNumbers, LockStrength, NumberedLock};
-use crate::concurrency::owned;
+
+fn numbered((number, strength): &(u32, LockStrength)) -> NumberedLock {
+    NumberedLock { number: *number, strength: *strength as i32 }
+}
 
 fn listed(holder: &Holder, locks: &[(u32, LockStrength)]) -> KeyLocks {
-    let lock = |(number, strength): &(u32, LockStrength)| NumberedLock {
-        number: *number,
-        strength: *strength as i32,
-    };
     KeyLocks {
         txn: holder.txn.clone(),
         last_active: holder.last_active.raw(),
-        locks: locks.iter().map(lock).collect(),
+        locks: locks.iter().map(numbered).collect(),
         held_since: holder.held_since.map(Timestamp::raw),
     }
 }
 
-impl State {
-    fn holder(&mut self, key: &[u8], txn_id: &[u8]) -> Option<&mut Holder> {
-        self.keys.get_mut(key)?.holders.iter_mut().find(|holder| holder.txn.id == txn_id)
-    }
-}
-
 impl LockTable {
-    /// Returns whether a lock on the key can be recorded, evicting entries if necessary.
-    pub fn has_room(&self, key: &[u8]) -> bool {
+    /// Returns the table's copy of a transaction's locks on a key.
+    pub fn locks_of(&self, key: &[u8], txn_id: &[u8]) -> Vec<NumberedLock> {
         self.with(key, |state| {
-            if state.keys.len() >= MAX_KEYS && !state.keys.contains_key(key) {
-                state.forget();
-            }
-            state.keys.len() < MAX_KEYS || state.keys.contains_key(key)
+            state
+                .holder(key, txn_id)
+                .map_or(Vec::new(), |it| it.locks.iter().map(numbered).collect())
         })
     }
 
@@ -82,18 +74,17 @@ impl LockTable {
         })
     }
 
-    /// Allows the eviction of a transaction's asynchronous locks on a key. Returns whether it has
-    /// replicated ones.
-    pub fn unpin(&self, key: &[u8], txn_id: &[u8]) -> bool {
+    /// Allows the eviction of a transaction's locks on a key, which its intent has replaced.
+    pub fn unpin(&self, key: &[u8], txn_id: &[u8]) {
         self.with(key, |state| {
-            state.holder(key, txn_id).is_some_and(|holder| {
+            if let Some(holder) = state.holder(key, txn_id) {
                 holder.is_pinned = false;
-                holder.replicated.is_some()
-            })
-        })
+                state.unpinned += 1;
+            }
+        });
     }
 
-    /// Does the range have locks of a transaction on a key?
+    /// Returns whether the table knows of replicated locks of a transaction on a key.
     pub fn is_replicated(&self, key: &[u8], txn_id: &[u8]) -> bool {
         self.with(key, |state| {
             state.holder(key, txn_id).is_some_and(|holder| holder.replicated.is_some())
@@ -109,33 +100,33 @@ impl LockTable {
         });
     }
 
-    /// Returns the locks to replicate after rolling back `numbers`, or `None` if none are
-    /// replicated.
+    /// Returns the locks that a rollback of `numbers` leaves, and whether any were replicated.
     pub fn left_without(
         &self,
         key: &[u8],
         txn_id: &[u8],
         numbers: LockNumbers,
-    ) -> Option<KeyLocks> {
+    ) -> Option<(KeyLocks, bool)> {
         self.with(key, |state| {
             let holder = state.holder(key, txn_id)?;
-            holder.replicated.as_ref()?;
             let mut left = holder.locks.clone();
             left.retain(|(number, _)| !(numbers.first..=numbers.last).contains(number));
-            Some(listed(holder, &left))
+            Some((listed(holder, &left), holder.replicated.is_some()))
         })
     }
 
-    /// The first keys of a span on which the range has locks of a transaction.
-    pub fn replicated_in(
+    /// The first keys of a span on which the table has locks of a transaction.
+    pub fn held_in(
         &self,
         (start, end): (&Bytes, &Bytes),
         txn_id: &[u8],
+        only_replicated: bool,
         most: usize,
     ) -> Vec<Bytes> {
         let mut found = Vec::new();
         for state in self.shards(start, end) {
-            let of_txn = |h: &Holder| h.txn.id == txn_id && h.replicated.is_some();
+            let of_txn =
+                |h: &Holder| h.txn.id == txn_id && (h.replicated.is_some() || !only_replicated);
             let keys = state.keys.range::<Bytes, _>(start..end);
             let keys = keys.filter(|(_, k)| k.holders.iter().any(of_txn));
             found.extend(keys.map(|(key, _)| key.clone()).take(most));
@@ -145,25 +136,19 @@ impl LockTable {
         found
     }
 
-    /// Loads replicated locks, merging them with those received in a lease transfer.
-    pub fn restore(&self, key: &Bytes, of_key: &KeyLocks) {
+    /// Merges replicated locks into the table. Call under the key's latch. Without `pins`, the key
+    /// must be in a spilled span.
+    pub fn restore(&self, key: &Bytes, of_key: &KeyLocks, pins: bool) {
         let strength = |lock: &NumberedLock| (lock.number, lock.strength());
         let mut locks: Vec<_> = of_key.locks.iter().map(strength).collect();
         locks.sort_unstable();
-        let txn = owned(&of_key.txn);
         let last_active = Timestamp::from_raw(of_key.last_active);
-        let replicated = Some(locks.clone());
-        let mut holder = Holder { locks, replicated, ..Holder::new(txn, last_active) };
-        holder.pin(of_key.held_since.map(Timestamp::from_raw));
         self.with(key, |state| {
-            let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
-            let is_own = |other: &Holder| other.txn.id == holder.txn.id;
-            if let Some(at) = entry.holders.iter().position(is_own) {
-                let other = entry.holders.swap_remove(at);
-                holder.pin(other.held_since);
-                other.locks.into_iter().for_each(|(number, held)| holder.add_lock(number, held));
-            }
-            entry.holders.push(holder);
+            let holder = state.enter(key, &of_key.txn, last_active, self.0.shard_keys);
+            locks.iter().for_each(|(number, held)| holder.add_lock(*number, *held));
+            holder.note_held(of_key.held_since.map(Timestamp::from_raw));
+            holder.replicated = Some(locks);
+            holder.is_pinned |= pins;
         });
     }
 

@@ -94,7 +94,7 @@ impl World {
             for holder in &of_key.holders {
                 let locks =
                     holder.locks.iter().map(|(number, lock)| format!("{lock:?} of {number}"));
-                let intent = holder.intent.then(|| "an intent".to_owned());
+                let intent = holder.intent.map(|_| "an intent".to_owned());
                 let what: Vec<_> = intent.into_iter().chain(locks).collect();
                 let name = holder.txn.id.escape_ascii();
                 parts.push(format!("{name} has {}", what.join(", ")));
@@ -149,7 +149,7 @@ impl World {
                 String::new()
             }
             "intent" => {
-                self.table.discover(&key, &txn(name), Timestamp::ZERO);
+                self.table.discover(&key, &txn(name), Timestamp::ZERO, LockStrength::Update);
                 String::new()
             }
             "release" => {

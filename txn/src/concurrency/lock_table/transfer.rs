@@ -2,7 +2,8 @@
 //!
 //! - H1. The outgoing leaseholder latches all keys, so no lock changes during the transfer. If a
 //!   transaction ends just then, a waiter detects its orphaned lock as usual.
-//! - H2. The transferred state is bounded. The sender reports if it is incomplete.
+//! - H2. The transferred state is bounded. It leaves out the transactions with the most locks, and
+//!   the sender reports that.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +11,12 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use prost::Message;
 
-use super::{Holder, LockStrength, LockTable, MAX_KEYS};
+use super::{Holder, LockStrength, LockTable};
 use crate::api::{NumberedLock, TxnMeta};
 use crate::concurrency::owned;
 
-/// Approximate encoding overhead per key.
-const KEY_BYTES: usize = 16;
-/// Maximum encoded size of a lock.
-const LOCK_BYTES: usize = 10;
-/// Encoded size of the fields of an asynchronous lock.
-const ASYNC_BYTES: usize = 13;
+/// Approximate encoding overhead per key and per transaction.
+const OVERHEAD_BYTES: usize = 8;
 
 /// One transaction's transferred locks.
 #[derive(Clone, PartialEq, Message)]
@@ -42,69 +39,76 @@ struct LockedKey {
     key: Bytes,
     #[prost(message, repeated, tag = "2")]
     locks: Vec<NumberedLock>,
-    /// See [`Holder::held_since`]. Only asynchronous locks have it, which need `Gate::AsyncLocks`.
+    /// See [`Holder::held_since`]. Requires `Gate::AsyncLocks`.
     #[prost(fixed64, optional, tag = "810")]
     held_since: Option<u64>,
-    /// See [`Holder::is_pinned`].
+    /// See [`Holder::is_pinned`]. Set only with `held_since`, for binaries that evict other locks.
     #[prost(bool, tag = "811")]
     is_pinned: bool,
 }
 
 impl LockTable {
-    /// Returns a span's unreplicated locks, or `None` if they exceed `bytes`.
+    /// Returns a span's unreplicated locks that fit in `bytes`, and whether all do.
     pub fn prepare_transfer(
         &self,
         start: &Bytes,
         end: &Bytes,
         bytes: usize,
-    ) -> Option<Vec<TxnLocks>> {
-        let mut left = bytes;
-        let mut found: BTreeMap<Bytes, TxnLocks> = BTreeMap::new();
+    ) -> (Vec<TxnLocks>, bool) {
+        let mut found: BTreeMap<Bytes, (usize, TxnLocks)> = BTreeMap::new();
         for state in self.shards(start, end) {
             for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
                 let is_lost = |holder: &&Holder| {
                     !holder.locks.is_empty() && holder.replicated.as_ref() != Some(&holder.locks)
                 };
                 for holder in of_key.holders.iter().filter(is_lost) {
-                    let of_txn = found.entry(holder.txn.id.clone()).or_insert_with(|| {
-                        left = left.saturating_sub(holder.txn.encoded_len() + KEY_BYTES);
-                        TxnLocks { txn: holder.txn.clone(), ..TxnLocks::default() }
+                    let (size, of_txn) = found.entry(holder.txn.id.clone()).or_insert_with(|| {
+                        let size = holder.txn.encoded_len() + OVERHEAD_BYTES;
+                        (size, TxnLocks { txn: holder.txn.clone(), ..TxnLocks::default() })
                     });
+                    if *size > bytes {
+                        continue;
+                    }
                     let held_since = holder.held_since.map(Timestamp::raw);
-                    let size =
-                        holder.locks.len() * LOCK_BYTES + held_since.map_or(0, |_| ASYNC_BYTES);
-                    left = left.checked_sub(key.len() + KEY_BYTES + size)?;
                     let lock = |(number, strength): &(u32, LockStrength)| NumberedLock {
                         number: *number,
                         strength: *strength as i32,
                     };
                     let locks = holder.locks.iter().map(lock).collect();
                     of_txn.last_active = of_txn.last_active.max(holder.last_active.raw());
-                    let (key, is_pinned) = (key.clone(), holder.is_pinned);
-                    of_txn.keys.push(LockedKey { key, locks, held_since, is_pinned });
+                    let (key, is_pinned) = (key.clone(), holder.is_pinned && held_since.is_some());
+                    let locked = LockedKey { key, locks, held_since, is_pinned };
+                    *size += locked.encoded_len() + OVERHEAD_BYTES;
+                    of_txn.keys.push(locked);
                 }
             }
         }
-        Some(found.into_values().collect())
+        let mut all: Vec<_> = found.into_values().collect();
+        all.sort_by_key(|(size, _)| *size);
+        let (count, mut left) = (all.len(), bytes);
+        let fitting = all.into_iter().map_while(|(size, locks)| {
+            left = left.checked_sub(size)?;
+            Some(locks)
+        });
+        let carried: Vec<_> = fitting.collect();
+        let is_whole = carried.len() == count;
+        (carried, is_whole)
     }
 
     /// Adds the locks received with a lease. Replicated locks are loaded and merged later.
     pub fn take_over(&self, locks: &[TxnLocks]) {
         for TxnLocks { txn, last_active, keys } in locks {
             let (txn, last_active) = (owned(txn), Timestamp::from_raw(*last_active));
-            for LockedKey { key, locks, held_since, is_pinned } in keys {
+            for LockedKey { key, locks, held_since, .. } in keys {
                 let mut holder = Holder {
                     held_since: held_since.map(Timestamp::from_raw),
-                    is_pinned: *is_pinned,
+                    is_pinned: true,
                     ..Holder::new(txn.clone(), last_active)
                 };
                 locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
                 self.with(key, |state| {
-                    // The same limit applies as for locks acquired locally. H2 bounds the excess.
-                    if *is_pinned || state.keys.len() < MAX_KEYS || state.keys.contains_key(key) {
-                        let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
-                        entry.holders.push(holder);
-                    }
+                    // Even a full table takes them (I7 of `lock_table`). H2 bounds the excess.
+                    state.keys.entry(Bytes::copy_from_slice(key)).or_default().add(holder);
                 });
             }
         }

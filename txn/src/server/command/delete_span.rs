@@ -66,13 +66,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
     {
         return Err(key_by_key("range tombstone limit exceeded"));
     }
-    let refused = evaluation.server.locks.first_refused(
-        (start, end),
-        &txn.id,
-        DELETE.strength,
-        evaluation.place,
-    );
-    if let Some(key) = refused {
+    if let Some(key) = evaluation.refused_in((start, end), &txn.id, DELETE.strength)? {
         return Err(Stop::Conflict(Conflict::Locked(key, DELETE)));
     }
     if let Some(entry) = intent::scan(snapshot, start, end, Order::Ascending).next() {

@@ -124,7 +124,14 @@ impl Evaluation<'_> {
         keys.extend(self.versions.keys().cloned());
         self.note_committed();
         self.commit_versions()?;
-        self.remove_locks(&keys, id, self.write_ts);
+        for key in locked {
+            // These keys are not latched, so the snapshot cannot show whether a lock was spilled.
+            let may_be_spilled = self.has_spilled && self.eval.descriptor.contains_key(key);
+            if may_be_spilled || self.server.locks.is_replicated(key, id) {
+                self.remove_lock(key, id, self.write_ts);
+            }
+        }
+        self.remove_locks(&keys[locked.len()..], id, self.write_ts)?;
         self.effects.push(Effect::Release { id: id.clone(), keys });
         self.has_committed = true;
         Ok(())

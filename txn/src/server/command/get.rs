@@ -54,7 +54,7 @@ impl Command for Get {
         {
             return Ok(response);
         }
-        let outcome = evaluation.reader(txn, self.lock).get(&self.key)?;
+        let outcome = evaluation.reader(txn, mode.map(|mode| mode.strength)).get(&self.key)?;
         let mut outcome = evaluation.read_handed_off(txn, outcome)?;
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if !outcome.conflicts.is_empty() {
@@ -62,7 +62,7 @@ impl Command for Get {
         }
         if let Some(mode) = mode {
             let since = outcome.uncertain.unwrap_or_default().max(evaluation.read_ts);
-            evaluation.lock(&self.key, txn, mode, since);
+            evaluation.lock(&self.key, txn, mode, since)?;
         }
         if let Some(ts) = outcome.uncertain {
             evaluation.refresh_ts = evaluation.refresh_ts.max(refresh_target(mode, ts));

@@ -100,8 +100,7 @@ fn admit(stamp: Timestamp, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
 
 fn check_unlocked(run: &Run, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
     let (span, mode) = ((&run.start, &run.end), Mode::WRITE);
-    let (locks, id) = (&evaluation.server.locks, &evaluation.txn()?.id);
-    if let Some(key) = locks.first_refused(span, id, mode.strength, evaluation.place) {
+    if let Some(key) = evaluation.refused_in(span, &evaluation.txn()?.id, mode.strength)? {
         return Err(Stop::Conflict(Conflict::Locked(key, mode)));
     }
     // The lock table knows only the intents that some request has met.

@@ -67,12 +67,12 @@ impl ModifyRow {
         }
         // `Put` alone would pass a FOR KEY SHARE lock, which must hold off a deletion.
         let strength = LockStrength::try_from(self.strength).unwrap_or(LockStrength::Update);
-        let is_locked = || !server.locks.admits(&self.key, &txn.id, strength, None);
+        let is_locked = !evaluation.admits(&self.key, &txn.id, strength)?;
         let new = match processor.modify(&self.program, old.as_ref()) {
             None => return Ok(None),
             // The holder may have a buffered write, which would change the statement's result (I5).
             Some(RowChange::KeepLocked)
-                if is_locked() && !server.env.mutation(Mutant::RowCallPassesLock) =>
+                if is_locked && !server.env.mutation(Mutant::RowCallPassesLock) =>
             {
                 return Ok(None);
             }
@@ -85,7 +85,7 @@ impl ModifyRow {
             Some(RowChange::Put(value)) => Some(value),
             Some(RowChange::Delete) => None,
         };
-        if is_large(new.as_ref()) || is_locked() {
+        if is_large(new.as_ref()) || is_locked {
             return Ok(None);
         }
         match (Put { key: self.key.clone(), value: new.clone(), sequence: 1, lock: None })
@@ -122,8 +122,9 @@ impl ModifyRow {
             return Ok(Some(version.value));
         }
         let is_stale = evaluation.server.env.mutation(Mutant::RowCallReadsSnapshot);
+        let lock = (!is_stale).then_some(LockStrength::Update);
         loop {
-            let (value, outcome) = evaluation.reader(txn, !is_stale).value(&self.key)?;
+            let (value, outcome) = evaluation.reader(txn, lock).value(&self.key)?;
             if !outcome.conflicts.is_empty() {
                 return Ok(None);
             }

@@ -6,7 +6,8 @@
 //! - I2. A duplicate write has no effect, because the intent has its sequence number. A write
 //!   delivered after its transaction ended leaves an intent that never commits (`mvcc::Finished`
 //!   and the markers).
-//! - I3. A write that names a lock succeeds only if the key is unchanged since that lock's grant.
+//! - I3. A write that names a lock succeeds only if the key is unchanged since that lock's grant,
+//!   and no other transaction has held the lock meanwhile.
 
 use kv::api::{DiskShortage, DiskStatus};
 use kv::clock::Timestamp;
@@ -49,12 +50,16 @@ impl Put {
         &self,
         evaluation: &Evaluation<'_>,
         changed: Option<Timestamp>,
+        has_intent: bool,
     ) -> Result<(), Stop> {
         let Some(lock) = self.lock else { return Ok(()) };
         // Garbage collection may have removed a deletion.
         let changed = changed.unwrap_or(evaluation.eval.gc_threshold);
-        if changed.raw() <= lock.since || evaluation.server.env.mutation(Mutant::WriteOverLostLock)
-        {
+        // An intent has excluded rivals in place of the lock.
+        let is_intact = changed.raw() <= lock.since
+            && (has_intent
+                || !evaluation.may_have_had_rival(&self.key, evaluation.txn()?, self.lock)?);
+        if is_intact || evaluation.server.env.mutation(Mutant::WriteOverLostLock) {
             return Ok(());
         }
         Err(refresh_failed(evaluation.server, &self.key, LOCK_LOST))
@@ -80,7 +85,7 @@ impl Command for Put {
         let mode = Mode { strength, ..Mode::WRITE };
         if !evaluation.ahead.is_free(&self.key)
             && !evaluation.server.env.mutation(Mutant::WriteOverLocks)
-            && !evaluation.server.locks.admits(&self.key, &txn.id, mode.strength, evaluation.place)
+            && !evaluation.admits(&self.key, &txn.id, mode.strength)?
         {
             return Err(Stop::Conflict(Conflict::Locked(self.key.clone(), mode)));
         }
@@ -139,7 +144,8 @@ impl Command for Put {
         let newest_ts = stored_ts.max(erased_ts);
         // An earlier write has been checked, or the locking read saw it instead of any version.
         if existing.as_ref().is_none_or(|own| own.visible_at(u32::MAX, &txn.ignored).is_none()) {
-            self.check_lock(evaluation, newest.as_ref().map(|it| it.changed.max(erased_ts)))?;
+            let changed = newest.as_ref().map(|it| it.changed.max(erased_ts));
+            self.check_lock(evaluation, changed, existing.is_some())?;
         }
         // Followers already serve reads at closed timestamps, without the timestamp cache.
         let above_closed = evaluation.above_closed();
@@ -162,7 +168,8 @@ impl Command for Put {
             }
             return Ok(Response::default());
         }
-        let intent = match existing {
+        let locks = evaluation.replaced_locks(&self.key, txn, self.lock, existing.as_ref())?;
+        let mut intent = match existing {
             None => {
                 Intent::new(txn, ts, evaluation.written_by(), self.sequence, self.value.clone())
             }
@@ -176,6 +183,7 @@ impl Command for Put {
                 own
             }
         };
+        intent.replace_locks(locks);
         evaluation.intents.insert(self.key.clone(), intent);
         Ok(Response::default())
     }

@@ -153,8 +153,10 @@ impl PutRun {
         let read = above(server.reads.bound_of_span(start, end, evaluation.write_ts, budget));
         let is_unread = read <= evaluation.write_ts || server.env.mutation(Mutant::RunUnderReads);
         let clock = evaluation.written_by();
-        let template = |ts| Template::of(&Intent::new(txn, ts, clock, 0, None));
-        let mut fresh = template(evaluation.write_ts);
+        let template =
+            |ts, locks| Template::of(&Intent { locks, ..Intent::new(txn, ts, clock, 0, None) });
+        let mut fresh = template(evaluation.write_ts, Vec::new());
+        let mut replaced = Vec::new();
         let mut left = RowsBuilder::default();
         evaluation.batch.ops.reserve(self.run.count as usize);
         self.run.try_for_each(|_, write| {
@@ -163,8 +165,9 @@ impl PutRun {
             let erased = tombstones.of(&key).first().map_or(Timestamp::ZERO, |at| at.ts);
             let strength = write_strength(write.value.is_none(), write.lock);
             if stored.is_blocked
-                || !is_free && !server.locks.admits(&key, &txn.id, strength, evaluation.place)
+                || !is_free && !evaluation.admits(&key, &txn.id, strength)?
                 || !self.may_write(evaluation, txn, write, (&stored, erased))
+                || stored.own.is_none() && evaluation.may_have_had_rival(&key, txn, write.lock)?
             {
                 left.push(&key, &[]);
                 return Ok(());
@@ -174,19 +177,21 @@ impl PutRun {
             if !is_unread {
                 ts = ts.max(above(server.reads.max(&key)));
             }
-            if !is_free {
-                // The intent replaces the replicated lock.
-                evaluation.remove_locks(std::slice::from_ref(&key), &txn.id, Timestamp::ZERO);
+            let mut locks = Vec::new();
+            if !is_free || write.lock.is_some() {
+                locks = evaluation.replaced_locks(&key, txn, write.lock, stored.own.as_deref())?;
+                replaced.push(key.clone());
             }
             if let Some(mut own) = stored.own {
-                let replaced = own.stored_len();
+                let old_len = own.stored_len();
+                own.replace_locks(locks);
                 own.add((write.sequence, write.value.map(Bytes::copy_from_slice)), txn.keep);
                 // The response to the first delivery may have been lost.
                 ts = ts.max(own.ts());
-                intent::put(&mut evaluation.batch, key, &own, Some(replaced));
+                intent::put(&mut evaluation.batch, key, &own, Some(old_len));
             } else {
-                if fresh.ts() != ts {
-                    fresh = template(ts);
+                if !fresh.has(ts, &locks) {
+                    fresh = template(ts, locks);
                 }
                 let intent = fresh.encode(write.sequence, write.value);
                 evaluation.batch.put(Space::Lock, key, Bytes::new(), intent);
@@ -194,6 +199,7 @@ impl PutRun {
             (evaluation.write_ts, evaluation.batch_ts) = (ts, evaluation.batch_ts.max(ts));
             evaluation.fits()
         })?;
+        evaluation.replace_locks(replaced, &txn.id)?;
         Ok(left)
     }
 

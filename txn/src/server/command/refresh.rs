@@ -3,13 +3,14 @@
 //!
 //! - K1. A lock is taken again only if no other transaction has written its key since the grant, at
 //!   any timestamp. FOR KEY SHARE admits writes, so it passes if it has been held throughout.
+//! - K2. A lost lock is taken again only if no other transaction has held it meanwhile.
 
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
-use crate::api::{LockStrength, Refresh, Response};
+use crate::api::{LOCK_LOST, LockStrength, NumberedLock, Refresh, Response};
 use crate::mvcc::{self, Refreshed, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, refresh_failed};
 use crate::server::plan::Plan;
@@ -40,6 +41,7 @@ impl Command for Refresh {
         // (V5 of `coordinator::isolation`).
         let is_lost = self.is_kept
             && !evaluation.server.locks.is_held_by(&self.span.start, &evaluation.txn()?.id)
+            && evaluation.spilled_locks(&self.span.start, &evaluation.txn()?.id)?.is_none()
             && !evaluation.server.env.mutation(Mutant::KeptKeyUnchecked);
         let until = if is_lost { Timestamp::MAX } else { evaluation.read_ts };
         self.check(evaluation, Timestamp::from_raw(self.from_ts), until)?;
@@ -58,13 +60,24 @@ impl Refresh {
             false => None,
         };
         let own = found.filter(|intent| intent.txn.id == txn.id);
-        let is_held = evaluation.server.locks.is_held_since(key, &txn.id, mode.strength, since);
+        let is_held = evaluation.is_held_since(key, &txn.id, mode.strength, since)?;
+        // An intent that records no locks has the greatest strength.
+        let is_this =
+            |it: &NumberedLock| it.number == mode.number && it.strength() <= mode.strength;
+        let is_replaced =
+            own.as_ref().is_some_and(|own| own.locks.is_empty() || own.locks.iter().any(is_this));
+        let is_unchecked = evaluation.server.env.mutation(Mutant::LockRetakenAfterChange);
+        let is_undisturbed =
+            || evaluation.server.locks.is_undisturbed(key, txn, mode.strength, since);
+        if !(is_held || own.is_some() || is_unchecked || is_undisturbed()) {
+            return Err(refresh_failed(evaluation.server, key, LOCK_LOST));
+        }
         let is_proven = match mode.strength {
             LockStrength::KeyShare => is_held,
             // The write has checked the lock (I3 of `command::put`).
             _ => own.as_ref().is_some_and(|own| own.visible_at(u32::MAX, &txn.ignored).is_some()),
         };
-        match is_proven || evaluation.server.env.mutation(Mutant::LockRetakenAfterChange) {
+        match is_proven || is_unchecked {
             true => evaluation.reads.push((key.clone(), self.span.end.clone())),
             false => {
                 // A range tombstone does not change a key that has no version, and the locking read
@@ -75,11 +88,12 @@ impl Refresh {
                 self.check(evaluation, if is_absent { erased } else { since }, Timestamp::MAX)?;
             }
         }
-        // A lock beside the intent would occupy the table until the transaction ends. A holder
+        // A replaced lock would occupy the table until the transaction ends. A holder
         // need not ask: under FOR KEY SHARE, it would meet the intent of an update that it admits.
-        let takes = own.is_none() && (is_held || evaluation.may_lock(key, txn, mode)?);
-        if takes {
-            evaluation.lock(key, txn, mode, since);
+        let takes = !is_replaced && (is_held || evaluation.may_lock(key, txn, mode)?);
+        // A mere check must not bring a spilled lock back into the table.
+        if takes && (mode.replicated || !is_held) {
+            evaluation.grant(key, txn, mode, since)?;
         }
         Ok(Response { skipped: !takes, ..Response::default() })
     }

@@ -52,13 +52,10 @@ impl Command for Resolve {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        // A savepoint rollback releases only the locks taken since the savepoint. The transaction
-        // stays open, so its intents remain.
         if let Some(numbers) = self.rolled_back {
-            let (id, keys) = (self.txn_id.clone(), self.keys.clone());
-            evaluation.roll_back_locks(&keys, &id, numbers);
-            evaluation.effects.push(Effect::RollBack { id, keys, numbers });
-            return Ok(Response::default());
+            let done = evaluation.roll_back(self, numbers, RESOLVED_BYTES)?;
+            let resume = self.keys.get(done).cloned().unwrap_or_default();
+            return Ok(Response { resume, ..Response::default() });
         }
         let mut is_unlocked = false;
         if let (true, Some(first), Some(last)) = (self.is_run, self.keys.first(), self.keys.last())
@@ -108,7 +105,7 @@ impl Evaluation<'_> {
                 ahead.take(key),
                 id,
                 &finished,
-            )? && !self.server.locks.is_replicated(key, id)
+            )? && !self.is_replicated(key, id)?
             {
                 continue;
             }
@@ -120,7 +117,7 @@ impl Evaluation<'_> {
             self.batch.take_from(&mut changes);
             let commit_ts = finished.commit_ts.unwrap_or_default();
             if !is_unlocked {
-                self.remove_locks(std::slice::from_ref(key), id, commit_ts);
+                self.remove_locks(std::slice::from_ref(key), id, commit_ts)?;
             }
             if !finished.ignored.is_empty() {
                 // A rolled-back write may have replaced a lock, which must count as a read at the

@@ -50,7 +50,7 @@ impl Command for Scan {
         evaluation.may_have_record(txn, mode)?;
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let dead = evaluation.server.dead.within((start, end), evaluation.read_ts);
-        let mut reader = evaluation.reader(txn, self.lock);
+        let mut reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
         reader.dead = &dead;
         if evaluation.server.env.mutation(Mutant::ScanWithoutUncertainty) {
             reader.uncertainty = Uncertainty::NONE;
@@ -69,7 +69,7 @@ impl Command for Scan {
             let mut skipped = BTreeSet::new();
             for key in keys {
                 match (evaluation.may_lock(&key, txn, wanted)?, mode) {
-                    (true, Some(mode)) => evaluation.lock(&key, txn, mode, since),
+                    (true, Some(mode)) => evaluation.lock(&key, txn, mode, since)?,
                     (true, None) => {}
                     (false, _) => drop(skipped.insert(key)),
                 }

@@ -1,7 +1,8 @@
-//! Lists lock holders and waiters in a span. In-memory only.
+//! Lists lock holders and waiters in a span.
 
 use super::{BatchContext, Command};
-use crate::api::{Response, ShowLocks};
+use crate::api::{LockInfo, Response, ShowLocks};
+use crate::mvcc::lock;
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::Plan;
 
@@ -15,7 +16,20 @@ impl Command for ShowLocks {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let (start, end) = (&self.span.start, &self.span.end);
-        let locks = evaluation.server.locks.show(start, end, SHOWN_LOCKS);
+        let table = &evaluation.server.locks;
+        let mut locks = table.show(start, end, SHOWN_LOCKS);
+        if evaluation.has_spilled {
+            for entry in lock::scan(&evaluation.eval.snapshot, start, end).take(SHOWN_LOCKS) {
+                let (key, held) = entry?;
+                if let Some(strength) = held.locks.iter().map(|lock| lock.strength).min()
+                    && !table.is_held_by(&key, &held.txn.id)
+                {
+                    let connection = held.txn.connection;
+                    locks.push(LockInfo { key, strength, granted: true, connection });
+                }
+            }
+            locks.truncate(SHOWN_LOCKS);
+        }
         Ok(Response { locks, ..Response::default() })
     }
 }

@@ -298,12 +298,13 @@ async fn a_second_update_that_changes_the_key_waits_for_a_referrer() {
         let weak = RowLock { strength: LockStrength::NoKeyUpdate, ..RowLock::UPDATE };
         let mut writer = block(&db, &[("n", weak)]).await;
         writer.put("n".into(), bytes(9)).unwrap();
-        match is_batch {
-            true => drop(writer.get_many_for_update(&["n".into()]).await.unwrap()),
-            false => drop(writer.get_for_update("n".into()).await.unwrap()),
-        }
         writer.set_lock_timeout(Some(Duration::from_millis(50)));
-        assert_eq!(writer.write_through([]).await, Err(TxnError::LockTimeout));
+        let result = match is_batch {
+            true => writer.get_many_for_update(&["n".into()]).await.map(drop),
+            false => writer.get_for_update("n".into()).await.map(drop),
+        };
+        assert_eq!(result, Err(TxnError::LockTimeout));
+        assert_eq!(writer.get_locked("n".into(), NOWAIT).await, Err(TxnError::Locked));
     }
 }
 
@@ -322,17 +323,56 @@ async fn an_earlier_span_deletion_is_no_change_of_an_absent_row() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_lock_table_refuses_a_lock_and_evicts_none() {
+async fn a_lost_lock_fails_the_commit_exactly_if_a_rival_has_held_it() {
+    // The failure of the anchor's range also frees the lock on the other one.
+    let cases = [
+        (Isolation::ReadCommitted, "a", "a"),
+        (Isolation::ReadCommitted, "a", "n"),
+        (Isolation::ReadCommitted, "n", "n"),
+        (Isolation::Snapshot, "n", "n"),
+        (Isolation::Serializable, "n", "n"),
+    ];
+    let weak = RowLock { strength: LockStrength::NoKeyUpdate, ..RowLock::UPDATE };
+    for (isolation, failed, taken) in cases {
+        for written in [&[][..], &["a"], &["n"]] {
+            for (lock, transfers) in
+                [(weak, false), (weak, true), (KEY_SHARE, false), (KEY_SHARE, true)]
+            {
+                let (cluster, db) = start(None).await;
+                commit(both_rows(&db).await, &[]).await.unwrap();
+                let mut txn = db.begin(TxnOptions { isolation, ..Default::default() });
+                txn.protect_locks(true);
+                txn.get_many_locked(&["a".into(), "n".into()], weak).await.unwrap();
+                cluster.change_lease(failed.as_bytes());
+                commit(block(&db, &[(taken, lock)]).await, &[]).await.unwrap();
+                assert_eq!(get(&db, taken).await, 1);
+                if transfers {
+                    let key = taken.as_bytes();
+                    cluster.take_over(key, cluster.prepare_transfer(key).await);
+                }
+                sleep(ROUND).await;
+                let result = commit(txn, written).await;
+                assert_eq!(
+                    (result.is_ok(), is_lost(&result)),
+                    (lock == KEY_SHARE, lock == weak),
+                    "{isolation:?} {failed} {taken} {written:?} {transfers}: {result:?}"
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_failure_does_not_hide_a_rival() {
     let (cluster, db) = start(None).await;
+    // This keeps the locks pending.
     db.detect_single_node(|| true);
-    let mut txn = block(&db, &[]).await;
-    txn.scan_rows(("a".into(), "b".into()), Order::Ascending, 9, Some(RowLock::UPDATE))
-        .await
-        .unwrap();
-    let keys: Vec<Bytes> = (0..110_000).map(|n| format!("b{n}").into()).collect();
-    assert_eq!(txn.get_many_for_update(&keys).await, Err(TxnError::TooLarge));
-    assert!(cluster.server().locked_keys() > 1_000 && is_locked(&db, "a").await);
-    assert_eq!(cluster.count(Space::Held), 0);
+    let txn = both_rows(&db).await;
+    sleep(10 * ROUND).await;
+    cluster.change_lease(b"n");
+    assert!(!is_locked(&db, "n").await);
+    cluster.change_lease(b"n");
+    assert!(is_lost(&commit(txn, &["a"]).await));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,9 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::api::SendError;
 use txn::api::TxnStatus;
-use txn::coordinator::RowLock;
 use txn::db::{Config, Db, RetryCause, TxnError, TxnOptions};
-use txn::mvcc::Order;
 
 use super::fake::{Fate, World, ends_with};
 
@@ -78,14 +76,12 @@ async fn limit_errors_are_distinct_from_conflicts() {
     for key in ["a", "b", "c"] {
         world.write(key, "1");
     }
-    let db = world.db_with(Config { max_buffer_keys: 2, max_locks: 2, ..Config::default() });
+    let db = world.db_with(Config { max_buffer_keys: 2, ..Config::default() });
     let mut txn = db.begin(TxnOptions::default());
     for key in ["a", "b"] {
         txn.put(b(key), b("1")).expect("small");
     }
     assert_eq!(txn.put(b("c"), b("1")), Err(TxnError::TooLarge));
-    let locked = txn.scan_rows((b("a"), b("z")), Order::Ascending, 9, Some(RowLock::UPDATE)).await;
-    assert_eq!(locked.err(), Some(TxnError::TooLarge));
     assert_eq!(TxnError::TooLarge.sqlstate(), "54000");
     assert_eq!(TxnError::Ambiguous.sqlstate(), "40003");
     assert_eq!(retry_error().sqlstate(), "40001");

@@ -28,4 +28,5 @@ mod reads;
 mod runs;
 mod server;
 mod span_batches;
+mod stored_locks;
 mod waits;

@@ -197,14 +197,3 @@ async fn many_keys_follow_ranges_that_move_and_keep_the_bounds_of_a_batch() {
     let expected = ["get get get@1", "get get get@1", "get@1", "get get get@2"];
     assert_eq!(world.take_batches(), expected, "the second one was refused");
 }
-
-#[tokio::test(start_paused = true)]
-async fn too_many_locks_are_refused_before_any_is_taken() {
-    let world = World::new(&[]);
-    let db = world.db_with(Config { max_locks: 2, ..Config::default() });
-    let mut txn = db.begin(TxnOptions::default());
-    txn.get_many_for_update(&[b("a"), b("b"), b("a")]).await.expect("two");
-    world.take_log();
-    assert_eq!(txn.get_many_for_update(&[b("b"), b("c")]).await, Err(TxnError::TooLarge));
-    assert_eq!(world.take_log(), [""; 0]);
-}

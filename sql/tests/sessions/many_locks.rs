@@ -1,0 +1,50 @@
+//! Row locks that have outgrown the lock table, or that intents have replaced.
+
+use txn::db::Config;
+
+use super::*;
+
+const TABLES: &str =
+    "create table p (id int primary key, n int); create table c (p int references p);
+    insert into p select generate_series(1, 200), 0";
+
+#[tokio::test(start_paused = true)]
+async fn a_full_lock_table_fails_no_statement_and_gives_a_job_to_one_worker() {
+    let mut config = Config { max_locks: 50, ..Config::default() };
+    config.memory.lock_keys = 16;
+    let cluster = LocalCluster::with_memory(config.memory);
+    let engine = configured(&cluster, config);
+    let [large, first, second] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    ok(large, TABLES).await;
+    for level in ["serializable", "repeatable read", "read committed"] {
+        let begin = format!("begin isolation level {level}");
+        ok(large, &format!("{begin}; insert into c select id from p where id < 199")).await;
+        assert!(cluster.server().locked_keys() <= 32);
+        for (worker, job) in [(&mut *first, "199"), (&mut *second, "200")] {
+            ok(worker, &begin).await;
+            let taken = ok(worker, "select id from p order by id limit 1 for update skip locked");
+            assert_eq!(taken.await[0], job, "{level}");
+            ok(worker, &format!("update p set n = n + 1 where id = {job}")).await;
+        }
+        for open in [&mut *large, &mut *first, &mut *second] {
+            ok(open, "commit").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_blocks_no_more_than_the_locks_did() {
+    let engine = engine(&LocalCluster::new());
+    let [writer, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(writer, TABLES).await;
+    ok(other, "set lock_timeout = '1s'").await;
+    ok(writer, "begin isolation level read committed; update p set n = 1 where id = 1").await;
+    ok(writer, "delete from p where id = 2").await;
+    ok(writer, "savepoint s; delete from p where id in (1, 3); rollback to s").await;
+    ok(other, "insert into c values (1)").await;
+    ok(other, "begin isolation level read committed; insert into c values (1); commit").await;
+    ok(other, "update p set n = 1 where id = 3").await;
+    assert_eq!(state(other, "update p set n = 2 where id = 1").await, "55P03");
+    assert_eq!(state(other, "insert into c values (2)").await, "55P03");
+    ok(writer, "commit").await;
+}

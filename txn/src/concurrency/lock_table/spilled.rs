@@ -1,0 +1,109 @@
+//! Spilled locks: replicated locks that have left a crowded table, so that only their range has them.
+//!
+//! - S1. A span is marked before a lock in it is spilled. Both happen under the key's latch, so a
+//!   later request sees the mark and reads the range.
+//! - S2. A mark ends with the lease, or after a check has found all the span's replicated locks
+//!   pinned in the table, if none was spilled since the check began.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::LockTable;
+use crate::concurrency::span_map::SpanMap;
+use crate::sync::Mutex;
+
+/// The time from a span's last spill or check to its next check.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Mark {
+    /// The monotonic time of the last spill or check.
+    at: Duration,
+    is_check: bool,
+}
+
+/// The spans that may have spilled locks.
+#[derive(Debug, Default)]
+pub(super) struct SpilledSpans {
+    marks: Mutex<SpanMap<Mark>>,
+    /// Lets requests skip the mutex while there are no marks.
+    has_marks: AtomicBool,
+}
+
+impl SpilledSpans {
+    fn with<T>(&self, work: impl FnOnce(&mut SpanMap<Mark>) -> T) -> T {
+        let mut marks = self.marks.lock().expect("lock poisoned");
+        let result = work(&mut marks);
+        self.has_marks.store(!marks.is_empty(), Ordering::SeqCst);
+        result
+    }
+
+    pub(super) fn clear(&self, start: &Bytes, end: &Bytes) {
+        self.with(|marks| marks.set(start, end, None));
+    }
+}
+
+impl LockTable {
+    /// Returns whether a replicated lock on this key, which is in the table, should be spilled.
+    pub fn is_crowded(&self, key: &[u8]) -> bool {
+        self.with(key, |state| !state.make_room(self.bulk_keys() + 1))
+    }
+
+    /// Returns whether the span may have locks that the table lacks.
+    pub fn has_spilled(&self, start: &[u8], end: &[u8]) -> bool {
+        let spans = &self.0.spilled;
+        spans.has_marks.load(Ordering::SeqCst)
+            && spans.with(|marks| marks.within(start, end).next().is_some())
+    }
+
+    /// Marks a span (S1).
+    pub fn mark_spilled(&self, start: &Bytes, end: &Bytes, now: Duration) {
+        self.0.spilled.with(|marks| marks.set(start, end, Some(Mark { at: now, is_check: false })));
+    }
+
+    /// Drops a transaction's locks on a key of a marked span, if the range has all of them.
+    pub fn spill(&self, key: &Bytes, txn_id: &[u8]) {
+        self.with(key, |state| {
+            let Some(holder) = state.holder(key, txn_id) else { return };
+            if holder.replicated.as_ref() != Some(&holder.locks) {
+                return;
+            }
+            holder.is_pinned = false;
+            if state.keys.get(key).is_some_and(|entry| entry.must_stay()) {
+                state.unpinned += 1;
+            } else {
+                state.keys.remove(key);
+            }
+        });
+    }
+
+    /// Returns whether a transaction's replicated locks on a key are pinned in the table.
+    pub fn mirrors(&self, key: &[u8], txn_id: &[u8]) -> bool {
+        self.with(key, |state| {
+            state.holder(key, txn_id).is_some_and(|it| it.is_pinned && it.replicated.is_some())
+        })
+    }
+
+    /// Begins the check of a marked span, if one is due (S2).
+    pub fn begin_spill_check(&self, start: &Bytes, end: &Bytes, now: Duration) -> bool {
+        self.0.spilled.with(|marks| {
+            let last = marks.within(start, end).map(|mark| mark.at).max();
+            let is_due = last.is_some_and(|last| last + CHECK_INTERVAL <= now);
+            if is_due {
+                marks.set(start, end, Some(Mark { at: now, is_check: true }));
+            }
+            is_due
+        })
+    }
+
+    /// Ends a check that has found no spilled lock (S2).
+    pub fn unmark_spilled(&self, start: &Bytes, end: &Bytes, began: Duration) {
+        self.0.spilled.with(|marks| {
+            if marks.within(start, end).all(|mark| *mark == Mark { at: began, is_check: true }) {
+                marks.set(start, end, None);
+            }
+        });
+    }
+}

@@ -1,0 +1,41 @@
+//! Checks the locks that a gateway believes it holds (`coordinator::async_locks`).
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+
+use super::evaluation::{Evaluation, Stop};
+use crate::api::{HeldLock, KeyLocks, LockStrength, TxnMeta};
+
+impl Evaluation<'_> {
+    /// Returns whether a transaction has a lock of at least `strength`, and has had some lock for
+    /// every change of the key after `since`.
+    pub(super) fn is_held_since(
+        &self,
+        key: &Bytes,
+        id: &Bytes,
+        strength: LockStrength,
+        since: Timestamp,
+    ) -> Result<bool, Stop> {
+        let suffices = |held: KeyLocks| {
+            held.held_since.is_some_and(|held| held <= since.raw())
+                && held.locks.iter().any(|lock| lock.strength() <= strength)
+        };
+        Ok(self.server.locks.is_held_since(key, id, strength, since)
+            || self.spilled_locks(key, id)?.is_some_and(suffices))
+    }
+
+    /// Returns whether the lock that a write names was lost, and a rival may have held it since.
+    pub(super) fn may_have_had_rival(
+        &self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        lock: Option<HeldLock>,
+    ) -> Result<bool, Stop> {
+        // Such a lock only sets the strength of the write (V6 of `coordinator::isolation`).
+        let Some(lock) = lock.filter(|lock| lock.since != u64::MAX) else { return Ok(false) };
+        let since = Timestamp::from_raw(lock.since);
+        // For the same reason, the named strength may exceed the granted one.
+        Ok(!self.is_held_since(key, &txn.id, LockStrength::Share, since)?
+            && !self.server.locks.is_undisturbed(key, txn, lock.strength(), since))
+    }
+}

@@ -1,0 +1,280 @@
+//! Locks behave alike in the lock table, spilled to their range, and replaced by intents.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::env::{Env, Rng};
+use kv::keys::Space;
+use kv::version::{ClusterVersion, NodeVersion, VersionRange};
+use tokio::time::sleep;
+use txn::db::LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
+use txn::db::{
+    Config, Db, Isolation, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy,
+};
+use txn::mvcc::Order;
+use txn_testing::{CrashableScope, LocalCluster, TestRng};
+
+const LEVELS: [Isolation; 3] =
+    [Isolation::Serializable, Isolation::Snapshot, Isolation::ReadCommitted];
+const STRENGTHS: [LockStrength; 4] = [Update, NoKeyUpdate, Share, KeyShare];
+const TABLE_KEYS: usize = 16;
+
+fn key(n: usize) -> Bytes {
+    format!("k{n:04}").into()
+}
+
+fn keys(numbers: impl Iterator<Item = usize>) -> Vec<Bytes> {
+    numbers.map(key).collect()
+}
+
+fn waiting(strength: LockStrength) -> RowLock {
+    RowLock { strength, policy: WaitPolicy::Block }
+}
+
+fn config(lock_keys: usize, max_locks: usize) -> Config {
+    let mut config = Config { max_locks, ..Config::default() };
+    (config.memory.lock_keys, config.memory.run_keys) = (lock_keys, 2);
+    config
+}
+
+async fn start(config: Config, rows: usize) -> (Arc<LocalCluster>, Db) {
+    let cluster = LocalCluster::with_memory(config.memory);
+    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
+    let mut txn = db.begin(TxnOptions::default());
+    (0..rows).for_each(|n| txn.put(key(n), "old".into()).expect("small"));
+    txn.commit().await.expect("committed");
+    (cluster, db)
+}
+
+fn begin(db: &Db, isolation: Isolation) -> Txn {
+    let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
+    txn.protect_locks(true);
+    txn.set_lock_timeout(Some(Duration::from_millis(200)));
+    txn
+}
+
+async fn lock_all(txn: &mut Txn, lock: RowLock) -> Result<Vec<Bytes>, TxnError> {
+    let rows = txn.scan_rows(("k".into(), "l".into()), Order::Ascending, usize::MAX, Some(lock));
+    Ok(rows.await?.to_vec().into_iter().map(|row| row.key).collect())
+}
+
+/// Returns the rows that SKIP LOCKED gives to another transaction.
+async fn free_rows(db: &Db, strength: LockStrength) -> Vec<Bytes> {
+    let mut txn = db.begin(TxnOptions::default());
+    let free = lock_all(&mut txn, RowLock { strength, policy: WaitPolicy::Skip }).await;
+    txn.rollback();
+    txn.released().await;
+    free.expect("it waits for no lock")
+}
+
+async fn assert_clean(cluster: &LocalCluster) {
+    sleep(Duration::from_secs(2)).await;
+    let stored = [Space::Held, Space::Lock, Space::RangeLocal].map(|space| cluster.count(space));
+    assert_eq!((stored, cluster.server().locked_keys()), ([0; 3], 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn locks_beyond_the_table_exclude_others_from_exactly_their_rows() {
+    for (isolation, max_locks) in LEVELS.into_iter().flat_map(|it| [(it, 5), (it, 1_000)]) {
+        let (cluster, db) = start(config(TABLE_KEYS, max_locks), 200).await;
+        let mut large = begin(&db, isolation);
+        large.get_many_for_update(&keys((0..200).step_by(2))).await.unwrap();
+        let events: [&dyn Fn(); 4] =
+            [&|| {}, &|| cluster.split("k0100"), &|| cluster.change_lease(&key(0)), &|| {
+                cluster.merge(&key(100))
+            }];
+        for event in events {
+            event();
+            // A check of the range comes due, and must keep its mark.
+            sleep(Duration::from_secs(6)).await;
+            assert_eq!(free_rows(&db, KeyShare).await, keys((1..200).step_by(2)));
+            assert!(cluster.server().locked_keys() <= 2 * TABLE_KEYS);
+            let (mut first, mut second) = (begin(&db, isolation), begin(&db, isolation));
+            first.get_for_update(key(1)).await.unwrap();
+            for n in [1, 198] {
+                assert_eq!(second.get_for_update(key(n)).await, Err(TxnError::LockTimeout));
+            }
+            first.put(key(1), "new".into()).unwrap();
+            first.commit().await.unwrap();
+        }
+        large.commit().await.unwrap();
+        assert_clean(&cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_kind_of_write_waits_for_a_spilled_lock() {
+    for kind in ["commit", "window", "run", "span"] {
+        let (cluster, db) = start(config(0, 0), 40).await;
+        let mut holder = begin(&db, Isolation::Serializable);
+        holder.get_locked(key(0), waiting(Share)).await.unwrap();
+        assert_eq!(cluster.server().locked_keys(), 0);
+        let mut writer = begin(&db, Isolation::Serializable);
+        match kind {
+            "commit" => writer.put(key(0), "new".into()).unwrap(),
+            "window" => (0..40).for_each(|n| writer.delete(key(n)).unwrap()),
+            "run" => writer.write_sorted(vec![(key(0), None), (key(1), None)]).await.unwrap(),
+            _ => writer.delete_spans([(key(0), key(40))]).unwrap(),
+        }
+        assert!(writer.commit().await.is_err(), "{kind}");
+        holder.commit().await.unwrap();
+        assert_clean(&cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadlock_over_spilled_locks_has_one_victim() {
+    let (cluster, db) = start(config(0, 0), 2).await;
+    let [mut a, mut b] = [(); 2].map(|()| begin(&db, Isolation::Serializable));
+    a.get_for_update(key(0)).await.unwrap();
+    b.get_for_update(key(1)).await.unwrap();
+    let results = tokio::join!(a.get_for_update(key(1)), b.get_for_update(key(0)));
+    assert!(matches!(results, (Ok(_), Err(TxnError::Deadlock { .. }))), "{results:?}");
+    a.commit().await.unwrap();
+    assert_clean(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollbacks_and_commits_release_several_batches_of_locks() {
+    let (cluster, db) = start(config(TABLE_KEYS, 5), 2_100).await;
+    let mut txn = begin(&db, Isolation::ReadCommitted);
+    let savepoint = txn.savepoint().unwrap();
+    for rolls_back in [true, false] {
+        assert_eq!(lock_all(&mut txn, RowLock::UPDATE).await.unwrap().len(), 2_100);
+        assert_eq!(
+            (cluster.count(Space::Held), cluster.server().locked_keys() <= TABLE_KEYS),
+            (2_100, true)
+        );
+        txn.write_through([5, 1_500, 2_099].map(|n| (key(n), None))).await.unwrap();
+        if rolls_back {
+            txn.rollback_to(savepoint).unwrap();
+            txn.released().await;
+            assert_eq!([Space::Held, Space::Lock].map(|space| cluster.count(space)), [0, 0]);
+        }
+    }
+    txn.commit().await.unwrap();
+    assert_clean(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_range_removes_the_spilled_locks_of_a_failed_gateway_and_then_stops_looking() {
+    let (cluster, db) = start(config(TABLE_KEYS, 5), 100).await;
+    let scope = Arc::new(CrashableScope::default());
+    let env = Env { tasks: scope.clone(), ..cluster.env.clone() };
+    let mut txn = begin(&Db::new(env, cluster.clone(), config(0, 0)), Isolation::Serializable);
+    lock_all(&mut txn, RowLock::UPDATE).await.unwrap();
+    scope.crash();
+    let mut lookups = Vec::new();
+    for _ in 0..4 {
+        sleep(Duration::from_secs(6)).await;
+        cluster.take_work();
+        db.begin(TxnOptions::default()).get_for_update("x".into()).await.unwrap();
+        lookups.push(cluster.take_work().lookups);
+    }
+    assert_eq!(cluster.count(Space::Held), 0);
+    assert!(lookups[3] < lookups[1], "{lookups:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn before_the_gate_a_full_table_refuses_a_lock_and_drops_none() {
+    for isolation in LEVELS {
+        let (cluster, _) = start(config(TABLE_KEYS, 5), 100).await;
+        let version = NodeVersion::new(VersionRange::BUILD);
+        version.activate(ClusterVersion(3));
+        let db = Db::new(Env { version, ..cluster.env.clone() }, cluster.clone(), config(0, 5));
+        let (mut first, mut second) = (begin(&db, isolation), begin(&db, isolation));
+        first.get_for_update(key(99)).await.unwrap();
+        assert_eq!(lock_all(&mut first, RowLock::UPDATE).await, Err(TxnError::TooLarge));
+        assert_eq!(cluster.count(Space::Held), 0);
+        assert_eq!(second.get_for_update(key(99)).await, Err(TxnError::LockTimeout));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn for_key_share_passes_a_flushed_update_and_then_holds_off_a_deletion() {
+    for isolation in LEVELS {
+        let (_cluster, db) = start(Config::default(), 1).await;
+        let (mut writer, mut referrer) = (begin(&db, isolation), begin(&db, isolation));
+        writer.get_locked(key(0), waiting(NoKeyUpdate)).await.unwrap();
+        writer.write_through([(key(0), Some("new".into()))]).await.unwrap();
+        assert_eq!(referrer.get_locked(key(0), waiting(KeyShare)).await, Ok(Some("old".into())));
+        let savepoint = writer.savepoint().unwrap();
+        assert_eq!(writer.write_through([(key(0), None)]).await, Err(TxnError::LockTimeout));
+        writer.rollback_to(savepoint).unwrap();
+        writer.commit().await.unwrap();
+        let mut later = begin(&db, isolation);
+        assert_eq!(later.get_locked(key(0), waiting(KeyShare)).await, Ok(Some("new".into())));
+        referrer.put("child".into(), "row".into()).unwrap();
+        referrer.commit().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_wakes_the_waiter_of_an_undone_intent() {
+    let (_cluster, db) = start(Config::default(), 1).await;
+    let [mut writer, mut waiter] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
+    let savepoint = writer.savepoint().unwrap();
+    writer.write_through([(key(0), None)]).await.unwrap();
+    let roll_back = async {
+        sleep(Duration::from_millis(100)).await;
+        writer.rollback_to(savepoint).unwrap();
+    };
+    assert_eq!(tokio::join!(waiter.get_for_update(key(0)), roll_back).0, Ok(Some("old".into())));
+}
+
+/// Compares what others may lock with a model, after each random step of one transaction.
+#[tokio::test(start_paused = true)]
+async fn flushes_and_spills_change_nothing_that_others_see() {
+    const ROWS: usize = 4;
+    for seed in 0..27 {
+        let rng = TestRng::new(seed as u64 + 1);
+        let pick = |count: usize| rng.below(count as u64) as usize;
+        let (cluster, db) =
+            start(config([0, 8, 999][seed % 3], [0, 2, 999][seed / 3 % 3]), ROWS).await;
+        cluster.split("k0002");
+        let mut txn = begin(&db, LEVELS[seed / 9 % 3]);
+        let mut rows = vec![(None::<LockStrength>, Some(Bytes::from("old"))); ROWS];
+        let (mut savepoints, mut steps) = (Vec::new(), Vec::new());
+        for step in 0..30 {
+            let (action, n, strength) = (pick(12), pick(ROWS), STRENGTHS[pick(4)]);
+            steps.push((action, n, strength));
+            txn.begin_statement().await.unwrap();
+            match action {
+                0..=4 => {
+                    assert_eq!(txn.get_locked(key(n), waiting(strength)).await.unwrap(), rows[n].1);
+                    rows[n].0 = rows[n].0.into_iter().chain([strength]).min();
+                    if action == 0 && strength == Update {
+                        txn.delete(key(n)).unwrap();
+                        rows[n].1 = None;
+                    } else if action < 4 && strength <= NoKeyUpdate {
+                        txn.put(key(n), key(step)).unwrap();
+                        rows[n].1 = Some(key(step));
+                    }
+                }
+                5 => txn.write_through([]).await.unwrap(),
+                6 => txn.send_buffered().await.unwrap(),
+                7 => cluster.take_over(&key(n), cluster.prepare_transfer(&key(n)).await),
+                8 | 9 if !savepoints.is_empty() => {
+                    savepoints.truncate(1 + n % savepoints.len());
+                    let (savepoint, earlier) = savepoints.pop().unwrap();
+                    if strength != KeyShare {
+                        txn.rollback_to(savepoint).unwrap();
+                        txn.released().await;
+                        rows = earlier;
+                    }
+                    txn.release(savepoint).unwrap();
+                }
+                _ => savepoints.push((txn.savepoint().unwrap(), rows.clone())),
+            }
+            for wanted in STRENGTHS {
+                let free = (0..ROWS).filter(|n| rows[*n].0.is_none_or(|it| !it.conflicts(wanted)));
+                assert_eq!(free_rows(&db, wanted).await, keys(free), "{seed} {wanted:?} {steps:?}");
+            }
+        }
+        txn.commit().await.unwrap();
+        assert_clean(&cluster).await;
+        let values = db.begin(TxnOptions::default()).get_many(&keys(0..ROWS)).await.unwrap();
+        assert_eq!(values, Vec::from_iter(rows.into_iter().map(|row| row.1)), "{seed}");
+    }
+}
