@@ -14,7 +14,7 @@ for name in "$@"; do
     git -C "$work/source" checkout --quiet --force --detach "$commit"
     # Seeds that find a violation have traces too. A build that fails has none, which ends the script.
     verdict=
-    (cd "$work/source" && cargo run --quiet -p jepsen-style-tests -- sim --seeds 20 --hashes) >"$work/$commit" ||
+    (cd "$work/source" && cargo run --profile test --quiet -p jepsen-style-tests -- sim --seeds 20 --hashes) >"$work/$commit" ||
         verdict=" (FAILED: see $work/$commit)"
     all=$(grep '^traces of all' "$work/$commit")
     differ=

@@ -12,7 +12,7 @@ earlier=${1:+$(realpath "$1")}
 . jepsen-style-tests/steps.sh
 this=$meridian
 stall_max=2
-capped() { exec "$this" "$@" --max-cluster-version 2; }
+capped() { exec "$this" "$@" --max-cluster-version 3; }
 earlier=${earlier:-capped}
 ! cmp -s "$earlier" "$this" || fail "the two builds are the same"
 

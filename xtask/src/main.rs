@@ -15,6 +15,7 @@ mod parallel_reads;
 mod release;
 mod suites;
 mod tasks;
+mod test_tiers;
 mod with_server;
 
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ use std::process::ExitCode;
 use external::process::{Result, run_visibly, shell};
 use external::servers::default_binary;
 use tasks::{GROUPS, Task};
+use test_tiers::Tier;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -31,11 +33,18 @@ fn main() -> ExitCode {
         list();
         return ExitCode::SUCCESS;
     }
+    if name == test_tiers::RUNNER {
+        return report("test", test_tiers::run_binary(&args[1..]));
+    }
     let Some(task) = tasks::all().find(|task| task.name == name) else {
         eprintln!("unknown task \"{name}\": run `cargo xtask` to list the tasks");
         return ExitCode::from(2);
     };
-    match dispatch(task, &args[1..]) {
+    report(name, dispatch(task, &args[1..]))
+}
+
+fn report(name: &str, outcome: Result<()>) -> ExitCode {
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             eprintln!("task {name} failed: {message}");
@@ -98,6 +107,8 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "parallel-reads" => prepare().and_then(|()| parallel_reads::run(root)),
         "release" => release::run(root, args),
         "suites" => suites::run(args, prepare),
+        "test" => test_tiers::run(root, Tier::Quick, args),
+        "test-slow" => test_tiers::run(root, Tier::Slow, args),
         "test-packages" => prepare().and_then(|()| package_tests::test_sources(root)),
         "upgrade-release" => run(task, &[release::builds::previous(root)?.display().to_string()]),
         "with-server" => prepare().and_then(|()| with_server::run(args)),

@@ -65,7 +65,8 @@ const CHECKS: &[Task] = &[
         ),
     ]),
     task("tidy", "Source structure, invariant citations and the manual's links", &["cargo test -p tidy --locked"]),
-    task("test", "All tests", &["cargo test --workspace --locked"]),
+    task("test", "The quick tests, on the demo's build", &[]),
+    task("test-slow", "The other tests, on a lightly optimized build (needs PostgreSQL 15)", &[]),
     task("test-packages", "Tests of the Python and npm packages (needs pip and npm)", &[BUILD]),
     task("deny", "Licences and duplicate dependencies (needs cargo-deny)", &["cargo deny check bans licenses sources"]),
     task("ci", "Everything that CI runs", &["env -u MERIDIAN .ci/run"]),
@@ -121,7 +122,7 @@ const LONG_TESTS: &[Task] = &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
     ]),
     task("console", "The web console in a headless browser (needs Node.js 20 and chromium)", &[
-        "cargo build --locked -p meridian",
+        "cargo build --profile test --locked -p meridian",
         INSTALL_CONSOLE_TOOLS,
         "cd node/console && npm run test:browser",
     ]),

@@ -14,15 +14,7 @@ use crate::harness::{eventually, meridian, readiness, run, text, wait_until};
 use crate::http::encrypt;
 use crate::secure::{SecureCluster, cert, fails, path, sql_at, succeeds};
 
-/// CI installs psql. Without it, these tests use Meridian's shell.
-fn has_psql() -> bool {
-    Command::new("psql").arg("--version").output().is_ok()
-}
-
 fn client(url: &str, statement: &str) -> Output {
-    if !has_psql() {
-        return run(&["sql", "--url", url, "-e", statement]);
-    }
     Command::new("psql").args(["-XAtw", "-c", statement, url]).output().expect("psql starts")
 }
 
@@ -114,12 +106,8 @@ fn wrong_and_expired_credentials_are_refused() {
 
     let (url, token) = (cluster.url(0), cluster.token());
     let with = |options: &str| client(&format!("{url}&{options}"), "SELECT 1");
-    let (wrong_ca, wrong_name) = match has_psql() {
-        true => ("certificate verify failed", "does not match host name"),
-        false => ("invalid peer certificate", "not valid for name"),
-    };
-    fails(with(&format!("sslrootcert={}/ca.crt", path(&foreign))), wrong_ca);
-    fails(with("host=other.invalid&hostaddr=127.0.0.1"), wrong_name);
+    fails(with(&format!("sslrootcert={}/ca.crt", path(&foreign))), "certificate verify failed");
+    fails(with("host=other.invalid&hostaddr=127.0.0.1"), "does not match host name");
 
     let rpc = cluster.rpc_address(0).to_owned();
     let status = |flags: &[&str]| run(&[&["node", "status", "--rpc-addr", &rpc], flags].concat());

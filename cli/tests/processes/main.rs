@@ -86,6 +86,9 @@ fn demo_runs_statements_and_exits_with_their_status() {
     assert_eq!(text(&good.stdout), "2\n1\tx\n2\tNULL\n", "{}", text(&good.stderr));
     assert!(good.status.success());
     assert!(text(&good.stderr).starts_with("postgresql://root@127.0.0.1:"));
+    if std::env::var_os("MERIDIAN").is_none() {
+        assert_eq!(text(&good.stderr).contains("to measure speed"), cfg!(debug_assertions));
+    }
     let bad = run(&[&demo[..], &["-e", "SELECT 1; SELECT nothing; SELECT 2"]].concat());
     assert_eq!((text(&bad.stdout), bad.status.code()), ("1\n".to_owned(), Some(1)));
     assert!(text(&bad.stderr).contains("SQLSTATE: 42703"), "{}", text(&bad.stderr));

@@ -17,7 +17,7 @@ use crate::recover::contents;
 const PREVIOUS: &[&str] = &["--max-cluster-version", "1"];
 const CURRENT: &[&str] = &[];
 const GATED: &str = "ALTER ROLE app PASSWORD 'secret'";
-const TOO_OLD: &str = "cluster version 3 is required, but the binary supports only 1";
+const TOO_OLD: &str = "cluster version 4 is required, but the binary supports only 1";
 /// Keeps the load light enough for a busy machine.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 
@@ -135,7 +135,7 @@ fn three_nodes_roll_forward_back_and_forward_and_finalize_under_load() {
     }
     let refusal = text(&cluster.node(0).try_sql(GATED).stderr);
     assert!(refusal.contains("meridian node finalize-upgrade"), "{refusal}");
-    cluster.expect("finalize-upgrade", true, "cluster version 3 is active");
+    cluster.expect("finalize-upgrade", true, "cluster version 4 is active");
     cluster.node(1).sql(GATED);
     writer.await_progress();
     writer.is_stopped.store(true, Ordering::Relaxed);
@@ -160,7 +160,7 @@ fn the_previous_binary_prevents_finalization_and_is_refused_after_it() {
     cluster.stop(2);
     cluster.expect("finalize-upgrade", false, &format!("{} does not answer", cluster.rpc[2]));
     cluster.start(2, CURRENT);
-    cluster.expect("finalize-upgrade", true, "cluster version 3 is active");
+    cluster.expect("finalize-upgrade", true, "cluster version 4 is active");
 
     let [sql, rpc] = free();
     let join =

@@ -66,6 +66,9 @@ fn open_shell(
         eprintln!("{}", isolation_line(&level));
     }
     cluster.await_regions()?;
+    if cfg!(debug_assertions) {
+        eprintln!("This build is not optimized: to measure speed, use `cargo install --path cli`.");
+    }
     if is_interactive {
         eprintln!("{}", if demo.regions.is_some() { regions::GUIDE } else { GUIDE });
         if urls.len() < 3 {
