@@ -1,7 +1,5 @@
 //! Expressions.
 
-use sql_catalog::descriptor::definition::ObjectRef;
-use sql_catalog::system;
 use sql_parse::{name, types};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -236,39 +234,6 @@ impl Binder<'_> {
             other => return Err(SqlError::unsupported(other).at_if(position)),
         };
         self.operator(name, vec![(expr, place)], position)
-    }
-
-    /// Resolves a type name. A user-defined type becomes a plan dependency.
-    pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
-        let (known, named) = types::resolve_or_name(ty, &self.origin.source_map)?;
-        let Some(named) = named else { return Ok(known) };
-        let name = &named.name;
-        name.within(self.resolver.catalog.database())?;
-        let schema = name.schema.as_deref();
-        if !named.may_be_user_defined() {
-            return self.provided_type(&named);
-        }
-        let found = match self.resolver.catalog.type_descriptor(schema, &name.name)? {
-            Some(found) => found,
-            // A table name denotes its row type.
-            None if let Some(table) = self.resolver.catalog.table(schema, &name.name)? => {
-                self.resolver.depend_on_table(&table);
-                table.into()
-            }
-            None => return self.provided_type(&named),
-        };
-        self.resolver.depend(&found);
-        self.qualify_type(ty, &found);
-        let ty = match found.relation() {
-            Some(table) => system::type_of_rows(table)?,
-            None => {
-                let ty = found.user_type().ok_or_else(|| named.undefined())?;
-                let is_bound = schema.and_then(ObjectRef::parse).is_some();
-                if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }
-            }
-        };
-        let ty = if named.is_array { ty.array() } else { Some(ty) };
-        ty.ok_or_else(|| named.undefined())
     }
 
     fn written_cast(

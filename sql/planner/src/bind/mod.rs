@@ -76,6 +76,7 @@ mod table;
 mod table_ranges;
 mod target;
 mod trigger;
+mod type_name;
 mod udf;
 mod update;
 mod user_aggregate;
