@@ -7,6 +7,7 @@
 //! - [`lengths`]: files and functions stay within length limits.
 //! - [`messages`]: code that handles user data logs only constant messages.
 //! - [`links`]: links in the manual lead to existing pages and headings.
+//! - [`tables`]: no cell of a Markdown table has over 40 words.
 //! - [`targets`]: a crate that skips its test build has no tests.
 //!
 //! There is no list of exceptions. Move, rename or split code that breaks a rule.
@@ -29,5 +30,7 @@ mod links;
 mod messages;
 #[cfg(test)]
 mod order;
+#[cfg(test)]
+mod tables;
 #[cfg(test)]
 mod targets;

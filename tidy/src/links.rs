@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::source::{root, sources};
 
 /// Returns the lines outside fenced code blocks.
-fn text_lines(markdown: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn text_lines(markdown: &str) -> impl Iterator<Item = &str> {
     let mut fenced = false;
     markdown.lines().filter(move |line| {
         let is_fence = line.trim_start().starts_with("```");
