@@ -34,12 +34,13 @@
 //!
 //! In addition, [`crash`] checks that acknowledged writes survive a kill or power loss, [`shapes`]
 //! checks that a real process survives extreme statements, [`compare`] compares the results of
-//! random statements with PostgreSQL's, and [`fuzz`] sends malformed messages to a simulated node.
+//! random statements with PostgreSQL's, [`concurrent`] does so for interleaved sessions, and
+//! [`fuzz`] sends malformed messages to a simulated node.
 //!
 //! The modules below are in reading order: each uses only those above it.
 //!
-//! Except for [`shapes`], [`compare`], [`crash`] and [`live`], the crate uses no wall clock,
-//! threads, unordered maps or randomness other than [`rng`].
+//! Except for [`shapes`], [`compare`], [`concurrent`], [`crash`] and [`live`], the crate uses no
+//! wall clock, threads, unordered maps or randomness other than [`rng`].
 
 pub mod rng;
 pub mod value;
@@ -71,6 +72,7 @@ pub mod live;
 pub mod shapes;
 pub mod sim;
 
+pub mod concurrent;
 pub mod crash;
 
 pub mod fuzz;

@@ -50,6 +50,9 @@ enum Command {
     /// Run random statements on Meridian and PostgreSQL, or with and without indexes. Exits with 0
     /// if the results match.
     Compare(command::compare::Compare),
+    /// Run random interleaved sessions on a simulated cluster, check constraints, indexes and
+    /// locks, and compare with PostgreSQL. Exits with 0 if it finds nothing.
+    Concurrent(command::concurrent::Concurrent),
     /// Run random migration histories on Meridian and PostgreSQL. Exits with 0 when rows and dumps
     /// are equal and the dumps restore.
     Migrations(command::migrations::Migrations),
@@ -69,6 +72,7 @@ fn main() -> ExitCode {
         Command::Failover(failover) => command::failover::run(&failover).map(ExitStatus::from),
         Command::Shapes(shapes) => command::shapes::run(&shapes).map(ExitStatus::from),
         Command::Compare(compare) => command::compare::run(&compare).map(ExitStatus::from),
+        Command::Concurrent(args) => command::concurrent::run(&args).map(ExitStatus::from),
         Command::Migrations(args) => command::migrations::run(&args).map(ExitStatus::from),
         Command::Scale(scale) => command::scale::run(&scale).map(|()| ExitStatus::Good),
         Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(ExitStatus::from),

@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod compare;
+pub(crate) mod concurrent;
 mod coverage;
 pub(crate) mod crash;
 pub(crate) mod failover;

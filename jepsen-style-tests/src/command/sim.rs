@@ -143,7 +143,7 @@ impl Sim {
     }
 }
 
-fn parse_mutant(name: &str) -> Result<Mutant, String> {
+pub(super) fn parse_mutant(name: &str) -> Result<Mutant, String> {
     Mutant::ALL.iter().copied().find(|mutant| mutant.name() == name).ok_or_else(|| {
         let known: Vec<&str> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
         format!("known mutants: {}", known.join(", "))

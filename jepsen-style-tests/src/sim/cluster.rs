@@ -613,7 +613,7 @@ fn live(
     store.fan_out = fan_out.unwrap_or(store.fan_out);
     let config = NodeConfig {
         store,
-        txn: settings::txn_config(seed),
+        txn: growth.and_then(|it| it.txn.clone()).unwrap_or_else(|| settings::txn_config(seed)),
         garbage: settings::garbage_config(seed),
         members: growth
             .filter(|growth| growth.size.is_some())

@@ -4,7 +4,7 @@
 //! background traffic, and depend only on the build.
 
 mod counts;
-mod layout;
+pub(crate) mod layout;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -32,7 +32,7 @@ pub fn is_long(seed: u64) -> bool {
 }
 
 /// Maps each seed to a different one with production settings.
-pub(super) fn production_seed(seed: u64) -> u64 {
+pub(crate) fn production_seed(seed: u64) -> u64 {
     seed.wrapping_mul(LONG_AMONG) + (LONG_AMONG - 1)
 }
 
@@ -296,6 +296,8 @@ pub struct Growth {
     pub(super) size: Option<u64>,
     /// Replaces the seed's `StoreConfig::fan_out`.
     pub(super) fan_out: Option<usize>,
+    /// Replaces the seed's transaction limits.
+    pub(crate) txn: Option<Config>,
 }
 
 /// How the cluster of this seed grows.
@@ -321,12 +323,13 @@ pub fn growth_of(seed: u64) -> Growth {
         has_slow_snapshots: false,
         size: None,
         fan_out: None,
+        txn: None,
     }
 }
 
 impl Growth {
     /// Describes a cluster of `size` nodes with the default placement policy, or without moves.
-    pub(super) fn of_size(size: u64, balances: bool) -> Growth {
+    pub(crate) fn of_size(size: u64, balances: bool) -> Growth {
         let default = Policy::default();
         Growth {
             policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
@@ -339,6 +342,7 @@ impl Growth {
             has_slow_snapshots: false,
             size: Some(size),
             fan_out: None,
+            txn: None,
         }
     }
 

@@ -24,7 +24,7 @@ const CALM: Duration = Duration::from_secs(6);
 
 /// Gives the leases of consecutive data ranges to consecutive nodes, and as many replicas to each.
 /// The followers vary, so that a node has as many neighbours as after automatic placement.
-pub(super) async fn spread(cluster: &Cluster, rng: &SeedRng) -> anyhow::Result<()> {
+pub(crate) async fn spread(cluster: &Cluster, rng: &SeedRng) -> anyhow::Result<()> {
     let nodes = cluster.ids();
     let size = nodes.len() as u64;
     if size == 1 {

@@ -1,0 +1,220 @@
+//! Each check and each allowance, on traces that are written out. No server runs here.
+
+use std::collections::BTreeMap;
+
+use super::script::{Columns, Rule, SESSIONS, Step};
+use super::trace::{Failure, Outcome, Rows, Trace, WaitGraph, deadlocked};
+use super::verdict::{Allowance, Judge, Verdict};
+use super::{ROUND, Script, Series, checks};
+
+fn rows(columns: &str, rows: &[&str]) -> Rows {
+    let words = |text: &str| text.split(' ').map(str::to_owned).collect();
+    let (count, rows) = (rows.len() as u64, rows.iter().copied().map(words).collect());
+    Rows { columns: words(columns), rows, count }
+}
+
+/// Parses steps such as `B: DELETE -> A+1 7`, which waits for A during one turn and returns the row
+/// 7. A word of five characters is an SQLSTATE, and `@7` is the table's last content.
+fn run(text: &str) -> (Vec<Step>, Trace) {
+    let session = |name| SESSIONS.iter().position(|it| *it == name).unwrap();
+    let (mut steps, mut trace) = (Vec::new(), Trace::default());
+    for (sent, line) in text.split("; ").enumerate() {
+        let (step, result) = line.split_once(" -> ").unwrap_or((line, ""));
+        steps.push(Step::new(session(&step[..1]), &step[3..]));
+        let answer = Ok(Rows::default());
+        let mut outcome = Outcome { sent, ended: sent, answer, blockers: BTreeMap::new() };
+        for word in result.split_whitespace() {
+            if let Some((name, turns)) = word.split_once('+') {
+                outcome.ended += turns.parse::<usize>().unwrap();
+                outcome.blockers.extend((sent..outcome.ended).map(|it| (it, vec![session(name)])));
+            } else if let Some(row) = word.strip_prefix('@') {
+                trace.contents.insert("t".into(), rows("rid", &[row]));
+            } else if word.len() == 5 {
+                outcome.answer = Err(Failure::new(word, ""));
+            } else {
+                outcome.answer = Ok(rows("rid", &[word]));
+            }
+        }
+        trace.outcomes.push(outcome);
+    }
+    (steps, trace)
+}
+
+/// PostgreSQL answers a schedule as the longest of `theirs` that it begins with, and otherwise
+/// fails in every step.
+fn verdict(ours: &str, theirs: &[&str]) -> Verdict {
+    let (steps, ours) = run(ours);
+    let reference = &mut |steps: Vec<Step>, _: &[usize]| {
+        let known = theirs.iter().copied().map(run).filter(|known| steps.starts_with(&known.0));
+        let failed: Vec<_> = steps.iter().map(|step| format!("{step} -> XX000")).collect();
+        Ok(known.max_by_key(|known| known.0.len()).unwrap_or_else(|| run(&failed.join("; "))).1)
+    };
+    Judge { steps: &steps, ours: &ours, defers_checks: false, reference }.judge().unwrap().0
+}
+
+fn kind(verdict: Verdict) -> String {
+    let Verdict::Differs(problem) = verdict else { panic!("{verdict:?}") };
+    problem.kind
+}
+
+/// B's statement runs while A's update is open.
+fn beside(statement: &str) -> String {
+    format!("A: BEGIN; A: UPDATE -> 1; B: {statement}; A: COMMIT")
+}
+
+#[test]
+fn rows_errors_waits_and_contents_are_compared() {
+    for (ours, theirs, expected) in [
+        ("A+1", "A+1 1", "other rows"),
+        ("2", "1", "other rows"),
+        ("A+1 40001", "A+1 1", "40001 instead of success"),
+        ("1", "23503", "success instead of 23503"),
+        ("A+1 1", "1", "longer wait"),
+        ("A+1 1", "55P03", "longer wait"),
+        ("2", "A+1 1", "missing wait"),
+        ("1 @1", "1 @2", "other contents"),
+    ] {
+        let [ours, theirs] = [ours, theirs].map(|result| beside(&format!("DELETE -> {result}")));
+        assert_eq!(kind(verdict(&ours, &[&theirs])), expected, "{ours}");
+        assert_eq!(verdict(&ours, &[&ours]), Verdict::Alike([].into()));
+    }
+}
+
+#[test]
+fn a_restart_needs_a_replay_with_the_same_result_and_a_reason_to_wait() {
+    let later = |result| format!("A: BEGIN; A: UPDATE -> 1; A: COMMIT; B: DELETE -> {result}");
+    let (ours, waited) = (beside("DELETE -> A+1 2"), beside("DELETE -> A+1 1"));
+    assert_eq!(
+        verdict(&ours, &[&waited, &later("2")]),
+        Verdict::Alike([Allowance::Restart].into())
+    );
+    assert_eq!(kind(verdict(&ours, &[&waited, &later("3")])), "other rows");
+    assert_eq!(kind(verdict(&ours, &[&waited, &later("2 @9")])), "other contents");
+    assert_eq!(kind(verdict(&ours, &[&beside("DELETE -> 2"), &later("2")])), "longer wait");
+}
+
+#[test]
+fn an_early_refusal_must_hold_however_the_other_transaction_ends() {
+    let (ours, stand_in) = (beside("INSERT -> 23505"), beside("SELECT 1 / 0 -> 22012"));
+    let judge = |after_commit, after_rollback| {
+        let committed = beside(&format!("INSERT -> A+1 {after_commit}"));
+        let undone =
+            beside(&format!("INSERT -> A+1 {after_rollback}")).replace("COMMIT", "ROLLBACK");
+        let serial = "B: INSERT -> 23505; A: BEGIN; A: UPDATE -> 1; A: COMMIT";
+        verdict(&ours, &[&committed, &undone, &stand_in, serial])
+    };
+    assert_eq!(judge("23505", "23505"), Verdict::Alike([Allowance::ShorterWait].into()));
+    assert_eq!(kind(judge("1", "23505")), "missing wait");
+    assert_eq!(kind(judge("23505", "1")), "missing wait");
+}
+
+#[test]
+fn a_write_that_does_not_wait_needs_a_serial_order() {
+    let (ours, theirs) = (beside("DELETE -> 2 @5"), beside("DELETE -> A+1 3"));
+    let serial =
+        |content| format!("B: DELETE -> 2 @{content}; A: BEGIN; A: UPDATE -> 1; A: COMMIT");
+    let allowed = Verdict::Alike([Allowance::SerialOrder].into());
+    assert_eq!(verdict(&ours, &[&theirs, &serial(5)]), allowed);
+    assert_eq!(kind(verdict(&ours, &[&theirs, &serial(6)])), "missing wait");
+}
+
+#[test]
+fn only_a_wait_for_an_unfinished_statement_on_several_rows_is_undefined() {
+    let judge = |waiter: &str, wait: &str| {
+        let script = |wait| beside(&format!("{waiter} -> A+2 1; C: DELETE -> {wait} 2"));
+        verdict(&script(wait), &[&script("")])
+    };
+    assert_eq!(judge("UPDATE", "B+1"), Verdict::Undefined(3));
+    assert_eq!(kind(judge("UPDATE", "A+1")), "longer wait");
+    assert_eq!(kind(judge("UPDATE /* one row */", "B+1")), "longer wait");
+}
+
+#[test]
+fn a_lock_has_one_holder_until_it_is_released() {
+    let is_found = |rest: &str, has_faults| {
+        let text = format!("A: BEGIN; A: SAVEPOINT s; A: SELECT FOR SHARE -> 1; {rest}");
+        let (steps, trace) = run(&text);
+        checks::locks(&steps, &trace.outcomes, has_faults).is_some()
+    };
+    for (rest, without_faults, with_faults) in [
+        ("B: SELECT FOR UPDATE -> 1; A: COMMIT", true, true),
+        ("B: BEGIN; B: UPDATE RETURNING -> 1; A: COMMIT; B: COMMIT", true, true),
+        ("A: RELEASE s; B: DELETE FROM -> 1; A: COMMIT", true, true),
+        (
+            "A: SAVEPOINT t; A: X -> 23505; A: ROLLBACK TO t; B: DELETE FROM -> 1; A: COMMIT",
+            true,
+            true,
+        ),
+        ("B: SELECT FOR UPDATE -> 1; A: COMMIT -> 40001", true, false),
+        ("B: SELECT FOR UPDATE -> 1; A: ROLLBACK", true, false),
+        ("B: SELECT FOR SHARE -> 1; A: COMMIT", false, false),
+        ("B: SELECT FOR UPDATE -> 2; A: COMMIT", false, false),
+        ("B: SELECT FOR UPDATE -> A+1 1; A: COMMIT", false, false),
+        ("A: ROLLBACK TO s; B: SELECT FOR UPDATE -> 1; A: COMMIT", false, false),
+        ("A: X -> 23505; B: SELECT FOR UPDATE -> 1; A: COMMIT", false, false),
+    ] {
+        assert_eq!(
+            [false, true].map(|it| is_found(rest, it)),
+            [without_faults, with_faults],
+            "{rest}"
+        );
+    }
+}
+
+#[test]
+fn each_rule_can_be_broken() {
+    let contents = [("t".to_owned(), rows("a b c", &["1 NULL 3", "2 NULL 3", "4 1 1"]))].into();
+    let of = |list| Columns::new("t", list);
+    let is_broken = |rule, result: &[&str]| {
+        checks::rule(&rule, &contents, &rows("a", result)).unwrap().is_some()
+    };
+    assert!(is_broken(Rule::Unique(of("c")), &[]));
+    assert!(!is_broken(Rule::Unique(of("b, c")), &[]));
+    assert!(is_broken(Rule::References(of("c"), of("a")), &[]));
+    assert!(!is_broken(Rule::References(of("b"), of("a")), &[]));
+    let index = || Rule::Index("i".into(), of("c"));
+    assert!(is_broken(index(), &["1", "3"]) && is_broken(index(), &["1", "2", "3", "3"]));
+    assert!(!is_broken(index(), &["1", "3", "3"]));
+    assert!(is_broken(Rule::Empty(String::new()), &["1"]));
+    assert!(checks::rule(&Rule::Unique(of("d")), &contents, &Rows::default()).is_err());
+}
+
+#[test]
+fn faults_excuse_lost_connections_but_no_internal_error() {
+    let is_found = |code| {
+        let outcomes = run(&format!("A: X -> {code}")).1.outcomes;
+        [false, true].map(|has_faults| checks::errors(&outcomes, has_faults).is_some())
+    };
+    assert_eq!(["XX000", "54000"].map(is_found), [[true, true]; 2]);
+    assert_eq!(["08006", "40003"].map(is_found), [[true, false]; 2]);
+    assert_eq!(["23505", "40001"].map(is_found), [[false, false]; 2]);
+}
+
+#[test]
+fn a_session_behind_a_cycle_is_not_part_of_it() {
+    let graph = WaitGraph::from([(0, vec![1]), (1, vec![4, 2]), (2, vec![0]), (3, vec![0])]);
+    assert_eq!(deadlocked(&graph), [0, 1, 2]);
+}
+
+#[test]
+fn generated_scripts_survive_their_text_form() {
+    let series = Series { seed: 1, nodes: None, compares: true, has_faults: false };
+    for script in (0..300).map(|round| series.script(round * ROUND)) {
+        let text = script.annotated(|_| vec!["a note".into()]);
+        assert_eq!(text.parse::<Script>().unwrap(), script);
+    }
+}
+
+#[test]
+fn a_bad_script_is_refused_with_its_cause() {
+    for (line, cause) in [
+        ("X: SELECT", "line 2: unknown label"),
+        ("layout: nodes=0", "1 to 5 nodes"),
+        ("layout: batch_requests=0", "at least 1"),
+        ("A: BEGIN", "each block needs"),
+        ("", "no steps"),
+    ] {
+        let error = format!("setup: CREATE TABLE t (a int)\n{line}").parse::<Script>().unwrap_err();
+        assert!(format!("{error:#}").contains(cause), "{error:#}");
+    }
+}

@@ -1,0 +1,325 @@
+//! Decides whether PostgreSQL could have done what Meridian did at READ COMMITTED.
+//!
+//! PostgreSQL gets the steps in the order in which Meridian got them. Each step must end in the same
+//! turn with the same answer, and the tables must be equal at the end. At the first difference, the
+//! judge amends PostgreSQL's schedule as an [`Allowance`] permits, and runs it again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+
+use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions};
+use super::trace::{Answer, DEADLOCK, Failure, Outcome, Problem, Trace};
+
+/// The most serial orders that are tried.
+const MAX_ORDERS: usize = 60;
+/// Stands in for a statement that failed.
+const FAIL: &str = "SELECT 1 / 0";
+
+/// All the ways in which Meridian may differ from PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Allowance {
+    /// A statement that waited acts as if it had been sent later during its wait. PostgreSQL must
+    /// have waited as long, or failed.
+    Restart,
+    /// A statement ends sooner. PostgreSQL must give the same answer whether the other open
+    /// transactions commit or roll back at that moment.
+    ShorterWait,
+    /// Meridian waited less or succeeded where PostgreSQL aborted, and all its results are those of
+    /// the transactions in some serial order.
+    SerialOrder,
+    /// Both servers refuse a statement that breaks several constraints, and name different ones.
+    OtherViolation,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Alike(BTreeSet<Allowance>),
+    /// The result of the step at this position depends on a race in PostgreSQL, or on the order in
+    /// which an unfinished statement takes its locks.
+    Undefined(usize),
+    Differs(Problem),
+}
+
+/// Runs steps on PostgreSQL, with the positions of the preferred victims of deadlocks.
+pub(super) type Reference<'a> = &'a mut dyn FnMut(Vec<Step>, &[usize]) -> Result<Trace>;
+
+/// Changes to PostgreSQL's schedule.
+#[derive(Clone, Default)]
+struct Amendments {
+    /// Steps that are sent at the end of a later turn.
+    delays: BTreeMap<usize, usize>,
+    /// Steps without effect whose answers are already verified.
+    verified: BTreeSet<usize>,
+}
+
+pub(super) struct Judge<'a> {
+    /// In the order in which Meridian got them, so that a step's position is its turn.
+    pub(super) steps: &'a [Step],
+    pub(super) ours: &'a Trace,
+    /// A COMMIT may need locks.
+    pub(super) defers_checks: bool,
+    pub(super) reference: Reference<'a>,
+}
+
+fn is_violation(answer: &Answer) -> bool {
+    answer.as_ref().is_err_and(Failure::is_violation)
+}
+
+fn agree(ours: &Answer, theirs: &Answer) -> bool {
+    ours == theirs || is_violation(ours) && is_violation(theirs)
+}
+
+impl Judge<'_> {
+    /// Also returns PostgreSQL's closest run.
+    pub(super) fn judge(&mut self) -> Result<(Verdict, Trace)> {
+        let (mut amendments, mut used) = (Amendments::default(), BTreeSet::new());
+        let mut theirs = self.replay(&amendments, None)?;
+        let verdict = loop {
+            if let Some(step) = theirs.race {
+                break Verdict::Undefined(step);
+            }
+            let Some((turn, differing)) = self.first_difference(&theirs) else {
+                if self.pairs(&theirs).any(|(ours, theirs)| ours.answer != theirs.answer) {
+                    used.insert(Allowance::OtherViolation);
+                }
+                break Verdict::Alike(used);
+            };
+            if let Some(better) = self.try_restarts(&amendments, &theirs, turn)? {
+                (amendments, theirs) = better;
+                used.insert(Allowance::Restart);
+                continue;
+            }
+            let Some(&at) = differing.last() else {
+                let detail = "the tables differ at the end".to_owned();
+                break Verdict::Differs(Problem::new("other contents", None, detail));
+            };
+            let (own, other) = (&self.ours.outcomes[at], &theirs.outcomes[at]);
+            let is_sooner = own.ended < other.ended
+                && own.failure().is_none_or(Failure::is_violation)
+                && !amendments.verified.contains(&at);
+            let needs_no_wait = is_sooner && self.needs_no_wait(&amendments, at)?;
+            let has_effect = own.answer.as_ref().is_ok_and(|rows| rows.count > 0)
+                || own.answer.is_ok() && !self.steps[at].sql.contains("DO NOTHING");
+            if needs_no_wait && !has_effect {
+                amendments.verified.insert(at);
+                amendments.delays.insert(at, own.ended);
+                theirs = self.replay(&amendments, None)?;
+                used.insert(Allowance::ShorterWait);
+                continue;
+            }
+            if needs_no_wait && self.has_same_results(&theirs) {
+                used.insert(Allowance::ShorterWait);
+                break Verdict::Alike(used);
+            }
+            if let Some(step) = self.undefined_step(&amendments, &theirs, turn, &differing) {
+                break Verdict::Undefined(step);
+            }
+            // An insert must wait for a transaction that removes its key, although the serial order
+            // with the insert first would explain a refusal: a queue would lose a job that way.
+            let may_be_serial = is_sooner && has_effect
+                || own.answer.is_ok() && other.failure().is_some_and(Failure::is_abort);
+            if may_be_serial && self.is_serial()? {
+                used.insert(Allowance::SerialOrder);
+                break Verdict::Alike(used);
+            }
+            break Verdict::Differs(describe(at, own, other));
+        };
+        Ok((verdict, theirs))
+    }
+
+    fn pairs<'t>(&'t self, theirs: &'t Trace) -> impl Iterator<Item = (&'t Outcome, &'t Outcome)> {
+        self.ours.outcomes.iter().zip(&theirs.outcomes)
+    }
+
+    fn has_same_results(&self, theirs: &Trace) -> bool {
+        self.ours.contents == theirs.contents
+            && self.pairs(theirs).all(|(ours, theirs)| agree(&ours.answer, &theirs.answer))
+    }
+
+    /// Returns the first turn that differs, with the steps that differ in it. The tables' contents
+    /// count as a last turn without steps.
+    fn first_difference(&self, theirs: &Trace) -> Option<(usize, Vec<usize>)> {
+        let mut turns: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for (at, (ours, theirs)) in self.pairs(theirs).enumerate() {
+            if ours.ended != theirs.ended || !agree(&ours.answer, &theirs.answer) {
+                turns.entry(ours.ended.min(theirs.ended)).or_default().push(at);
+            }
+        }
+        if self.ours.contents != theirs.contents {
+            turns.entry(self.steps.len()).or_default();
+        }
+        turns.pop_first()
+    }
+
+    /// Runs the amended schedule, and returns its trace in Meridian's positions and turns. With a
+    /// `cut`, all sessions get that statement after that turn, in place of their remaining steps.
+    fn replay(&mut self, amendments: &Amendments, cut: Option<(usize, &str)>) -> Result<Trace> {
+        let turn_of = |at: usize| amendments.delays.get(&at).copied().unwrap_or(at);
+        let mut order: Vec<usize> = (0..cut.map_or(self.steps.len(), |cut| cut.0 + 1)).collect();
+        order.sort_by_key(|at| (turn_of(*at), turn_of(*at) != *at));
+        let ends = cut.iter().flat_map(|cut| (0..SESSIONS.len()).map(|it| Step::new(it, cut.1)));
+        let mut trace = self.run(&order, &amendments.verified, ends.collect())?;
+        let turn = |theirs: usize| order.get(theirs).map_or(order.len(), |at| turn_of(*at));
+        for (at, outcome) in trace.outcomes.iter_mut().enumerate() {
+            (outcome.sent, outcome.ended) = (turn(outcome.sent), turn(outcome.ended));
+            let blockers = std::mem::take(&mut outcome.blockers).into_iter();
+            outcome.blockers = blockers.map(|(theirs, all)| (turn(theirs), all)).collect();
+            if amendments.verified.contains(&at) {
+                *outcome = self.ours.outcomes[at].clone();
+            }
+        }
+        Ok(trace)
+    }
+
+    /// Runs the steps at `order` and then `ends`, and returns the former's outcomes by position.
+    /// The `replaced` steps only fail or do nothing, and count as answered like Meridian's.
+    fn run(
+        &mut self,
+        order: &[usize],
+        replaced: &BTreeSet<usize>,
+        ends: Vec<Step>,
+    ) -> Result<Trace> {
+        let ours = &self.ours.outcomes;
+        let steps = order.iter().map(|at| match &self.steps[*at] {
+            step if !replaced.contains(at) => step.clone(),
+            step if step.ends_block() => Step::new(step.session, "ROLLBACK"),
+            step => Step::new(step.session, if ours[*at].answer.is_ok() { "SELECT" } else { FAIL }),
+        });
+        let victims: Vec<usize> =
+            (0..order.len()).filter(|it| ours[order[*it]].code() == DEADLOCK).collect();
+        let trace = (self.reference)(steps.chain(ends).collect(), &victims)?;
+        let mut outcomes: BTreeMap<_, _> = order.iter().copied().zip(trace.outcomes).collect();
+        for (at, outcome) in outcomes.iter_mut().filter(|(at, _)| replaced.contains(at)) {
+            outcome.answer = ours[*at].answer.clone();
+        }
+        let race = trace.race.map(|theirs| order[theirs.min(order.len() - 1)]);
+        Ok(Trace { outcomes: outcomes.into_values().collect(), contents: trace.contents, race })
+    }
+
+    /// Looks for an [`Allowance::Restart`] that removes a difference in `turn`.
+    fn try_restarts(
+        &mut self,
+        amendments: &Amendments,
+        theirs: &Trace,
+        turn: usize,
+    ) -> Result<Option<(Amendments, Trace)>> {
+        let (mut choices, mut all) = (Vec::new(), Vec::new());
+        for (at, (ours, theirs)) in self.pairs(theirs).enumerate().take(turn + 1) {
+            let has_failed = theirs.failure().is_some_and(|it| it.is_abort() || it.is_violation());
+            let last = if has_failed { ours.ended } else { ours.ended.min(theirs.ended) };
+            let turns = amendments.delays.get(&at).unwrap_or(&at) + 1..=last;
+            all.extend(turns.clone().next_back().map(|last| (at, last)));
+            choices.extend(turns.rev().map(|later| vec![(at, later)]));
+        }
+        choices.extend((all.len() > 1).then_some(all));
+        let progress = |judge: &Self, trace: &Trace| {
+            let difference = judge.first_difference(trace);
+            difference.map_or((usize::MAX, 0), |(turn, steps)| (turn, usize::MAX - steps.len()))
+        };
+        let (mut best, mut most, mut racy) = (None, progress(self, theirs), None);
+        for delays in choices {
+            let mut amended = amendments.clone();
+            amended.delays.extend(delays);
+            let trace = self.replay(&amended, None)?;
+            if trace.race.is_some() {
+                racy = Some((amended, trace));
+            } else if progress(self, &trace) > most {
+                most = progress(self, &trace);
+                best = Some((amended, trace));
+            }
+            if most.0 == usize::MAX {
+                break;
+            }
+        }
+        Ok(best.or(racy))
+    }
+
+    /// Verifies an [`Allowance::ShorterWait`].
+    fn needs_no_wait(&mut self, amendments: &Amendments, at: usize) -> Result<bool> {
+        let ours = &self.ours.outcomes[at];
+        for end in ["COMMIT", "ROLLBACK"] {
+            let theirs = self.replay(amendments, Some((ours.ended, end)))?;
+            if theirs.race.is_some() || !agree(&ours.answer, &theirs.outcomes[at].answer) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Verifies an [`Allowance::SerialOrder`].
+    fn is_serial(&mut self) -> Result<bool> {
+        let ours = &self.ours.outcomes;
+        let mut all = transactions(self.steps).unwrap_or_default();
+        let end = |steps: &[usize]| ours[steps[steps.len() - 1]].ended;
+        all.sort_by_key(|steps| end(steps));
+        // A transaction follows those that ended before it began.
+        let mut orders: Vec<Vec<usize>> = vec![Vec::new()];
+        for _ in &all {
+            let mut longer = Vec::new();
+            for order in &orders {
+                let rest = || all.iter().filter(|steps| !order.contains(&steps[0]));
+                let next = rest().filter(|next| rest().all(|other| end(other) >= next[0]));
+                longer.extend(next.map(|next| [&order[..], next].concat()));
+            }
+            longer.truncate(MAX_ORDERS);
+            orders = longer;
+        }
+        for order in orders {
+            let theirs = self.run(&order, &BTreeSet::new(), Vec::new())?;
+            if self.has_same_results(&theirs) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns a step that met the locks of an unfinished or restarted statement, or a pause. The
+    /// plan decides which rows such a statement has locked, and whether it reaches a pause.
+    fn undefined_step(
+        &self,
+        amendments: &Amendments,
+        theirs: &Trace,
+        turn: usize,
+        differing: &[usize],
+    ) -> Option<usize> {
+        let ours = &self.ours.outcomes;
+        let all = transactions(self.steps).unwrap_or_default();
+        let is_open = |at| all.iter().any(|it| it.contains(&at) && it[it.len() - 1] >= turn);
+        let has_unknown_locks = |session: usize| {
+            (0..=turn).filter(|at| self.steps[*at].session == session).any(|at| {
+                let ended = ours[at].ended.max(theirs.outcomes[at].ended);
+                let is_unfinished = ended >= turn && ended > at;
+                is_unfinished && !self.steps[at].sql.ends_with(ONE_ROW)
+                    || amendments.delays.get(&at).is_some_and(|later| *later > at) && is_open(at)
+            })
+        };
+        if self.steps[turn].ends_block() && !self.defers_checks && differing.contains(&turn) {
+            return None;
+        }
+        differing.iter().rev().copied().find(|at| {
+            let (step, both) = (&self.steps[*at], [&ours[*at], &theirs.outcomes[*at]]);
+            let mut blockers = both.iter().filter_map(|it| it.blockers.get(&turn)).flatten();
+            let hides_blocker = step.sql.contains("SKIP LOCKED") || step.sql.contains("NOWAIT");
+            let is_victim = both.iter().any(|it| it.ended == turn && it.code() == DEADLOCK);
+            blockers.any(|session| *session == PAUSER || has_unknown_locks(*session))
+                || hides_blocker
+                    && (0..PAUSER).any(|it| it != step.session && has_unknown_locks(it))
+                || is_victim && (0..PAUSER).any(has_unknown_locks)
+        })
+    }
+}
+
+fn describe(at: usize, ours: &Outcome, theirs: &Outcome) -> Problem {
+    let is_abort = ours.failure().is_some_and(Failure::is_abort);
+    let kind = if ours.ended > theirs.ended {
+        "longer wait".to_owned()
+    } else if ours.ended < theirs.ended && !is_abort {
+        "missing wait".to_owned()
+    } else if ours.code() == theirs.code() {
+        "other rows".to_owned()
+    } else {
+        format!("{} instead of {}", ours.code(), theirs.code())
+    };
+    Problem::new(&kind, Some(at), format!("Meridian: {ours}; PostgreSQL: {theirs}"))
+}
