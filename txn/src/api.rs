@@ -189,7 +189,7 @@ pub struct TxnMeta {
     /// When the transaction began; never changes. Zero in intents and locks of older stores.
     #[prost(fixed64, tag = "12")]
     pub began: u64,
-    /// Its intents record the locks that they replace. Requires `Gate::StoredLocks`; never changes.
+    /// It began after `Gate::StoredLocks` opened, so its intents record the locks that they replace.
     #[prost(bool, tag = "13")]
     pub stores_locks: bool,
 }

@@ -107,6 +107,8 @@ pub trait ServerMemory {
     fn last_read(&self, key: &Bytes) -> Timestamp;
     /// Whether the lock table has a lock of the transaction on the key.
     fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool;
+    /// Whether requests look for the key's replicated locks in its range.
+    fn reads_stored_locks(&self, key: &[u8]) -> bool;
     /// Whether the transaction's record could still be created.
     fn may_create_record(&self, txn: &TxnMeta) -> bool;
 }

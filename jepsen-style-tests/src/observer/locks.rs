@@ -84,6 +84,8 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
     let is_inside = |key: &[u8]| span.0 <= key && key < span.1;
     let is_locked = |key: &[u8], owner: TxnId| {
         memory.is_locked_by(&Bytes::copy_from_slice(key), &owner.to_be_bytes().to_vec().into())
+            || memory.reads_stored_locks(key)
+                && model.replicated_locks.contains(&(key.to_vec(), owner))
     };
     let mut paths = Vec::new();
     for (key, (ts, _)) in model.reads.runs(span).filter(|(_, read)| read.0 > 0) {

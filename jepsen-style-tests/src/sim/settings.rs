@@ -150,6 +150,12 @@ pub(super) fn txn_config(seed: u64) -> Config {
         // Send flushed writes, and resolve their intents, as sorted runs.
         config.memory.run_keys = 1 + runs.below(2) as usize;
     }
+    let locks = SeedRng::stream(seed, "lock table", 0);
+    if locks.below(4) == 0 {
+        // Store and spill row locks.
+        config.memory.lock_keys = 24 + locks.below(40) as usize;
+        config.max_locks = 4 + locks.below(20) as usize;
+    }
     let looks = SeedRng::stream(seed, "looks for intents", 0);
     if looks.below(2) == 0 {
         // Check often whether a range is free of intents.

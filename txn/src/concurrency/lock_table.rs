@@ -23,6 +23,8 @@
 //!   or as a replicated lock in a span that is marked as [`spilled`].
 //! - I8. Queue positions have one order across all keys. The earliest request thus waits only for
 //!   holders, and requests for several free keys cannot livelock.
+//! - I9. As in PostgreSQL, a request for a row passes the waiters that a holder blocks, if it is
+//!   compatible with all holders. Locks on system keys, such as advisory locks, keep their order.
 //!
 //! The number of keys is bounded. A full table evicts what the ranges have, and then admits only
 //! replicated locks, which leave it once they are stored. Each request adds at most one waiter, and
@@ -43,6 +45,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::range::bootstrap::SYSTEM_PREFIX;
 use tokio::sync::oneshot;
 
 use super::shards::{SHARDS, ShardSet, Shards};
@@ -144,6 +147,17 @@ struct Waiter {
     txn: TxnMeta,
     strength: LockStrength,
     wake: Option<oneshot::Sender<()>>,
+    /// I9 applies.
+    may_be_passed: bool,
+}
+
+impl Waiter {
+    /// Returns whether later requests must wait behind this one if they conflict with it (I9).
+    fn goes_first(&self, holders: &[Holder]) -> bool {
+        let blocks =
+            |holder: &Holder| holder.txn.id != self.txn.id && holder.conflicts(self.strength);
+        !self.may_be_passed || !holders.iter().any(blocks)
+    }
 }
 
 /// A request's place in a key's queue, or among its readers. Left on drop.
@@ -277,7 +291,8 @@ impl LockTable {
             let entry = state.keys.entry(key.clone()).or_default();
             match strength {
                 Some(strength) => {
-                    let waiter = Waiter { txn: owned(txn), strength, wake: None };
+                    let may_be_passed = txn.stores_locks && key.first() != Some(&SYSTEM_PREFIX);
+                    let waiter = Waiter { txn: owned(txn), strength, wake: None, may_be_passed };
                     entry.queue.insert(number, waiter);
                 }
                 None => drop(entry.readers.insert(number, None)),
@@ -547,7 +562,8 @@ impl KeyState {
         };
         let earlier = self.queue.range(..own).map(|(_, earlier)| earlier);
         // The transaction's own cancelled requests may still be queued.
-        let others = earlier.filter(|other| other.txn.id != txn_id);
+        let others =
+            earlier.filter(|other| other.txn.id != txn_id && other.goes_first(&self.holders));
         let earlier = others.filter(|other| other.strength.conflicts(strength) && minds(other));
         earlier.take(MAX_BEFORE).map(|other| other.txn.clone()).collect()
     }
@@ -568,7 +584,7 @@ impl KeyState {
                 .queue
                 .iter()
                 .take_while(|(number, _)| own.is_none_or(|own| **number < own))
-                .all(|(_, earlier)| !earlier.strength.conflicts(strength))
+                .all(|(_, it)| !it.strength.conflicts(strength) || !it.goes_first(&self.holders))
     }
 
     fn wake(&mut self, of: impl Fn(&Waiter) -> bool) {
@@ -592,7 +608,9 @@ impl KeyState {
             {
                 waiter.wake.take().into_iter().for_each(wake);
             }
-            earlier = Some(earlier.map_or(waiter.strength, |e| e.min(waiter.strength)));
+            if waiter.goes_first(&self.holders) {
+                earlier = Some(earlier.map_or(waiter.strength, |e| e.min(waiter.strength)));
+            }
             // An exclusive waiter blocks everything behind it, and there is no holder that could
             // bypass it.
             if earlier == Some(LockStrength::Update) && self.holders.is_empty() {

@@ -101,7 +101,7 @@ impl Txn {
         }
         let chunk = std::slice::from_ref(&key);
         let (mut responses, locked) = loop {
-            self.may_lock(lock, chunk)?;
+            self.may_lock(lock, chunk);
             if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
                 return Ok(buffered.unwrap_or(value));
             }
@@ -229,7 +229,7 @@ impl Txn {
                 continue;
             }
             let chunk = self.chunk(rest);
-            self.may_lock(lock, chunk)?;
+            self.may_lock(lock, chunk);
             // With an empty read set, a batch can move to the newest versions without a refresh.
             // An asynchronous lock leaves the read set as it is.
             let is_free = self.has_read() || self.lock_replication() == Replication::Async;
@@ -359,7 +359,7 @@ impl Txn {
             if lock.is_some() {
                 // The locked keys are not known yet, but any key can be the anchor except the empty
                 // key, which means "no anchor".
-                number = self.begin_locking(&start.clone().max(Bytes::from_static(b"\0")), 1)?;
+                number = self.begin_locking(&start.clone().max(Bytes::from_static(b"\0")), 1);
                 if self.locks.are_stored {
                     self.cover_span(&start, &end);
                     // The locks of a page must fit in one command.

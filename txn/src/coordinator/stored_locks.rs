@@ -4,6 +4,9 @@
 //! new locks. They are replicated before their grant, so that leaseholders can spill them
 //! (`server::spilled`) and the commit need not check them. The gateway treats them like flushed
 //! writes: it keeps only covering spans, which enter the record and are resolved at the end.
+//!
+//! This needs no gate: a leaseholder with an earlier binary loads all stored locks into its table, and
+//! refuses more while that is full. Only their release by a savepoint rollback needs one.
 
 use bytes::Bytes;
 use kv::keys::successor;
@@ -12,9 +15,6 @@ use super::Txn;
 use super::error::TxnError;
 use super::row_lock::{Replication, RowLock};
 
-/// Replaces `Config::max_locks` for a transaction that began before `Gate::StoredLocks` opened.
-const MAX_LOCKS_BEFORE_GATE: usize = 1_000_000;
-
 impl Txn {
     /// Returns how the locks of the last request were replicated.
     pub(super) fn lock_replication(&self) -> Replication {
@@ -22,32 +22,23 @@ impl Txn {
     }
 
     /// Prepares a request for `count` locks from `first` on, and returns their number.
-    pub(super) fn begin_locking(&mut self, first: &Bytes, count: usize) -> Result<u32, TxnError> {
+    pub(super) fn begin_locking(&mut self, first: &Bytes, count: usize) -> u32 {
         let listed = self.locks.keys.len() + count;
-        if self.state.meta.stores_locks {
-            self.locks.are_stored = self.locks.was_refused || listed > self.sender.config.max_locks;
-        } else if listed > MAX_LOCKS_BEFORE_GATE {
-            return Err(TxnError::TooLarge);
-        }
+        self.locks.are_stored = self.locks.was_refused || listed > self.sender.config.max_locks;
         self.hold(first);
         self.flushed |= self.locks.are_stored;
-        Ok(self.locks.numbers.take())
+        self.locks.numbers.take()
     }
 
     /// Records ascending keys as locked before sending, since a request may lock them and lose its
     /// response.
-    pub(super) fn may_lock(
-        &mut self,
-        lock: Option<RowLock>,
-        keys: &[Bytes],
-    ) -> Result<(), TxnError> {
-        let (Some(lock), Some(first)) = (lock, keys.first()) else { return Ok(()) };
-        self.begin_locking(first, keys.len())?;
+    pub(super) fn may_lock(&mut self, lock: Option<RowLock>, keys: &[Bytes]) {
+        let (Some(lock), Some(first)) = (lock, keys.first()) else { return };
+        self.begin_locking(first, keys.len());
         match self.locks.are_stored {
             true => self.cover_keys(keys),
             false => keys.iter().for_each(|key| self.locks.add(key.clone(), lock.strength)),
         }
-        Ok(())
     }
 
     /// Returns `None` if a full lock table has refused a read, which must then ask for stored locks.
@@ -56,7 +47,7 @@ impl Txn {
         lock: Option<RowLock>,
         result: Result<T, TxnError>,
     ) -> Result<Option<T>, TxnError> {
-        let can_store = lock.is_some() && self.state.meta.stores_locks && !self.locks.are_stored;
+        let can_store = lock.is_some() && !self.locks.are_stored;
         if can_store && matches!(result, Err(TxnError::TooLarge)) {
             self.locks.was_refused = true;
             return Ok(None);

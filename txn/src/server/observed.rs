@@ -49,7 +49,11 @@ impl ServerMemory for ServerState {
     }
 
     fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool {
-        self.locks.is_held_by(key, txn_id) || self.locks.has_spilled(key, &kv::keys::successor(key))
+        self.locks.is_held_by(key, txn_id)
+    }
+
+    fn reads_stored_locks(&self, key: &[u8]) -> bool {
+        self.locks.has_spilled(key, &kv::keys::successor(key))
     }
 
     fn may_create_record(&self, txn: &TxnMeta) -> bool {

@@ -128,16 +128,10 @@ impl Evaluation<'_> {
         since: Timestamp,
     ) -> Result<(), Stop> {
         let is_bulk = self.locked.len() >= FEW_LOCKS;
-        if self.may_spill(txn, mode) || self.server.locks.has_room(key, is_bulk) {
+        if mode.replicated || self.server.locks.has_room(key, is_bulk) {
             return self.grant(key, txn, mode, since);
         }
         Err(error(ErrorKind::TooLarge, Timestamp::ZERO, "there are too many locks"))
-    }
-
-    /// A leaseholder with an earlier binary would load all spilled locks into its memory.
-    fn may_spill(&self, txn: &TxnMeta, mode: Mode) -> bool {
-        mode.replicated
-            && (txn.stores_locks || self.server.env.version.is_active(Gate::StoredLocks))
     }
 
     /// Like [`Self::lock`], even if the table is full.
@@ -151,14 +145,13 @@ impl Evaluation<'_> {
         self.unspill(key, &txn.id)?;
         let owner = self.owner.get_or_insert_with(|| owned(txn));
         let lock = (mode.number, mode.strength);
-        let since = (mode.is_async || txn.stores_locks).then_some(since);
+        let since =
+            (mode.is_async || self.server.env.version.is_active(Gate::AsyncLocks)).then_some(since);
         if self.server.locks.acquire_since(key, owner, lock, self.now, since) {
             self.locked.insert(key.clone());
         }
         if mode.replicated {
             self.replicate(key, &txn.id);
-        }
-        if self.may_spill(txn, mode) {
             self.spill_if_crowded(key, &txn.id);
         }
         Ok(())

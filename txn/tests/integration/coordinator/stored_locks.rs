@@ -177,17 +177,22 @@ async fn a_range_removes_the_spilled_locks_of_a_failed_gateway_and_then_stops_lo
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_the_gate_a_full_table_refuses_a_lock_and_drops_none() {
+async fn before_the_gate_locks_are_stored_but_intents_keep_their_format() {
     for isolation in LEVELS {
         let (cluster, _) = start(config(TABLE_KEYS, 5), 100).await;
         let version = NodeVersion::new(VersionRange::BUILD);
         version.activate(ClusterVersion(3));
         let db = Db::new(Env { version, ..cluster.env.clone() }, cluster.clone(), config(0, 5));
         let (mut first, mut second) = (begin(&db, isolation), begin(&db, isolation));
-        first.get_for_update(key(99)).await.unwrap();
-        assert_eq!(lock_all(&mut first, RowLock::UPDATE).await, Err(TxnError::TooLarge));
-        assert_eq!(cluster.count(Space::Held), 0);
+        assert_eq!(lock_all(&mut first, waiting(NoKeyUpdate)).await, Ok(keys(0..100)));
         assert_eq!(second.get_for_update(key(99)).await, Err(TxnError::LockTimeout));
+        let savepoint = first.savepoint().unwrap();
+        first.write_through([(key(0), Some("new".into()))]).await.unwrap();
+        first.rollback_to(savepoint).unwrap();
+        first.released().await;
+        assert_eq!(free_rows(&db, KeyShare).await, keys(1..100));
+        drop((first, second));
+        assert_clean(&cluster).await;
     }
 }
 
@@ -221,6 +226,21 @@ async fn a_rollback_wakes_the_waiter_of_an_undone_intent() {
         writer.rollback_to(savepoint).unwrap();
     };
     assert_eq!(tokio::join!(waiter.get_for_update(key(0)), roll_back).0, Ok(Some("old".into())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_the_holders_admit_passes_a_waiter() {
+    for strength in [KeyShare, Share, NoKeyUpdate] {
+        let (_cluster, db) = start(Config::default(), 1).await;
+        let [mut holder, mut waiter] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
+        holder.get_locked(key(0), waiting(KeyShare)).await.unwrap();
+        let pass = Box::pin(async {
+            sleep(Duration::from_millis(50)).await;
+            assert_eq!(free_rows(&db, strength).await, [key(0)]);
+            holder.rollback();
+        });
+        tokio::join!(waiter.get_for_update(key(0)), pass).0.unwrap();
+    }
 }
 
 /// Compares what others may lock with a model, after each random step of one transaction.
