@@ -1,17 +1,22 @@
 //! Restores large objects. They keep their OIDs, so only their database and their roles change.
+//!
+//! The sessions of an existing database can store their own objects among the restored ones. A restore
+//! therefore marks its headers. If it fails, it deletes these, and then all chunks without a header.
 
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::{LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES};
-use sql_exec::large_object::{Header, span};
+use sql_exec::large_object::{Header, LargeObject, last_number, next_page, span};
+use sql_rows::OrSql;
+use sql_schema::jobs;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::Txn;
+use txn::db::{Txn, TxnOptions};
 
 use crate::source::Source;
 use crate::spans;
-use crate::state::RestorePlan;
+use crate::state::{JobState, RestorePlan, active_plans};
 
 /// The catalogs whose spans hold large objects, in key order.
 pub(crate) const CATALOGS: [TableId; 2] = [LARGE_OBJECT_PAGES, LARGE_OBJECT_HEADERS];
@@ -45,7 +50,78 @@ pub(crate) async fn prepare(
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, text)
                 .hint("Unlink them, drop the database, or restore under another name."));
         }
+        let target = DatabaseId(database.target);
+        // The other job may be deleting chunks that this one would take for its own.
+        if !roles.is_empty()
+            && restores_into(txn, target).await? > 0
+            && !next_page(txn, &mut span(target, LARGE_OBJECT_PAGES, None)).await?.is_empty()
+        {
+            let text = format!("another job is restoring large objects into \"{}\"", database.name);
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, text).hint("Wait for it to end."));
+        }
         database.large_object_roles = roles.into_iter().collect();
+    }
+    Ok(())
+}
+
+/// Returns the writer that a restore gives its headers. No transaction has such an early timestamp.
+pub(crate) fn mark(plan: &RestorePlan) -> Option<u64> {
+    plan.has_version_4.then_some(plan.first_id.into())
+}
+
+/// Returns the existing databases that receive large objects.
+fn existing_targets(plan: &RestorePlan) -> Vec<DatabaseId> {
+    let all = plan.databases.iter().filter(|it| !it.is_new && !it.large_object_roles.is_empty());
+    all.map(|database| DatabaseId(database.target)).collect()
+}
+
+/// Counts the active jobs that restore large objects into an existing database.
+async fn restores_into(txn: &mut Txn, database: DatabaseId) -> SqlResult<usize> {
+    let plans = active_plans(txn).await?.into_iter().filter_map(|plan| plan.restore);
+    Ok(plans.filter(|plan| existing_targets(plan).contains(&database)).count())
+}
+
+/// Deletes the headers of a failed restore. An object that a session has written since then stays.
+pub(crate) async fn remove_headers(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
+    for database in existing_targets(plan) {
+        let mut rest = span(database, LARGE_OBJECT_HEADERS, None);
+        while !rest.is_empty() {
+            let mut txn = state.engine.db.begin(TxnOptions::default());
+            for row in next_page(&mut txn, &mut rest).await? {
+                if Some(Header::decode(&row.value)?.writer) == mark(plan) {
+                    txn.delete(row.key).or_sql()?;
+                }
+            }
+            Box::pin(txn.commit()).await.or_sql()?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the chunks without a header. Only the job's runner may do so: after the job has ended,
+/// such chunks can belong to the next restore, which writes its headers last.
+pub(crate) async fn remove_chunks(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
+    for database in existing_targets(plan) {
+        let mut rest = span(database, LARGE_OBJECT_PAGES, None);
+        while !rest.is_empty() {
+            let mut txn = state.engine.db.begin(TxnOptions::default());
+            state
+                .check_runner(jobs::read_in(&mut txn, state.job.key()).await.or_sql()?.as_ref())?;
+            if restores_into(&mut txn, database).await? > 1 {
+                break;
+            }
+            let (mut current, mut is_orphan) = (None, false);
+            for row in next_page(&mut txn, &mut rest).await? {
+                let (_, oid) = last_number(last_number(&row.key)?.0)?;
+                if current.replace(oid) != Some(oid) {
+                    is_orphan = LargeObject::find(&mut txn, database, oid, false).await?.is_none();
+                }
+                if is_orphan {
+                    txn.delete(row.key).or_sql()?;
+                }
+            }
+            Box::pin(txn.commit()).await.or_sql()?;
+        }
     }
     Ok(())
 }

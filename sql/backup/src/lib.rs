@@ -33,6 +33,7 @@ mod sequences;
 
 mod large_objects;
 mod past_copy;
+mod plain_oids;
 
 mod rekey;
 mod roles;

@@ -35,9 +35,9 @@ use crate::rewrite::{Rewriter, allocated_id, ids_in};
 use crate::roles::RoleMerge;
 use crate::schedules::{PlacedSchedules, ScheduleMerge};
 use crate::selection::{self, Descriptors};
-use crate::sequences;
 use crate::source::Source;
 use crate::state::{DatabasePlan, RestorePlan};
+use crate::{plain_oids, sequences};
 
 /// Everything that a restore adds to the catalog.
 pub(crate) struct Placement {
@@ -86,7 +86,7 @@ impl Placement {
         plan: &RestorePlan,
     ) -> SqlResult<Placement> {
         let ids = plan.old_ids.iter().copied().zip(plan.first_id..).collect();
-        let mut rewriter = Rewriter { ids, ..Rewriter::default() };
+        let mut rewriter = Rewriter { ids, plain: plain_oids::of(plan), ..Rewriter::default() };
         let (old_roles, mut shared_sequences) = (image.roles()?, Vec::new());
         let mut schedules =
             ScheduleMerge::new(txn, image, plan, [old_roles.clone(), roles.clone()]);
@@ -466,8 +466,9 @@ fn renumbered(
             new.comments.extend(is_whole.then_some(((oid, column), comment)));
         } else if let Some((owner, number)) = checked_table(oid)
             && let Some(table) = by_short_id.get(&owner)
+            && let Some(table) = new.descriptors[table].relation()
         {
-            new.comments.insert((check_oid(&new.descriptors[table], number), column), comment);
+            new.comments.insert((check_oid(table, number), column), comment);
         } else if owned.contains(&id) || is_whole && id < FIRST_USER_OID {
             new.comments.insert((rewriter.mapped(oid), column), comment);
         }

@@ -1,49 +1,87 @@
 //! Moves rows and index entries to their tables' new IDs.
 //!
 //! Only the key prefix changes, except in tables with `regclass` and similar columns. Their rows
-//! are rewritten, and the entries that contain such values are derived from the rows again.
+//! are rewritten, and the generated values and entries that depend on such values are derived again.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, IndexDescriptor, TableDescriptor};
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::bulk;
 use sql_exec::large_object::{self, Header};
+use sql_parse::mentions_column;
 use sql_rows::row;
+use sql_statement::generation::Generation;
 use sql_values::error::SqlResult;
 use txn::rows::Rows;
 use txn::{Env, Mutant};
 
-use crate::large_objects::CATALOGS;
-use crate::rewrite::{Rewriter, holds_oids};
+use crate::large_objects::{CATALOGS, mark};
+use crate::rewrite::Rewriter;
 use crate::state::RestorePlan;
 
 struct Mapping<'t> {
     source: Range<Bytes>,
     /// The new prefix of the index or, if it is rewritten, of its table.
     target: Vec<u8>,
-    /// The table, if this is the primary index of one whose rows hold OIDs.
-    rewritten: Option<&'t TableDescriptor>,
+    /// Set for the primary index of a table whose rows hold OIDs.
+    rewritten: Option<RowChange<'t>>,
     /// The values are headers of large objects, which name roles.
     has_headers: bool,
 }
 
 pub(crate) struct Rekeyer<'t> {
     rewriter: &'t Rewriter,
+    /// The new writer of large objects.
+    mark: Option<u64>,
     /// The remaining indexes, the next one last.
     mappings: Vec<Mapping<'t>>,
 }
 
-/// Returns whether an index's entries may contain OIDs.
-fn is_rewritten(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
-    table.columns.iter().filter(|column| holds_oids(column.ty)).any(|column| {
-        let mut keys = table.primary().into_iter().chain([index]).flat_map(|index| &index.key);
-        table.holds_rows(index)
-            || index.include.contains(&column.id)
-            || keys.any(|(id, _)| *id == column.id)
-    })
+/// The changes to the rows of a table.
+struct RowChange<'t> {
+    table: &'t TableDescriptor,
+    /// The columns whose values may change.
+    columns: Vec<&'t ColumnDescriptor>,
+    /// The positions and expressions of those that are computed from OIDs.
+    computed: Vec<(usize, Generation)>,
+}
+
+impl<'t> RowChange<'t> {
+    fn new(
+        rewriter: &Rewriter,
+        plan: &RestorePlan,
+        table: &'t TableDescriptor,
+        new: &TableDescriptor,
+    ) -> Self {
+        let mut columns: Vec<_> =
+            table.columns.iter().filter(|it| rewriter.changes(it.ty)).collect();
+        let mut computed = Vec::new();
+        for (at, column) in table.columns.iter().enumerate().filter(|_| plan.has_version_4) {
+            let Some(text) = table.generation(column) else { continue };
+            let has_new_constant = new.generation(&new.columns[at]).is_some_and(|it| it != text);
+            if (has_new_constant || columns.iter().any(|it| mentions_column(&text, &it.name)))
+                && let Some(generation) = Generation::of(new, at)
+            {
+                columns.push(column);
+                computed.push((at, generation));
+            }
+        }
+        RowChange { table, columns, computed }
+    }
+
+    /// Returns whether an index's entries may change.
+    fn affects(&self, index: &IndexDescriptor) -> bool {
+        self.columns.iter().any(|column| {
+            let mut keys =
+                self.table.primary().into_iter().chain([index]).flat_map(|index| &index.key);
+            self.table.holds_rows(index)
+                || index.include.contains(&column.id)
+                || keys.any(|(id, _)| *id == column.id)
+        })
+    }
 }
 
 impl<'t> Rekeyer<'t> {
@@ -65,31 +103,32 @@ impl<'t> Rekeyer<'t> {
             }
         }
         for (old, new) in tables {
-            for index in &old.indexes {
-                let rewritten = is_rewritten(old, index).then_some(old);
-                if old.holds_rows(index)
-                    || rewritten.is_none() && !env.mutation(Mutant::RestoreSkipsIndexes)
-                {
+            let change = RowChange::new(rewriter, plan, old, new);
+            for index in old.indexes.iter().filter(|index| !change.affects(index)) {
+                if old.holds_rows(index) || !env.mutation(Mutant::RestoreSkipsIndexes) {
                     let source = row::index_span(old.place(), index.id);
-                    let target = match rewritten {
-                        Some(_) => row::table_prefix(new.place()),
-                        None => row::index_prefix(new.place(), index.id),
-                    };
-                    mappings.push(Mapping { source, target, rewritten, has_headers: false });
+                    let target = row::index_prefix(new.place(), index.id);
+                    mappings.push(Mapping { source, target, rewritten: None, has_headers: false });
                 }
+            }
+            if !change.columns.is_empty() {
+                let source = row::index_span(old.place(), old.primary_id());
+                let (target, rewritten) = (row::table_prefix(new.place()), Some(change));
+                mappings.push(Mapping { source, target, rewritten, has_headers: false });
             }
         }
         mappings.sort_by(|a, b| b.source.start.cmp(&a.source.start));
-        Rekeyer { rewriter, mappings }
+        Rekeyer { rewriter, mark: mark(plan), mappings }
     }
 
-    fn with_new_roles(&self, header: &[u8]) -> SqlResult<Bytes> {
+    fn restored_header(&self, header: &[u8]) -> SqlResult<Bytes> {
         let mut header = Header::decode(header)?;
         let grants = header.rights.grants.iter_mut().flatten();
         let roles = grants.flat_map(|grant| [&mut grant.grantee, &mut grant.grantor]);
         for role in roles.chain([&mut header.rights.owner]) {
             *role = self.rewriter.mapped(*role);
         }
+        header.writer = self.mark.unwrap_or(header.writer);
         Ok(header.encode())
     }
 
@@ -107,11 +146,11 @@ impl<'t> Rekeyer<'t> {
                 break;
             };
             let Some(suffix) = key.strip_prefix(&source.start[..]) else { continue };
-            let Some(table) = rewritten else {
+            let Some(change @ RowChange { table, .. }) = rewritten else {
                 new_key.clone_from(target);
                 new_key.extend_from_slice(suffix);
                 match has_headers {
-                    true => emit(&new_key, &self.with_new_roles(value)?)?,
+                    true => emit(&new_key, &self.restored_header(value)?)?,
                     false => emit(&new_key, value)?,
                 }
                 continue;
@@ -120,8 +159,11 @@ impl<'t> Rekeyer<'t> {
             for (value, column) in values.iter_mut().zip(&table.columns) {
                 *value = self.rewriter.value(column.ty, value)?;
             }
+            for (at, generation) in &change.computed {
+                values[*at] = generation.evaluate(&values)?;
+            }
             let prefix = row::table_prefix(table.place()).len();
-            for index in table.indexes.iter().filter(|index| is_rewritten(table, index)) {
+            for index in table.indexes.iter().filter(|index| change.affects(index)) {
                 for entry in bulk::entries(table, index, &values)? {
                     derived.push(([&target[..], &entry.key[prefix..]].concat(), entry.value));
                 }

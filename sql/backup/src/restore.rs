@@ -11,6 +11,7 @@ use sql_schema::store::roles_now;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use txn::db::TxnOptions;
+use txn::version::Gate;
 
 use crate::errors::{listed, notice, refused};
 use crate::placement::{Placement, read_image};
@@ -18,7 +19,7 @@ use crate::repository::JOB_RETRIES;
 use crate::restore_rows::source;
 use crate::source::Source;
 use crate::state::{JobState, RestorePlan};
-use crate::{large_objects, sequences};
+use crate::{large_objects, plain_oids, sequences};
 
 /// What a restore will do, for its client.
 pub(crate) struct Preview {
@@ -36,6 +37,7 @@ pub(crate) async fn prepare(
     let (image, db) = (read_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
     let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
+    plan.has_version_4 = txn.version().is_active(Gate::Definitions4);
     Box::pin(large_objects::prepare(&mut txn, source, plan)).await?;
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     for (table, _) in placement.tables() {
@@ -59,14 +61,20 @@ pub(crate) async fn prepare(
             .push(notice(format!("creating the missing role \"{}\" with NOLOGIN", role.name)));
     }
     if !placement.settings.is_empty() {
-        let names = listed(&Vec::from_iter(placement.settings.into_keys()));
+        let names = listed(&Vec::from_iter(placement.settings.keys().cloned()));
         let hint = "Check with SHOW CLUSTER SETTINGS that they suit this cluster.";
         preview.notices.push(notice(format!("restoring cluster settings: {names}")).hint(hint));
     }
-    preview.notices.extend(placement.schedules.notices);
-    plan.old_ids = placement.rewriter.seen.into_iter().collect();
+    preview.notices.extend(placement.schedules.notices.iter().cloned());
+    plan.old_ids = placement.rewriter.seen.iter().copied().collect();
     // One more ID marks the end of the tables' keys.
-    plan.first_id = cx.open.catalog.allocate(plan.old_ids.len() as u32 + 1).await?;
+    let count = plan.old_ids.len() as u32 + 1;
+    // Only single tables are restored among existing objects.
+    plan.first_id = match plan.databases.first().filter(|_| !plan.tables.is_empty()) {
+        Some(into) => cx.open.catalog.allocate_in(&mut txn, DatabaseId(into.target), count).await?,
+        None => cx.open.catalog.allocate(count).await?,
+    };
+    preview.notices.extend(Box::pin(plain_oids::prepare(source, &placement.tables(), plan)).await?);
     Ok(preview)
 }
 
@@ -98,8 +106,7 @@ pub(crate) async fn complete(
     Box::pin(placement.publish_regions(&state.engine.db, &mut cx.open.txn, plan)).await
 }
 
-/// Deletes the ingested rows. Large objects stay in an existing database, whose sessions may have
-/// stored their own among them.
+/// Deletes the ingested rows and large objects, except for their chunks in an existing database.
 pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
     for database in &plan.databases {
         let [start, end] = [0, plan.old_ids.len() as u32].map(|offset| {
@@ -113,5 +120,5 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             }
         }
     }
-    Ok(())
+    Box::pin(large_objects::remove_headers(state, plan)).await
 }

@@ -52,13 +52,23 @@ pub(crate) fn ids_in(table: &Descriptor) -> SqlResult<BTreeSet<u32>> {
     Ok(rewriter.seen)
 }
 
-/// Returns whether values of a type name objects by OID, as those of `regclass` do.
-pub(crate) fn holds_oids(ty: SqlType) -> bool {
-    match ty.underlying() {
-        SqlType::Array(element) => holds_oids(element.scalar()),
-        SqlType::Composite(ty) => ty.get().fields.iter().any(|field| holds_oids(field.ty)),
-        ty => ty.is_named() || ty.is_search_object(),
+/// Returns whether a type, or one of its elements or fields, is one that `is_wanted` accepts.
+pub(crate) fn holds(ty: SqlType, is_wanted: &dyn Fn(SqlType) -> bool) -> bool {
+    match (ty.element(), ty.underlying()) {
+        (Some(element), _) => holds(element, is_wanted),
+        (None, SqlType::Composite(ty)) => {
+            ty.get().fields.iter().any(|field| holds(field.ty, is_wanted))
+        }
+        (None, ty) => is_wanted(ty),
     }
+}
+
+/// What a copy needs to replace values of the type `oid` (`plain_oids`).
+pub(crate) struct PlainOids {
+    /// Old IDs by new ID.
+    pub(crate) old_ids: BTreeMap<u32, u32>,
+    /// The values that name large objects, which keep their OIDs.
+    pub(crate) kept: BTreeSet<u32>,
 }
 
 #[derive(Default)]
@@ -69,12 +79,33 @@ pub(crate) struct Rewriter {
     pub(crate) enums: BTreeMap<u32, Handle<EnumType>>,
     /// The old IDs of the user-defined objects that were met outside values.
     pub(crate) seen: BTreeSet<u32>,
+    /// Set if values of the type `oid` follow their objects.
+    pub(crate) plain: Option<PlainOids>,
 }
 
 impl Rewriter {
     pub(crate) fn mapped(&self, oid: u32) -> u32 {
         let (old, shift) = allocated_id(oid);
         self.ids.get(&old).map_or(oid, |new| (oid - (old << shift)) | (new << shift))
+    }
+
+    /// Returns whether values of a type follow the objects that they name, as those of `regclass` do.
+    pub(crate) fn changes(&self, ty: SqlType) -> bool {
+        holds(ty, &|ty| {
+            ty.is_named() || ty.is_search_object() || ty == SqlType::Oid && self.plain.is_some()
+        })
+    }
+
+    /// Exchanges old and new IDs in a value of the type `oid`, so that distinct values stay distinct.
+    fn exchanged(&self, oid: u32) -> u32 {
+        let (id, shift) = allocated_id(oid);
+        match &self.plain {
+            Some(plain) if checked_table(oid).is_none() && !plain.kept.contains(&oid) => {
+                let old = plain.old_ids.get(&id).filter(|old| self.ids.get(old) == Some(&id));
+                old.map_or_else(|| self.mapped(oid), |old| (oid - (id << shift)) | (old << shift))
+            }
+            _ => oid,
+        }
     }
 
     pub(crate) fn id(&mut self, oid: &mut u32) {
@@ -103,9 +134,10 @@ impl Rewriter {
 
     pub(crate) fn value(&self, ty: SqlType, value: &Datum) -> SqlResult<Datum> {
         Ok(match (ty.underlying(), value) {
-            (ty, Datum::Oid(oid)) if holds_oids(ty) => Datum::Oid(self.mapped(*oid)),
-            (SqlType::Array(element), Datum::Array(values)) => {
-                Datum::Array(values.map(|value| self.value(element.scalar(), value))?)
+            (SqlType::Oid, Datum::Oid(oid)) => Datum::Oid(self.exchanged(*oid)),
+            (ty, Datum::Oid(oid)) if self.changes(ty) => Datum::Oid(self.mapped(*oid)),
+            (ty, Datum::Array(values)) if let Some(element) = ty.element() => {
+                Datum::Array(values.map(|value| self.value(element, value))?)
             }
             (SqlType::Composite(ty), Datum::Record(values)) => {
                 let ty = ty.get();
@@ -160,7 +192,8 @@ impl Rewriter {
             indexes,
             // `selection` removes unfinished schema changes.
             building: _,
-            layout: Layout { moved: _, is_widened: _, transition: _, change_logs: _ },
+            layout:
+                Layout { moved: _, is_widened: _, transition: _, change_logs: _, next_hidden: _ },
             checks,
             foreign_keys,
             references,
@@ -324,6 +357,7 @@ impl Rewriter {
 
     fn check(&mut self, check: &mut CheckDescriptor) {
         let CheckDescriptor {
+            oid,
             name: _,
             expr,
             columns: _,
@@ -331,6 +365,7 @@ impl Rewriter {
             inherited: _,
             no_inherit: _,
         } = check;
+        self.each(oid);
         self.sql([expr]);
     }
 
@@ -546,7 +581,15 @@ impl Rewriter {
             }
             UserType::Domain(old) => {
                 let mut new = old.cloned();
-                let DomainType { identity, over, not_null: _, default, checks } = &mut new;
+                let DomainType {
+                    identity,
+                    over,
+                    not_null: _,
+                    not_null_name: _,
+                    is_element: _,
+                    default,
+                    checks,
+                } = &mut new;
                 self.identity(identity);
                 *over = self.ty(*over)?;
                 self.sql(default.as_mut().map(|text| text.to_mut()));

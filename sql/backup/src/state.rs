@@ -93,6 +93,15 @@ pub(crate) struct RestorePlan {
     pub(crate) skips_settings: bool,
     #[prost(bool, tag = "242")]
     pub(crate) removes_regions: bool,
+    /// The job computes generated values again (`rekey`) and marks large objects (`large_objects`).
+    /// Its nodes must write equal rows, so the cluster version at its start decides.
+    #[prost(bool, tag = "243")]
+    pub(crate) has_version_4: bool,
+    /// Values of the type `oid` follow their objects, except for `kept_oids` (`plain_oids`).
+    #[prost(bool, tag = "244")]
+    pub(crate) maps_plain_oids: bool,
+    #[prost(uint32, repeated, tag = "245")]
+    pub(crate) kept_oids: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -344,12 +353,15 @@ impl<'e> JobState<'e> {
     }
 }
 
+/// Returns the plans of the active jobs.
+pub(crate) async fn active_plans(txn: &mut Txn) -> SqlResult<Vec<Plan>> {
+    let span = prefix_span(&keys::backup_state(PLAN, &[]));
+    let rows = txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()?;
+    rows.iter().map(|row| codec::decode(&row.value)).collect()
+}
+
 /// Returns the backups that active jobs write or read.
 pub(crate) async fn backups_in_use(engine: &SqlEngine) -> SqlResult<Vec<Header>> {
-    let span = prefix_span(&keys::backup_state(PLAN, &[]));
-    let mut txn = engine.db.begin(TxnOptions::default());
-    let rows = txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()?;
-    let plans: Vec<Plan> =
-        rows.iter().map(|row| codec::decode(&row.value)).collect::<SqlResult<_>>()?;
+    let plans = active_plans(&mut engine.db.begin(TxnOptions::default())).await?;
     Ok(plans.into_iter().flat_map(|plan| [plan.header, plan.successor]).flatten().collect())
 }

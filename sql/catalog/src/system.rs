@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use sql_values::error::SqlResult;
 use sql_values::types::{
-    CompositeType, Field, Identity as TypeIdentity, MAX_NAME, SqlType, cut_bytes,
+    CompositeType, Field, Identity as TypeIdentity, MAX_NAME, SqlType, UserType, cut_bytes,
 };
 
 use crate::descriptor::definition::FIRST_USER_OID;
@@ -281,18 +281,24 @@ pub const KEY_COMMENT: u16 = u16::MAX - 1;
 /// same OID.
 pub const LARGE_OBJECT_COMMENT: u16 = u16::MAX - 2;
 
-/// The oid of a check in `pg_constraint`, by its number.
-pub fn check_oid(table: &Header, number: usize) -> u32 {
+fn derived_oid(table: &Header, number: usize) -> u32 {
     MADE | (table.id.0 << 10) | (number as u32 & 0x3ff)
 }
 
-/// Returns the OIDs of a descriptor's indexes, foreign keys and domain checks.
+/// The oid of a check in `pg_constraint`, by its position.
+pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {
+    let stored = table.checks.get(number).and_then(|check| check.oid);
+    stored.unwrap_or_else(|| derived_oid(table, number))
+}
+
+/// Returns the allocated OIDs of a descriptor's indexes, foreign keys and checks.
 pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
     let mut oids: Vec<u32> = owner.indexes().iter().map(|index| index.oid).collect();
     if let Some(table) = owner.relation() {
         oids.extend(table.declared_foreign_keys().map(|key| key.oid));
+        oids.extend(table.checks.iter().filter_map(|check| check.oid));
     }
-    if let Some(sql_values::types::UserType::Domain(domain)) = owner.user_type() {
+    if let Some(UserType::Domain(domain)) = owner.user_type() {
         oids.extend(domain.get().checks.iter().map(|check| check.oid));
     }
     oids
@@ -300,24 +306,33 @@ pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
 
 /// Returns the OID of a view's rule in `pg_rewrite`.
 pub fn rule_oid(view: &Header) -> u32 {
-    check_oid(view, DEFAULTS - 1)
+    derived_oid(view, DEFAULTS - 1)
 }
 
 /// The oid of a column's default in `pg_attrdef`.
 pub fn default_oid(table: &TableDescriptor, column: ColumnId) -> u32 {
-    check_oid(table, DEFAULTS + usize::from(column.0))
+    match usize::from(column.0) {
+        number @ ..DEFAULTS => derived_oid(table, DEFAULTS + number),
+        // This form has room for every column, and otherwise occurs only in another catalog.
+        _ => not_null_oid(table.id, column),
+    }
 }
 
-/// Returns the low 21 bits of an ID. The OIDs of checks, defaults, rules and NOT NULL constraints
+/// Returns the low 21 bits of an ID. The OIDs of older checks, defaults, rules and NOT NULL constraints
 /// have no room for more, and a cluster that copies databases soon allocates higher IDs.
 pub fn short_id(id: TableId) -> u32 {
     id.0 % (MADE >> 10)
 }
 
+/// Returns the lower IDs that have the same [`short_id`].
+pub fn lower_twins(id: TableId) -> impl Iterator<Item = TableId> {
+    (short_id(id)..id.0).step_by(MADE as usize >> 10).map(TableId)
+}
+
 /// The table's [`short_id`] and the number of a check, by its oid in `pg_constraint`.
 pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
     let number = oid & 0x3ff;
-    (oid & MADE != 0 && number < DEFAULTS as u32).then_some(((oid & !MADE) >> 10, number as usize))
+    (oid & MADE != 0).then_some(((oid & !MADE) >> 10, number as usize))
 }
 
 /// The bits of a NOT NULL constraint's OID that hold the column number.
@@ -332,9 +347,19 @@ pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
 /// The name of a NOT NULL constraint: the stored one, or else the default that PostgreSQL 18 would
 /// choose now. The column is empty for a domain.
 pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
-    let is_taken = |name: &str| {
-        owner.relation().is_some_and(|table| table.constraint_names().any(|it| it == name))
+    let domain = match owner.user_type() {
+        Some(UserType::Domain(domain)) => Some(domain.get()),
+        _ => None,
     };
+    let is_taken = |name: &str| {
+        domain.as_ref().is_some_and(|it| it.checks.iter().any(|check| check.name == name))
+            || owner.relation().is_some_and(|table| table.constraint_names().any(|it| it == name))
+    };
+    if let Some(name) = domain.as_ref().and_then(|it| it.not_null_name.as_deref())
+        && !is_taken(name)
+    {
+        return name.to_owned();
+    }
     let required = || owner.columns().iter().filter(|it| it.not_null && !it.hidden);
     let holder = |name: &str| required().find(|it| it.not_null_name.as_deref() == Some(name));
     // PostgreSQL 15 ignores these names, so scripts may repeat one. It then goes to the first column.

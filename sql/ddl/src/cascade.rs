@@ -5,7 +5,7 @@
 //!   CASCADE.
 //! - P2. Objects named in the same statement never block each other.
 
-use sql_catalog::descriptor::definition::{ObjectRef, Site, providers, references};
+use sql_catalog::descriptor::definition::{ObjectRef, providers, references};
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
@@ -15,6 +15,7 @@ use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
+use sql_parse::AlterAction;
 use sql_planner::bind;
 use sql_schema::level::Level;
 use sql_schema::{comments, links};
@@ -27,12 +28,14 @@ use sql_values::types::{CollationDef, UserType};
 use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
-use crate::columns::{columns_in, trigger_uses};
+use crate::columns::{column_name, columns_in, trigger_uses};
 use crate::errors::notice;
-use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
+use crate::object_address::{ObjectAddress, Part, defined_at, foreign_key, trigger};
 use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
-use crate::{bodies, definition, level, object_locks, publications, rights, rows, type_users};
+use crate::{
+    bodies, definition, field_users, level, object_locks, publications, rights, rows, type_users,
+};
 
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
@@ -176,6 +179,9 @@ impl Cascade for StatementContext<'_> {
                 Catalog::of(self).forget_comment(table.id.0).await?;
             }
         }
+        let parts: Vec<u32> = gone.iter().flat_map(ObjectAddress::part_oids).collect();
+        comments::forget_parts(&mut self.open.txn, self.session.engine.database, &parts).await?;
+        self.open.catalog.forget_comments();
         for address in gone {
             if let ObjectAddress::Schema(name, _) = address {
                 if !system::is_temporary_schema(name) {
@@ -457,6 +463,9 @@ async fn dependents_of_column(
             found.push((ObjectAddress::Routine(body.group, body.routine.oid), true));
         }
     }
+    for (user, site) in Box::pin(field_users::of_column(cx, table, id)).await? {
+        found.push((defined_at(&user, site), true));
+    }
     // Find generated columns and index expressions that read the column.
     let mut computed = vec![id];
     for column in &table.columns {
@@ -527,6 +536,9 @@ async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part)
         // Both sides were already removed.
         Part::ForeignKey(_) => return Ok(()),
         Part::Column(id) => {
+            let name = column_name(&old, *id).to_owned();
+            let action = AlterAction::DropColumn { name, if_exists: true, cascade: true };
+            Box::pin(definition::convert_rows(cx, &old, &action)).await?;
             table.columns.retain(|column| column.id != *id);
             table.rights.parts.remove(&id.0.into());
             comments::put(&mut cx.open.txn, cx.session.engine.database, (table.id.0, id.0), None)?;
@@ -534,13 +546,15 @@ async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part)
         }
         Part::Check(name) => {
             if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
-                // A check's OID is its position, so later checks and their comments move
-                // up.
-                let oids: Vec<u32> =
-                    (at..table.checks.len()).map(|at| system::check_oid(&old, at)).collect();
-                comments::shift(&mut cx.open.txn, cx.session.engine.database, &oids).await?;
-                cx.open.catalog.forget_comments();
                 table.checks.remove(at);
+                // An older check's OID is its position, so the comments of later ones move up.
+                let moves = (at..table.checks.len())
+                    .map(|to| (system::check_oid(&old, to + 1), system::check_oid(&table, to)));
+                let moves: Vec<_> = moves.filter(|(from, to)| from != to).collect();
+                let (database, dropped) = (cx.session.engine.database, system::check_oid(&old, at));
+                comments::remove_existing(&mut cx.open.txn, database, (dropped, 0)).await?;
+                comments::shift(&mut cx.open.txn, database, &moves).await?;
+                cx.open.catalog.forget_comments();
             }
         }
         Part::Policy(oid) => {
@@ -665,34 +679,6 @@ fn parts_using_extension(user: &Descriptor, extension: Extension) -> Vec<Depende
 fn parts_defined_by(user: &Descriptor, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent> {
     let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
     sites.map(|(site, _)| (defined_at(user, site), true)).collect()
-}
-
-/// Returns the object that a definition belongs to.
-fn defined_at(user: &Descriptor, site: Site) -> ObjectAddress {
-    let (table, part) = match (site, user.relation()) {
-        (Site::Default(at), Some(table)) => (table, Part::Default(table.columns[at].id)),
-        (Site::Generated(at), Some(table)) => {
-            let id = table.columns[at].id;
-            (
-                table,
-                table.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)),
-            )
-        }
-        (Site::Check(at), Some(table)) => (table, Part::Check(table.checks[at].name.clone())),
-        (Site::Policy(at, _), Some(table)) => {
-            (table, Part::Policy(table.row_security.policies[at].oid))
-        }
-        (Site::Trigger(at), Some(table)) => (table, Part::Trigger(table.triggers[at].oid)),
-        (Site::Argument(at, _) | Site::Body(at), _) => {
-            return ObjectAddress::Routine(user.clone(), user.routines()[at].oid);
-        }
-        (Site::DomainCheck(at), _) if let Some(UserType::Domain(domain)) = user.user_type() => {
-            let name = domain.get().checks[at].name.to_string();
-            return ObjectAddress::DomainCheck(user.clone(), name);
-        }
-        _ => return ObjectAddress::Object(user.clone()),
-    };
-    ObjectAddress::Part(table.clone(), part)
 }
 
 /// Returns the objects that use a collation in a type, expression or query.

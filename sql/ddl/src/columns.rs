@@ -1,5 +1,6 @@
 //! Column lookup and limits.
 
+use sql_catalog::descriptor::layout::FIRST_HIDDEN;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_parse::{ColumnSpec, ConstraintKind, ConstraintSpec};
@@ -7,6 +8,8 @@ use sql_plan::Expr;
 use sql_planner::bind;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType};
+use txn::db::Txn;
+use txn::version::Gate;
 
 use crate::change::Table;
 
@@ -16,6 +19,13 @@ pub(crate) const MAX_COLUMNS: usize = 1_600;
 pub(crate) fn too_many_columns() -> SqlError {
     let text = format!("tables can have at most {MAX_COLUMNS} columns");
     SqlError::new(SqlState::TOO_MANY_COLUMNS, text)
+}
+
+/// Keeps the table's further hidden columns from using up numbers that users see.
+pub(crate) fn separate_hidden_ids(txn: &Txn, table: &mut TableDescriptor) {
+    if txn.version().is_active(Gate::Definitions4) {
+        table.layout.next_hidden = Some(table.next_hidden().max(FIRST_HIDDEN));
+    }
 }
 
 /// Returns the definition of a column without constraints or a default.

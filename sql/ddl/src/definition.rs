@@ -243,8 +243,17 @@ pub(crate) async fn bound_so_that(
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
     Catalog::of(cx).search_dependents().await?;
     let all: Vec<Descriptor> = cx.open.catalog.known().cloned().collect();
+    bound_among(cx, &all, is_wanted).await
+}
+
+/// Like [`bound_so_that`], for the definitions of `users`.
+pub(crate) async fn bound_among(
+    cx: &mut StatementContext<'_>,
+    users: &[Descriptor],
+    is_wanted: &(dyn Fn(&BoundDefinition) -> bool + Sync),
+) -> SqlResult<Vec<(Descriptor, Site)>> {
     let (mut found, reading) = (Vec::new(), ConstantMode::Stored(None));
-    for user in &all {
+    for user in users {
         for (site, text) in user.definitions() {
             let bind = |env: &bind::Environment<'_>| bind_at(user, site, text, &reading, env);
             match cx.bind_with(&[], bind).await {
@@ -513,7 +522,10 @@ pub(crate) async fn convert_rows(
 }
 
 /// Returns the other descriptors whose definitions may hold a value of a table's row type.
-async fn users_of_rows(catalog: &mut Catalog<'_>, table: &Table) -> SqlResult<Vec<Descriptor>> {
+pub(crate) async fn users_of_rows(
+    catalog: &mut Catalog<'_>,
+    table: &Table,
+) -> SqlResult<Vec<Descriptor>> {
     let oid = system::row_type(table);
     let (mut pending, mut users) = (vec![Descriptor::from(table)], BTreeMap::new());
     while let Some(source) = pending.pop() {

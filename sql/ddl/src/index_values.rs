@@ -77,7 +77,7 @@ pub(crate) async fn add_columns(
     {
         return Ok(());
     }
-    if new.next_column >= RESERVED {
+    if new.next_hidden() >= RESERVED {
         let text = format!("table \"{}\" has had too many index expressions", new.name);
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
     }

@@ -52,6 +52,7 @@ mod access;
 pub mod definition;
 
 mod bodies;
+mod field_users;
 mod relocate;
 
 mod table;

@@ -1,12 +1,15 @@
 //! Identifies the objects, and parts of objects, that can be dropped.
 
+use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnId, Descriptor, Header, IndexId, TableDescriptor};
+use sql_catalog::system::{check_oid, part_oids};
 use sql_statement::context::authority::name_in_errors;
 use sql_values::identifier::quoted_identifier;
+use sql_values::types::UserType;
 
 use crate::change::Table;
 use crate::columns::column_name;
@@ -95,6 +98,28 @@ impl ObjectAddress {
             ) => *oid,
             ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => owner.id.0,
             ObjectAddress::Part(table, _) => table.id.0,
+        }
+    }
+
+    /// Returns the OIDs of the indexes, constraints, triggers and policies that go with the object.
+    pub(crate) fn part_oids(&self) -> Vec<u32> {
+        match self {
+            ObjectAddress::Object(owner) => {
+                let mut oids = part_oids(owner);
+                if let Some(table) = owner.relation() {
+                    let older =
+                        (0..table.checks.len()).filter(|at| table.checks[*at].oid.is_none());
+                    oids.extend(older.map(|at| check_oid(table, at)));
+                    oids.extend(table.triggers.iter().map(|trigger| trigger.oid));
+                    oids.extend(table.row_security.policies.iter().map(|policy| policy.oid));
+                }
+                oids
+            }
+            ObjectAddress::Part(table, Part::Index(id)) => {
+                Vec::from_iter(table.index(*id).map(|index| index.oid))
+            }
+            ObjectAddress::Part(_, Part::ForeignKey(oid)) => vec![*oid],
+            _ => Vec::new(),
         }
     }
 
@@ -187,4 +212,32 @@ pub(crate) fn trigger(table: &TableDescriptor, oid: u32) -> Option<&TriggerDescr
 pub(crate) fn shown(name: &str, routine: &RoutineDescriptor) -> String {
     let types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
     format!("{name}({})", types.join(","))
+}
+
+/// Returns the object that a definition belongs to.
+pub(crate) fn defined_at(user: &Descriptor, site: Site) -> ObjectAddress {
+    let (table, part) = match (site, user.relation()) {
+        (Site::Default(at), Some(table)) => (table, Part::Default(table.columns[at].id)),
+        (Site::Generated(at), Some(table)) => {
+            let id = table.columns[at].id;
+            (
+                table,
+                table.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)),
+            )
+        }
+        (Site::Check(at), Some(table)) => (table, Part::Check(table.checks[at].name.clone())),
+        (Site::Policy(at, _), Some(table)) => {
+            (table, Part::Policy(table.row_security.policies[at].oid))
+        }
+        (Site::Trigger(at), Some(table)) => (table, Part::Trigger(table.triggers[at].oid)),
+        (Site::Argument(at, _) | Site::Body(at), _) => {
+            return ObjectAddress::Routine(user.clone(), user.routines()[at].oid);
+        }
+        (Site::DomainCheck(at), _) if let Some(UserType::Domain(domain)) = user.user_type() => {
+            let name = domain.get().checks[at].name.to_string();
+            return ObjectAddress::DomainCheck(user.clone(), name);
+        }
+        _ => return ObjectAddress::Object(user.clone()),
+    };
+    ObjectAddress::Part(table.clone(), part)
 }

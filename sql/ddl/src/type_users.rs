@@ -166,7 +166,9 @@ pub(crate) async fn renew_rows(cx: &mut StatementContext<'_>, before: &Table) ->
     let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
         return Err(SqlError::internal("row type is not composite"));
     };
-    if old.is_same_version(new) {
+    // Stored values have their fields by position, even if a new column has a dropped one's type.
+    let has_dropped = before.columns.iter().any(|it| !it.hidden && now.position(it.id).is_none());
+    if old.is_same_version(new) && !has_dropped {
         return Ok(());
     }
     for user in users {
@@ -184,7 +186,7 @@ pub(crate) async fn renew_rows(cx: &mut StatementContext<'_>, before: &Table) ->
                 .iter()
                 .zip(new.get().fields.iter())
                 .all(|(old, new)| old.ty == new.ty);
-        if !is_more {
+        if !is_more || has_dropped && user.is_stored() {
             return Err(rows_used(before, &user, &column.name));
         }
         if old.get().fields.len() < new.get().fields.len() {

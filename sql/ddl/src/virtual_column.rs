@@ -65,3 +65,12 @@ pub(crate) fn check_expression(column: &ColumnDescriptor, expr: &Expr) -> SqlRes
     };
     Err(refused(format!("generation expression uses user-defined {what}")))
 }
+
+/// Fails with 0A000 if a virtual column's value would depend on its reader's settings.
+pub(crate) fn check_conversion(column: &ColumnDescriptor, value: &Expr) -> SqlResult<()> {
+    if !column.is_virtual || value.is_immutable() {
+        return Ok(());
+    }
+    let what = "a virtual column whose conversion to its type is not immutable";
+    Err(SqlError::unsupported(what).hint("Declare the column STORED."))
+}

@@ -51,7 +51,7 @@ fn corrupted() -> SqlError {
 }
 
 /// Splits the last number off a key.
-pub(crate) fn last_number(key: &[u8]) -> SqlResult<(&[u8], u32)> {
+pub fn last_number(key: &[u8]) -> SqlResult<(&[u8], u32)> {
     let (rest, number) = key.split_last_chunk().ok_or_else(corrupted)?;
     Ok((rest, u32::from_be_bytes(*number)))
 }
@@ -66,10 +66,8 @@ fn versioned(payload: &[u8]) -> Bytes {
 }
 
 /// Reads the next page of a span and removes it from the span. An empty page marks the end.
-pub(crate) async fn next_page(
-    txn: &mut Txn,
-    rest: &mut Range<Bytes>,
-) -> SqlResult<Vec<txn::rows::Row>> {
+#[txn::boxed]
+pub async fn next_page(txn: &mut Txn, rest: &mut Range<Bytes>) -> SqlResult<Vec<txn::rows::Row>> {
     if rest.is_empty() {
         return Ok(Vec::new());
     }
@@ -104,7 +102,7 @@ pub struct Header {
     pub rights: Rights,
     /// The length in bytes.
     pub size: u64,
-    /// The start timestamp of the transaction that last wrote the object.
+    /// The start timestamp of the transaction that last wrote the object, or the mark of a restore.
     pub writer: u64,
 }
 

@@ -117,9 +117,11 @@ fn owners(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Vec<Arc<Tabl
     if class == REWRITE {
         return Ok(view_of_rule(ctx, oid)?.into_iter().collect());
     }
-    if let Some((table, _)) = checked_table(oid & !0x3ff) {
-        let owner = ctx.catalog.descriptor_by_short_id(table)?;
-        return Ok(owner.and_then(Descriptor::into_relation).into_iter().collect());
+    if let Some((table, _)) = checked_table(oid)
+        && let Some(Descriptor::Relation(owner)) = ctx.catalog.descriptor_by_short_id(table)?
+        && parts(&owner).any(|part| (part.0, part.1) == (class, oid))
+    {
+        return Ok(vec![owner]);
     }
     let schemas =
         ctx.catalog.schemas().into_iter().map(|(schema, _)| ctx.catalog.descriptors(&schema));

@@ -4,7 +4,7 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::{Body, ExecutorRequest, SettingChange};
-use sql_catalog::system::{checked_table, not_null_column};
+use sql_catalog::system::{check_oid, checked_table, not_null_column};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
@@ -47,19 +47,17 @@ fn options_to_table(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(options.into_iter().map(row)))
 }
 
-/// Returns the definition of a check constraint (located by decoding its oid) or a foreign key.
+/// Returns the definition of a check constraint or a foreign key.
 pub(super) fn constraint_definition(
     ctx: &EvalContext<'_>,
     oid: u32,
     pretty: bool,
 ) -> SqlResult<Option<String>> {
-    if let Some((owner, number)) = checked_table(oid)
+    if let Some((owner, _)) = checked_table(oid)
         && let Some(owner) = ctx.catalog.descriptor_by_short_id(owner)?
-        && let Some(check) = owner.relation().and_then(|table| table.checks.get(number))
+        && let Some(definition) = check_definition(ctx, &owner, oid, pretty)?
     {
-        let expr = ctx.catalog.shown_over(&owner, &check.expr, pretty)?;
-        let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
-        return Ok(Some(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated))));
+        return Ok(Some(definition));
     }
     // A lower OID is most likely a key's, so the caller tries it as a NOT NULL constraint last.
     if not_null_column(oid).0 >= FIRST_USER_OID
@@ -80,8 +78,23 @@ pub(super) fn constraint_definition(
         {
             return foreign_key_definition(ctx, table, key).map(Some);
         }
+        return check_definition(ctx, &table, oid, pretty);
     }
     Ok(None)
+}
+
+fn check_definition(
+    ctx: &EvalContext<'_>,
+    owner: &Descriptor,
+    oid: u32,
+    pretty: bool,
+) -> SqlResult<Option<String>> {
+    let Some(table) = owner.relation() else { return Ok(None) };
+    let found = table.checks.iter().enumerate().find(|(at, _)| check_oid(table, *at) == oid);
+    let Some((_, check)) = found else { return Ok(None) };
+    let expr = ctx.catalog.shown_over(owner, &check.expr, pretty)?;
+    let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
+    Ok(Some(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated))))
 }
 
 fn not_null_definition(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {

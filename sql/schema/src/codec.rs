@@ -378,6 +378,9 @@ struct Check {
     /// Since version 8.
     #[prost(bool, tag = "11")]
     no_inherit: bool,
+    /// Since version 23.
+    #[prost(uint32, optional, tag = "7")]
+    oid: Option<u32>,
 }
 
 /// The object that a name resolves to.
@@ -509,6 +512,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         inherited: column.inherited,
     });
     let checks = table.checks.iter().map(|check| Check {
+        oid: check.oid,
         name: check.name.clone(),
         expr: check.expr.clone(),
         columns: numbers(&check.columns),
@@ -834,6 +838,7 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
     };
     let checks = table.checks.into_iter().map(|check| {
         Ok(CheckDescriptor {
+            oid: check.oid,
             columns: column_ids(&check.columns)?,
             validated: !check.not_valid,
             inherited: check.inherited,

@@ -80,16 +80,27 @@ pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<
     Ok(())
 }
 
-/// Deletes the comment of the first OID and gives each OID the comment of its successor.
+/// Deletes the comments on objects that have no columns, with one read.
 #[txn::boxed]
-pub async fn shift(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> SqlResult<()> {
-    let keys: Vec<_> = oids.iter().map(|oid| keys::comment(database, *oid, 0)).collect();
+pub async fn forget_parts(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> SqlResult<()> {
+    let mut keys = Vec::new();
+    for oid in oids {
+        keys.extend([0, KEY_COMMENT].map(|column| keys::comment(database, *oid, column)));
+    }
     let stored = txn.get_many(&keys).await.or_sql()?;
-    for (at, key) in keys.into_iter().enumerate() {
-        match stored.get(at + 1).cloned().flatten() {
-            Some(next) => txn.put(key, next).or_sql()?,
-            None if stored[at].is_some() => txn.delete(key).or_sql()?,
-            None => {}
+    let mut found = keys.into_iter().zip(stored).filter(|(_, comment)| comment.is_some());
+    found.try_for_each(|(key, _)| txn.delete(key)).or_sql()
+}
+
+/// Moves the comment of the first OID of each pair to the second, in order.
+#[txn::boxed]
+pub async fn shift(txn: &mut Txn, database: DatabaseId, moves: &[(u32, u32)]) -> SqlResult<()> {
+    let keys: Vec<_> = moves.iter().map(|(from, _)| keys::comment(database, *from, 0)).collect();
+    let stored = txn.get_many(&keys).await.or_sql()?;
+    for ((key, comment), (_, to)) in keys.into_iter().zip(stored).zip(moves) {
+        if let Some(comment) = comment {
+            txn.delete(key).or_sql()?;
+            txn.put(keys::comment(database, *to, 0), comment).or_sql()?;
         }
     }
     Ok(())

@@ -4,14 +4,19 @@
 //!
 //! - I1. IDs are never reused. Unused IDs, including the rest of a stopped node's block, are lost.
 //! - I2. Most schema changes, and retries in particular, do not touch the counter.
+//! - I3. The OIDs of defaults, rules and NOT NULL constraints hold only the low bits of their owner's
+//!   ID. A database therefore skips an ID whose low bits equal those of a lower descriptor's.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::system::lower_twins;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{Db, TxnError, TxnOptions};
+use txn::db::{Db, Txn, TxnError, TxnOptions};
 
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
@@ -59,6 +64,19 @@ impl Ids {
         let next = left.start.checked_add(count).filter(|next| *next <= left.end)?;
         Some(std::mem::replace(&mut left.start, next))
     }
+}
+
+/// Returns whether a database must skip one of `ids` (I3). The first two million IDs need no read.
+pub(crate) async fn has_twin(
+    txn: &mut Txn,
+    database: DatabaseId,
+    ids: Range<u32>,
+) -> SqlResult<bool> {
+    let mut twins = Vec::new();
+    for id in ids {
+        twins.extend(lower_twins(TableId(id)).map(|twin| keys::descriptor(database, twin)));
+    }
+    Ok(!twins.is_empty() && txn.get_many(&twins).await.or_sql()?.iter().any(Option::is_some))
 }
 
 #[cfg(test)]

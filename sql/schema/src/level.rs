@@ -176,8 +176,9 @@ impl Level {
             let computed = added.filter(|column| column.hidden && column.generated.is_some());
             expected.columns.extend(computed.cloned());
             let moved = new.layout.moved.iter().skip(old.layout.moved.len());
-            expected.layout.moved.extend(moved.filter(|(own, _)| own.0 >= old.next_column));
+            expected.layout.moved.extend(moved.filter(|(own, _)| own.0 >= old.next_hidden()));
             expected.next_column = new.next_column;
+            expected.layout.next_hidden = new.layout.next_hidden;
             for (index, new) in expected.indexes.iter_mut().zip(&new.indexes) {
                 index.parent = index.parent.or(new.parent);
             }

@@ -10,6 +10,7 @@
 //!   are followed by 40001.
 
 mod acquire;
+mod allocate;
 mod browse;
 mod by_key;
 mod children;

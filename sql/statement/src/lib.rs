@@ -12,6 +12,7 @@ pub mod clock_literals;
 pub mod cursors;
 pub mod dry_run;
 pub mod explain;
+pub mod generation;
 mod node_blocks;
 mod notices;
 pub mod notify;

@@ -166,7 +166,7 @@ fn owner_of(descriptor: &Descriptor, site: Site) -> Option<ObjectAddress> {
                 ),
             }
         }
-        Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(descriptor, at)),
+        Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(descriptor.relation()?, at)),
         Site::Policy(at, _) => (PG_POLICY, descriptor.relation()?.row_security.policies[at].oid),
         Site::Trigger(at) => (PG_TRIGGER, descriptor.relation()?.triggers[at].oid),
         Site::RowFilter(at) => (PG_PUBLICATION_REL, descriptor.relation()?.publications[at].oid),

@@ -74,6 +74,7 @@ impl TableBuilder {
     fn check(mut self, name: &str, text: &str) -> Self {
         let (name, expr) = (name.to_owned(), text.to_owned());
         let check = CheckDescriptor {
+            oid: None,
             name,
             expr,
             columns: Vec::new(),

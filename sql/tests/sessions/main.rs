@@ -44,6 +44,7 @@ mod logins;
 mod monitoring;
 mod newer_writes;
 mod object_changes;
+mod object_numbers;
 mod parameters;
 mod partition_changes;
 mod partition_locks;

@@ -62,6 +62,8 @@ pub enum Identity {
 /// A check constraint.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CheckDescriptor {
+    /// The OID. That of a check from before cluster version 4 is derived from its position.
+    pub oid: Option<u32>,
     /// The constraint name.
     pub name: String,
     /// The condition as bound SQL.

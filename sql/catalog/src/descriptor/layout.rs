@@ -12,6 +12,9 @@ pub const MARK: ColumnId = ColumnId(0);
 /// The column that stores a row's `xmin`. Only the descriptors in plans that read it list it.
 pub const XMIN: ColumnId = ColumnId(u16::MAX);
 
+/// The first ID of hidden columns, above those that users' columns can reach.
+pub const FIRST_HIDDEN: u16 = 2_048;
+
 /// The name prefix of shadow columns. Clients cannot send it, so only catalog-generated SQL can
 /// reference them.
 pub const CARRIER_SIGN: char = '\0';
@@ -29,6 +32,9 @@ pub struct Layout {
     /// Spans in which writers record the keys of changed rows, one for each job that builds by
     /// ingestion (`sql_ddl::jobs::rebuild`).
     pub change_logs: Vec<IndexId>,
+    /// The ID of the next hidden column. Before cluster version 4 there is none, and hidden columns
+    /// leave gaps in `attnum`.
+    pub next_hidden: Option<u16>,
 }
 
 /// The extra state that writers maintain for the new schema while a job backfills existing rows
@@ -55,6 +61,8 @@ pub struct Transition {
     pub time: Option<i64>,
     /// The table's next column ID before shadow columns were added.
     pub next_column: u16,
+    /// [`Layout::next_hidden`] at that time.
+    pub next_hidden: Option<u16>,
 }
 
 /// A shadow column: a hidden column holding another column's future values. Its default, if any, is

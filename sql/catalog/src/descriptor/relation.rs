@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 
 use super::family::Family;
 use super::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
-use super::layout::Layout;
+use super::layout::{FIRST_HIDDEN, Layout};
 use super::policy::RowSecurity;
 use super::publication::PublicationEntry;
 use super::rights::Securable;
@@ -63,8 +63,8 @@ pub struct TableDescriptor {
     pub header: Header,
     /// The kind of relation.
     pub kind: RelationKind,
-    /// Columns in ID order, then the hidden columns of a `Transition`. Dropped columns are removed,
-    /// and their IDs are not reused.
+    /// Columns in the order of their creation, then those of a `Transition`. Dropped columns are
+    /// removed, and their IDs are not reused.
     pub columns: Vec<ColumnDescriptor>,
     /// Indexes, primary first. A stored table without a declared primary key has its primary index
     /// on a hidden column.
@@ -153,6 +153,25 @@ impl TableDescriptor {
     pub fn with_columns(self, columns: Vec<ColumnDescriptor>) -> Self {
         let last = columns.iter().map(|column| column.id.0).max().unwrap_or(0);
         TableDescriptor { next_column: last + 1, columns, ..self }
+    }
+
+    /// Returns the ID that the next hidden column gets.
+    pub fn next_hidden(&self) -> u16 {
+        self.layout.next_hidden.unwrap_or(self.next_column)
+    }
+
+    /// Allocates the ID of a hidden column.
+    pub fn take_hidden_id(&mut self) -> ColumnId {
+        let next = self.layout.next_hidden.as_mut().unwrap_or(&mut self.next_column);
+        let id = ColumnId(*next);
+        *next = next.saturating_add(1);
+        id
+    }
+
+    /// Counts the column IDs that the table has used, including those of hidden columns.
+    pub fn used_column_ids(&self) -> usize {
+        let hidden = self.layout.next_hidden.map_or(0, |next| next.saturating_sub(FIRST_HIDDEN));
+        usize::from(self.next_column.saturating_sub(1)) + usize::from(hidden)
     }
 
     /// The position of a column in `columns`.

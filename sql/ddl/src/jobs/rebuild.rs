@@ -258,8 +258,8 @@ impl Build {
     /// Returns whether the staged entries still suit the table's current descriptor.
     fn is_valid(&self, job: &Job, table: &TableDescriptor, txn: &Txn) -> bool {
         self.is_intact
-            && (table.next_column, table.primary_id())
-                == (self.table.next_column, self.table.primary_id())
+            && (table.used_column_ids(), table.primary_id())
+                == (self.table.used_column_ids(), self.table.primary_id())
             && table.columns == self.table.columns
             && Recipe::of(job, table, txn).as_ref() == Some(&self.recipe)
     }

@@ -204,6 +204,7 @@ pub(super) async fn complete_transition(
     change::enter(cx).await?;
     let ended = end_transition(cx, during).await?;
     let mut before = TableDescriptor { next_column: transition.next_column, ..(*ended).clone() };
+    before.layout.next_hidden = transition.next_hidden;
     let shadow_columns =
         before.columns.extract_if(.., |column| is_transitional(during, column.id)).collect();
     Catalog::of(cx).update(&ended, before)?;
@@ -234,6 +235,7 @@ fn adopt_shadow_data(
 ) -> SqlResult<()> {
     let mut table = Arc::unwrap_or_clone(after.clone());
     table.next_column = during.next_column;
+    table.layout.next_hidden = during.layout.next_hidden;
     let is_superseded = |own: &ColumnId| form.moved.iter().any(|(column, _)| column == own);
     table.layout.moved.retain(|(own, _)| !is_superseded(own) && after.position(*own).is_some());
     table.layout.moved.extend(&form.moved);

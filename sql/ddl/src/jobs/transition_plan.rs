@@ -12,7 +12,7 @@
 //! ```
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
-use sql_catalog::descriptor::layout::{MARK, ShadowColumn, Transition};
+use sql_catalog::descriptor::layout::{Layout, MARK, ShadowColumn, Transition};
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor,
 };
@@ -66,6 +66,7 @@ pub(super) fn plan(
     let during = TableDescriptor {
         next_column: after.next_column,
         next_index: after.next_index,
+        layout: Layout { next_hidden: after.layout.next_hidden, ..before.layout.clone() },
         ..before.clone()
     };
     let form =
@@ -74,6 +75,7 @@ pub(super) fn plan(
         time_zone: time_zone.to_owned(),
         time,
         next_column: before.next_column,
+        next_hidden: before.layout.next_hidden,
         ..Transition::default()
     };
     let mut planner = Planner { before, after, notes, form, transition, lacks_values: false };
@@ -106,7 +108,7 @@ pub(super) fn plan(
     {
         return Ok(Strategy::Nothing);
     }
-    if usize::from(form.during.next_column) > MAX_COLUMNS + 1 {
+    if form.during.used_column_ids() > MAX_COLUMNS {
         return Ok(Strategy::Alone);
     }
     form.during.layout.transition = Some(Box::new(transition));
@@ -126,8 +128,7 @@ impl Planner<'_> {
         let during = &mut self.form.during;
         let mut id = column.id;
         if during.position(id).is_some() {
-            id = ColumnId(during.next_column);
-            during.next_column = during.next_column.saturating_add(1);
+            id = during.take_hidden_id();
         }
         during.columns.push(ColumnDescriptor {
             id,

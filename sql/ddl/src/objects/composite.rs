@@ -19,15 +19,21 @@ use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::columns::{MAX_COLUMNS, is_pseudo};
 use crate::errors::{
-    invalid_table, not_supported, skipping, syntax_error, type_exists, wrong_type,
+    invalid_table, not_supported, notice, skipping, syntax_error, type_exists, wrong_type,
 };
+use crate::object_address::{ObjectAddress, defined_at};
+use crate::recursion::Cascade;
 use crate::type_users::{self, check_in_no_key};
-use crate::{definition, ingestion, lookup};
+use crate::{definition, field_users, ingestion, lookup};
 
 /// Builds a field from its definition.
 async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
     let spec = lookup::typed(cx, spec).await?;
-    if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
+    if spec.not_null
+        || spec.default.is_some()
+        || spec.computed.is_some()
+        || !spec.generated.is_empty()
+    {
         return Err(
             syntax_error("an attribute cannot have constraints or a default").at_if(spec.position)
         );
@@ -75,6 +81,7 @@ pub(super) async fn alter_composite(
 ) -> SqlResult<Vec<Notice>> {
     let before = handle.get();
     let mut fields = before.fields.to_vec();
+    let mut notices = Vec::new();
     let place = |name: &str| before.fields.iter().position(|field| *field.name == *name);
     let missing = |name: &str| {
         let text =
@@ -124,6 +131,8 @@ pub(super) async fn alter_composite(
                 return Err(not_supported(text));
             }
             check_no_definition_uses(&mut cx.open.txn, old).await?;
+            let users = Box::pin(field_users::of_attribute(cx, handle.oid(), at)).await?;
+            field_users::check_none(&users, &spec.name)?;
             fields[at] = field(cx, spec).await?;
             Box::pin(exclude_users(cx, old, handle)).await?;
         }
@@ -134,13 +143,14 @@ pub(super) async fn alter_composite(
             }
             fields[at].name = Cow::Owned(to.clone());
         }
-        AlterTypeAction::DropField { name, if_exists } => {
+        AlterTypeAction::DropField { name, if_exists, cascade } => {
             let Some(at) = place(name) else {
                 if !if_exists {
                     return Err(missing(name));
                 }
                 return Ok(vec![skipping(&missing(name))]);
             };
+            notices = Box::pin(drop_readers(cx, old, (at, name), *cascade)).await?;
             check_no_definition_uses(&mut cx.open.txn, old).await?;
             Box::pin(exclude_users(cx, old, handle)).await?;
             // Column aliases of functions that return the type lose the attribute too.
@@ -174,7 +184,33 @@ pub(super) async fn alter_composite(
         _ => {}
     }
     definition::put_type(cx, old, UserType::Composite(ty)).await?;
-    Ok(Vec::new())
+    Ok(notices)
+}
+
+/// Drops the definitions that read an attribute. Fails with 2BP01 if there is one, unless `cascade`.
+async fn drop_readers(
+    cx: &mut StatementContext<'_>,
+    ty: &Descriptor,
+    (at, name): (usize, &str),
+    cascade: bool,
+) -> SqlResult<Vec<Notice>> {
+    let users = field_users::of_attribute(cx, ty.id.0, at).await?;
+    let users: Vec<ObjectAddress> =
+        users.iter().map(|(user, site)| defined_at(user, *site)).collect();
+    let Some(first) = users.first() else { return Ok(Vec::new()) };
+    let path = cx.session.settings.present().search_path.clone();
+    if !cascade {
+        let what = format!("column {name} of composite type {}", ty.name);
+        let text = format!("cannot drop {what} because other objects depend on it");
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
+            .detail(format!("{} depends on {what}", first.noun(&path)))
+            .hint("Use DROP ... CASCADE to drop the dependent objects too."));
+    }
+    let mut notices: Vec<_> =
+        users.iter().map(|user| notice(format!("drop cascades to {}", user.noun(&path)))).collect();
+    cx.open.catalog.set_change_level(Level::Structure);
+    notices.extend(cx.drop_all(users, true).await?);
+    Ok(notices)
 }
 
 /// Prepares a change after which a value of the old type is none of the new one.

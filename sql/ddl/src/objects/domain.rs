@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 
+use sql_catalog::system::{PostgresVersion, not_null_name};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::{StatementContext, quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainCheck, DomainType, SqlType, UserType};
+use txn::version::Gate;
 
 use super::{composite, types};
 use crate::access::owner;
@@ -82,12 +84,15 @@ async fn create_domain(cx: &mut StatementContext<'_>, create: &CreateDomain) -> 
         *expr =
             definition::expression(cx, expr, bind::Usage::Domain(value.ty.underlying())).await?;
     }
+    let is_upgraded = cx.open.txn.version().is_active(Gate::Definitions4);
     let make = |oid: u32, schema: &str| {
         let identity = types::identity(oid, schema, &create.name.name);
         let mut ty = DomainType {
             identity,
             over: value.ty,
             not_null: value.not_null,
+            not_null_name: value.not_null_name.clone().filter(|_| is_upgraded),
+            is_element: is_upgraded && matches!(value.ty.underlying(), SqlType::Array(_)),
             default,
             checks: Cow::Owned(Vec::new()),
         };
@@ -166,6 +171,11 @@ async fn alter_domain(
     let (mut ty, loaded) = (before.cloned(), before.get());
     let before: &DomainType = &loaded;
     let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
+    // Only version 18 knows the name of a NOT NULL constraint that was given none.
+    let has_name = before.not_null_name.is_some()
+        || cx.session.settings.present().version > PostgresVersion::V15;
+    let required = (before.not_null && has_name).then(|| not_null_name(&old, ""));
+    let is_not_null = |name: &str| required.as_deref() == Some(name);
     // The check that existing values must satisfy.
     let mut demanded: Option<DomainCheck> = None;
     match &alter.action {
@@ -184,7 +194,11 @@ async fn alter_domain(
         AlterDomainAction::Default(default) => {
             ty.default = domain_default(cx, default.as_deref(), ty.over).await?;
         }
-        AlterDomainAction::NotNull(not_null) => ty.not_null = *not_null,
+        AlterDomainAction::NotNull(not_null, _) if *not_null == ty.not_null => {}
+        AlterDomainAction::NotNull(not_null, name) => {
+            let is_upgraded = cx.open.txn.version().is_active(Gate::Definitions4);
+            (ty.not_null, ty.not_null_name) = (*not_null, name.clone().filter(|_| is_upgraded));
+        }
         AlterDomainAction::Add(name, expr, validate) => {
             let oid = Catalog::of(cx).allocate(1).await?;
             let expr = &definition::expression(cx, expr, bind::Usage::Domain(ty.over.underlying()))
@@ -194,19 +208,24 @@ async fn alter_domain(
         }
         AlterDomainAction::Drop { name, if_exists } => match place(name) {
             Some(at) => {
-                ty.checks.to_mut().remove(at);
+                let dropped = ty.checks.to_mut().remove(at);
+                Catalog::of(cx).forget_comment(dropped.oid).await?;
             }
+            None if is_not_null(name) => (ty.not_null, ty.not_null_name) = (false, None),
             None if *if_exists => {
                 return Ok(vec![skipping(&missing(before, name))]);
             }
             None => return Err(missing(before, name)),
         },
         AlterDomainAction::RenameConstraint(from, to) => {
-            let at = place(from).ok_or_else(|| missing(before, from))?;
+            match place(from) {
+                Some(at) => ty.checks.to_mut()[at].name = Cow::Owned(to.clone()),
+                None if is_not_null(from) => ty.not_null_name = Some(to.clone()),
+                None => return Err(missing(before, from)),
+            }
             if place(to).is_some() {
                 return Err(exists(before, to));
             }
-            ty.checks.to_mut()[at].name = Cow::Owned(to.clone());
         }
         AlterDomainAction::Validate(name) => {
             let at = place(name).ok_or_else(|| missing(before, name))?;

@@ -175,7 +175,10 @@ impl Alter for StatementContext<'_> {
         action: &AlterAction,
         notices: &mut Vec<Notice>,
     ) -> SqlResult<()> {
-        Box::pin(definition::convert_rows(self, &old, action)).await?;
+        // A drop converts the definitions only after it has found the column's dependents.
+        if !matches!(action, AlterAction::DropColumn { .. }) {
+            Box::pin(definition::convert_rows(self, &old, action)).await?;
+        }
         let mut table = (*old).clone();
         match action {
             AlterAction::AddConstraint(constraint) => {
@@ -519,6 +522,10 @@ pub(crate) async fn take_actions(
         let action = step[0];
         if writes_rows(action) {
             type_users::check_rows_unused(&mut Catalog::of(cx), &old).await?;
+            for id in Catalog::of(cx).tables_below(old.id).await? {
+                let below = cx.begin_change(id).await?;
+                type_users::check_rows_unused(&mut Catalog::of(cx), &below).await?;
+            }
         }
         if let AlterAction::EnableTriggers { triggers, enabled } = action {
             trigger::enable_triggers(cx, &old, triggers, *enabled, alter.only).await?;
@@ -675,6 +682,7 @@ async fn defer_not_null(
     constraint: Option<String>,
 ) -> SqlResult<()> {
     let check = CheckDescriptor {
+        oid: Catalog::of(cx).allocate_for_check().await?,
         name: names::free_name(&mut Catalog::of(cx), old, &[name], "not_null", &[]).await?,
         // IS NOT NULL would test each field of a composite value.
         expr: format!("{} IS DISTINCT FROM NULL", quote(name)),

@@ -23,7 +23,7 @@ use crate::columns::{column, column_name, columns_in, trigger_uses};
 use crate::errors::{invalid_object, not_supported, type_mismatch};
 use crate::object_address::shown;
 use crate::rows::{self, check_no_index_build};
-use crate::{bodies, definition, virtual_column};
+use crate::{bodies, definition, field_users, virtual_column};
 use crate::{ingestion, lookup, publications};
 
 /// Returns whether every stored `from` value is a valid `to` value without conversion.
@@ -89,6 +89,15 @@ struct Conversion<'a> {
     using: Option<String>,
     /// SET EXPRESSION: the type stays, and `using` becomes the generation expression.
     is_generation: bool,
+}
+
+impl Conversion<'_> {
+    /// Returns the expression that gives `column` its new values, unless they are the old ones.
+    fn source<'s>(&'s self, column: &'s ColumnDescriptor) -> Option<&'s str> {
+        // The stored value of a virtual column has been rounded to the old type.
+        let is_recomputed = column.is_virtual && column.ty != self.ty;
+        self.using.as_deref().or(column.generated.as_deref().filter(|_| is_recomputed))
+    }
 }
 
 /// Runs the type changes of a statement, once on a table and once on each of its descendants.
@@ -177,6 +186,15 @@ async fn converted_value(
     }
     check_type_unviewed(cx, old, id).await?;
     check_type_unused(cx, old, id).await?;
+    if let Some(text) = &found.generated {
+        let value = rows::generated_value(cx, old, text, name, ty)
+            .await
+            .map_err(|error| unassignable(error, "generation expression", name, ty))?;
+        if conversion.source(found).is_some() {
+            virtual_column::check_conversion(found, &value)?;
+            return Ok((value, Origin::Other));
+        }
+    }
     let expression = sql_parse::parse_expression(using.unwrap_or(&quote(name)))?;
     let bind =
         |environment: &Environment<'_>| bind::bind_value(&expression, old, name, ty, environment);
@@ -326,6 +344,13 @@ async fn keep_casts(
     Ok(())
 }
 
+/// Returns whether the session prints values as a job does.
+fn has_usual_style(cx: &StatementContext<'_>) -> bool {
+    let style = cx.session.settings.present().style;
+    // Any number of extra digits gives the shortest text that is exact.
+    TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT
+}
+
 /// During a dry run, describes a conversion for the planned job.
 fn conversion_note(
     cx: &mut StatementContext<'_>,
@@ -334,17 +359,16 @@ fn conversion_note(
     value: &Expr,
     origin: Origin,
 ) -> SqlResult<Option<Value>> {
-    let Conversion { name, ty, using, .. } = conversion;
-    let style = cx.session.settings.present().style;
-    // Any number of extra digits gives the shortest text that is exact.
-    let is_usual =
-        TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT;
+    let (name, ty) = (conversion.name, conversion.ty);
+    let found = column(old, name)?;
+    let is_usual = has_usual_style(cx);
     let keeps_time = cx.open.txn.version().is_active(Gate::NewerSql);
     let Some(dry_run) = change::dry_run(cx.open, old.id) else { return Ok(None) };
     dry_run.is_beyond_jobs |=
         !(value.is_immutable() || is_usual && is_session_independent(value, keeps_time));
-    let text = dry_run.over_shadow_columns(old, using.as_ref().unwrap_or(&quote(name)))?;
-    let column = ColumnDescriptor::new(column(old, name)?.id, *name, *ty);
+    let text =
+        dry_run.over_shadow_columns(old, conversion.source(found).unwrap_or(&quote(name)))?;
+    let column = ColumnDescriptor::new(found.id, name, ty);
     Ok(Some(Value { column, text, origin }))
 }
 
@@ -358,13 +382,19 @@ async fn check_default_fits(
     let bind = |environment: &Environment<'_>| {
         bind::bind_expression(&default, None, column.ty, environment)
     };
-    let (name, ty) = (&column.name, column.ty.name());
-    cx.bind_with(&[], bind).await.map(drop).map_err(|error| match error.state {
-        SqlState::DATATYPE_MISMATCH => type_mismatch(format!(
-            "default for column \"{name}\" cannot be cast automatically to type {ty}"
-        )),
-        _ => error,
-    })
+    let bound = cx.bind_with(&[], bind).await;
+    bound.map(drop).map_err(|error| unassignable(error, "default", &column.name, column.ty))
+}
+
+/// Words a type mismatch as the failure to assign `what` to a column's new type.
+fn unassignable(error: SqlError, what: &str, column: &str, ty: SqlType) -> SqlError {
+    if error.state != SqlState::DATATYPE_MISMATCH {
+        return error;
+    }
+    let ty = ty.name();
+    type_mismatch(format!(
+        "{what} for column \"{column}\" cannot be cast automatically to type {ty}"
+    ))
 }
 
 /// Returns whether an index expression or predicate reads the column.
@@ -390,6 +420,7 @@ async fn check_type_unviewed(
     id: ColumnId,
 ) -> SqlResult<()> {
     let name = column_name(table, id);
+    field_users::check_none(&Box::pin(field_users::of_column(cx, table, id)).await?, name)?;
     for body in bodies::using(cx, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
             let function = shown(body.group.routine_name(), &body.routine);
@@ -497,6 +528,7 @@ pub(super) async fn check_generated(
     if table.columns.iter().all(|column| column.generated.is_none()) {
         return Ok(());
     }
+    let is_usual_style = has_usual_style(cx);
     let table = Arc::new(table.clone());
     for column in &table.columns {
         let Some(text) = &column.generated else { continue };
@@ -514,7 +546,18 @@ pub(super) async fn check_generated(
             return Err(invalid_object(text).detail(detail));
         }
         if !expr.is_immutable() {
-            return Err(invalid_object("generation expression is not immutable"));
+            // As in PostgreSQL, the conversion to the column's type may depend on the session.
+            let bind = |environment: &Environment<'_>| {
+                bind::bind_any(&sql_parse::parse_expression(text)?, &table, environment)
+            };
+            if column.hidden || !cx.bind_with(&[], bind).await?.is_immutable() {
+                return Err(invalid_object("generation expression is not immutable"));
+            }
+            virtual_column::check_conversion(column, &expr)?;
+            if let Some(dry_run) = change::dry_run(cx.open, table.id) {
+                // Other writers would fill the new column under their own settings.
+                dry_run.is_beyond_jobs |= !is_usual_style;
+            }
         }
         virtual_column::check_expression(column, &expr)?;
     }

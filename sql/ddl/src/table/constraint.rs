@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, FIRST_INDEX, IndexDescriptor, IndexId,
+    CheckDescriptor, ColumnDescriptor, Deferral, FIRST_INDEX, IndexDescriptor, IndexId,
     TableDescriptor,
 };
 use sql_parse::{ConstraintKind, ConstraintSpec};
@@ -144,6 +144,11 @@ pub(super) async fn add_constraint(
             global_key::check_new(&mut Catalog::of(cx), table, &index, constraint.only).await?;
             table.indexes.push(index);
         }
+        ConstraintKind::Check { .. } if constraint.no_inherit && table.is_partitioned() => {
+            let name = &table.name;
+            let text = format!("cannot add NO INHERIT constraint to partitioned table \"{name}\"");
+            return Err(invalid_table(text));
+        }
         ConstraintKind::Check { expr, .. } => {
             let scope = Arc::new(table.clone());
             let expr = definition::expression(cx, expr, Usage::Check(&scope)).await?;
@@ -164,7 +169,9 @@ pub(super) async fn add_constraint(
                 }
             };
             let validated = !constraint.not_valid;
+            let oid = Catalog::of(cx).allocate_for_check().await?;
             table.checks.push(CheckDescriptor {
+                oid,
                 name,
                 expr,
                 columns,
@@ -218,8 +225,7 @@ pub(super) fn hidden_primary(table: &mut TableDescriptor, oid: u32) -> IndexDesc
     while table.columns.iter().any(|column| column.name == name) {
         name.push_str("_hidden");
     }
-    let id = ColumnId(table.next_column);
-    table.next_column += 1;
+    let id = table.take_hidden_id();
     table.columns.push(ColumnDescriptor {
         not_null: true,
         default: Some("uuidv7()".into()),

@@ -12,7 +12,7 @@ use super::inherit::{self, Inherited};
 use super::{column_type, constraint, exclusion, foreign_key, like, locality, partition, ttl};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run};
-use crate::columns::{MAX_COLUMNS, is_pseudo, of_column, too_many_columns};
+use crate::columns::{MAX_COLUMNS, is_pseudo, of_column, separate_hidden_ids, too_many_columns};
 use crate::errors::{invalid_table, taken, type_exists, wrong_type};
 use crate::{definition, lookup, names, zone};
 
@@ -46,13 +46,15 @@ pub(crate) async fn create_table(
     let id = TableId(Catalog::of(cx).allocate(1).await?);
     let mut table = TableDescriptor::new(id, &schema, name, RelationKind::Table);
     table.persistence = persistence;
+    separate_hidden_ids(&cx.open.txn, &mut table);
     table.options = super::storage_parameters::of_new_table(create)?;
     let (likes, constraints, models) = like::with_likes(cx, create).await?;
     let mut sources: Vec<_> = models.iter().map(|(source, _)| source.clone()).collect();
     let (mut partition, mut inherited) =
         (None, inherit::with_parents(cx, create, likes, constraints).await?);
     if let Some(of) = &create.partition_of {
-        let (parent, columns) = partition::columns_of_partition(cx, create, of).await?;
+        let (parent, columns) =
+            partition::columns_of_partition(cx, create, of, &mut inherited.notices).await?;
         let bound = partition::bound_for(cx, &parent, name, &of.bound).await?;
         inherited = inherited.below(&parent, columns);
         if parent.is_temporary() && !table.is_temporary() {

@@ -20,7 +20,7 @@ use super::key::{MAX_KEY, global_key};
 use super::{column_type, constraint, index_method, online, storage_parameters};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::columns::{column, of_column};
+use crate::columns::{column, of_column, separate_hidden_ids};
 use crate::errors::{about, not_supported_for, notice, taken, type_mismatch, undefined_object};
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Cascade, Propagate};
@@ -29,12 +29,12 @@ use crate::{index_values, ingestion, lookup, names};
 
 /// Adds a hidden column with the values of an expression.
 fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> ColumnId {
-    let id = ColumnId(table.next_column);
-    table.next_column += 1;
+    let id = table.take_hidden_id();
+    let name = format!("expression {}", table.used_column_ids());
     table.columns.push(ColumnDescriptor {
         hidden: true,
         generated: Some(expr.to_owned()),
-        ..ColumnDescriptor::new(id, format!("expression {}", id.0), ty)
+        ..ColumnDescriptor::new(id, name, ty)
     });
     id
 }
@@ -191,6 +191,7 @@ async fn key_of_parts(
 ) -> SqlResult<(Table, Vec<(ColumnId, bool)>)> {
     let old = cx.begin_change(table).await?;
     let mut table = (*old).clone();
+    separate_hidden_ids(&cx.open.txn, &mut table);
     let mut key: Vec<(ColumnId, bool)> = Vec::new();
     for part in &create.parts {
         let id = match &part.column {

@@ -15,16 +15,16 @@ use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::key;
+use super::{key, only};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column, plain_constraint, plain_spec};
 use crate::errors::{
-    duplicate_object, invalid_table, not_supported, notice, type_mismatch, wrong_type,
+    duplicate_object, invalid_table, not_supported, notice, syntax_error, type_mismatch, wrong_type,
 };
 use crate::level;
 use crate::recursion::{Alter, Propagate};
-use crate::{definition, lookup};
+use crate::{definition, lookup, type_users};
 
 /// A new table's definition, merged with its parents'.
 pub(super) struct Inherited {
@@ -171,10 +171,13 @@ pub(super) async fn with_parents(
     if create.inherits.is_empty() {
         return Ok(Inherited { columns: own, constraints, ..all });
     }
+    if create.partition_of.is_some() {
+        return Err(syntax_error("a partition cannot have an INHERITS clause"));
+    }
     if create.partition_by.is_some() {
         return Err(invalid_table("cannot create partitioned table as inheritance child"));
     }
-    // Columns whose parents have conflicting defaults.
+    // Columns whose parents have conflicting defaults or generation expressions.
     let mut torn: Vec<String> = Vec::new();
     for name in &create.inherits {
         let parent = cx.stored_table(name).await?;
@@ -196,9 +199,16 @@ pub(super) async fn with_parents(
                 return Err(type_mismatch(text).detail(versus(known.ty, column.ty)));
             }
             known.not_null |= column.not_null;
+            if (known.computed.is_some(), known.is_virtual)
+                != (column.computed.is_some(), column.is_virtual)
+            {
+                let text = format!("inherited column \"{name}\" has a generation conflict");
+                return Err(type_mismatch(text));
+            }
             if known.default.is_some()
                 && column.default.is_some()
                 && known.default != column.default
+                || known.computed != column.computed
             {
                 torn.push(name);
             }
@@ -233,26 +243,17 @@ pub(super) async fn with_parents(
             let text = format!("column \"{name}\" has a type conflict");
             return Err(type_mismatch(text).detail(versus(known.ty, own.ty)));
         }
-        if own.default.is_some() {
+        if own.default.is_some() || own.computed.is_some() {
             torn.retain(|torn| *torn != name);
         }
         all.only.retain(|only| *only != name);
-        if own.computed.is_some() && known.computed.is_some() && own.is_virtual != known.is_virtual
-        {
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, other_kind(&name)));
-        }
-        *known = ColumnSpec {
-            is_virtual: own.is_virtual || known.is_virtual,
-            not_null: own.not_null || known.not_null,
-            not_null_name: own.not_null_name.or(known.not_null_name.take()),
-            default: own.default.or(known.default.take()),
-            computed: own.computed.or(known.computed.take()),
-            generated: own.generated,
-            tuning: [known.tuning.clone(), own.tuning].concat(),
-            ..known.clone()
-        };
+        merge_column(known, own)?;
     }
     if let Some(name) = torn.first() {
+        if all.columns.iter().any(|column| column.name == *name && column.computed.is_some()) {
+            let text = format!("column \"{name}\" inherits conflicting generation expressions");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text));
+        }
         let text = format!("column \"{name}\" inherits conflicting default values");
         return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
             .hint("To resolve the conflict, specify a default explicitly."));
@@ -286,6 +287,27 @@ pub(super) async fn with_parents(
         all.notices.push(notice(text));
     }
     Ok(all)
+}
+
+/// Applies the clauses that a child or a partition gives an inherited column.
+pub(super) fn merge_column(known: &mut ColumnSpec, own: ColumnSpec) -> SqlResult<()> {
+    if own.computed.is_some() && known.computed.is_some() && own.is_virtual != known.is_virtual {
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, other_kind(&own.name)));
+    }
+    if own.computed.is_some() || !own.generated.is_empty() {
+        known.default = None;
+    }
+    *known = ColumnSpec {
+        is_virtual: own.is_virtual || known.is_virtual,
+        not_null: own.not_null || known.not_null,
+        not_null_name: own.not_null_name.or(known.not_null_name.take()),
+        default: own.default.or(known.default.take()),
+        computed: own.computed.or(known.computed.take()),
+        generated: own.generated,
+        tuning: [known.tuning.clone(), own.tuning].concat(),
+        ..known.clone()
+    };
+    Ok(())
 }
 
 /// Locks a table that is about to gain a child, without blocking its users.
@@ -343,7 +365,27 @@ pub(super) async fn inherit(
         return Err(circular(&parent.name, &child.name));
     }
     check_fits(&parent, child)?;
+    Box::pin(validate_checks(cx, &parent, child)).await?;
     enter_child(cx, parent.id, child.id).await
+}
+
+/// Validates the NOT VALID checks of a new child that are valid in its parent.
+pub(super) async fn validate_checks(
+    cx: &mut StatementContext<'_>,
+    parent: &Table,
+    child: &Table,
+) -> SqlResult<()> {
+    for own in &child.checks {
+        let above = parent.checks.iter().find(|it| it.name == own.name && !it.no_inherit);
+        if !own.validated && above.is_some_and(|above| above.validated) {
+            cx.open.alone = false;
+            let action = AlterAction::ValidateConstraint(own.name.clone());
+            let old = cx.begin_change(child.id).await?;
+            cx.alter(old.clone(), &action, &mut Vec::new()).await?;
+            alter_below(cx, &old, &action, &mut Vec::new()).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Runs NO INHERIT. Inherited columns and checks become local.
@@ -395,6 +437,9 @@ pub(super) async fn check_family(
 ) -> SqlResult<()> {
     let family = &table.family;
     let is_only = only && !family.children.is_empty();
+    if is_only {
+        Box::pin(only::check(cx, table, action)).await?;
+    }
     let key = key::columns_of_key(cx, table).await?;
     let in_key = |name: &str| column(table, name).is_ok_and(|column| key.contains(&column.id));
     let parents = Catalog::of(cx).parents(table).await?;
@@ -417,6 +462,11 @@ pub(super) async fn check_family(
         AlterAction::DropColumn { .. } if is_only && table.is_partitioned() => {
             let text = "cannot drop column from only the partitioned table when partitions exist";
             return Err(invalid_table(text).hint("Do not specify the ONLY keyword."));
+        }
+        AlterAction::DropExpression { column: name, .. }
+            if parents.iter().any(|it| column(it, name).is_ok_and(|it| it.generated.is_some())) =>
+        {
+            "cannot drop generation expression from inherited column".to_owned()
         }
         AlterAction::RenameColumn { from, .. } if is_inherited(from) => {
             format!("cannot rename inherited column \"{from}\"")
@@ -522,6 +572,14 @@ pub(super) async fn alter_below(
         let Some(changed) = change_below(cx, old, child.table, action, notices).await? else {
             continue;
         };
+        if matches!(
+            action,
+            AlterAction::AddColumn { .. }
+                | AlterAction::DropColumn { .. }
+                | AlterAction::RenameColumn { .. }
+        ) {
+            Box::pin(type_users::renew_rows(cx, &changed)).await?;
+        }
         Box::pin(alter_below(cx, &changed, action, notices)).await?;
     }
     // The descendants have their inherited columns by now.
@@ -539,7 +597,7 @@ pub(super) async fn alter_below(
     }
 }
 
-/// Applies an action to a direct child. Returns its old descriptor if it changed.
+/// Applies an action to a direct child. Returns its old descriptor if its children need the action.
 async fn change_below(
     cx: &mut StatementContext<'_>,
     above: &Table,
@@ -569,13 +627,17 @@ async fn change_below(
                 notices.push(notice(text));
                 return Ok(None);
             }
-            let spec = spec_of(added);
+            let mut spec = spec_of(added);
+            // The existing rows take values from the sequence, although identity is not inherited.
+            let identity = identity_default(&mut Catalog::of(cx), &now, &spec.name).await?;
+            spec.default = identity.clone().or(spec.default);
             Box::pin(definition::convert_rows(cx, &old, action)).await?;
             cx.alter_add_column(&old, &spec, &[]).await?;
             let now = cx.begin_change(child).await?;
             let mut table = (*now).clone();
             if let Some(own) = table.columns.iter_mut().find(|own| own.name == spec.name) {
                 own.inherited = true;
+                own.default.take_if(|_| identity.is_some());
             }
             Catalog::of(cx).update(&now, table)?;
         }
@@ -638,10 +700,24 @@ async fn change_below(
             cx.alter(old.clone(), action, notices).await?;
         }
         AlterAction::ValidateConstraint(name) | AlterAction::AlterConstraint { name, .. } => {
-            if !old.constraint_names().any(|known| known == name) {
-                return Ok(None);
-            }
-            cx.alter(old.clone(), action, notices).await?;
+            // A partition's part of a foreign key may have another name, and a child's key is its own.
+            let own = match above.foreign_keys.iter().find(|key| key.name == *name) {
+                Some(key) => {
+                    let root = key.parent.or(Some(key.oid));
+                    old.foreign_keys.iter().find(|it| it.parent == root).map(|it| &it.name)
+                }
+                None => old.checks.iter().map(|check| &check.name).find(|own| *own == name),
+            };
+            let Some(name) = own.cloned() else { return Ok(None) };
+            let action = match action {
+                AlterAction::AlterConstraint { deferrable, .. } => {
+                    AlterAction::AlterConstraint { name, deferrable: *deferrable }
+                }
+                _ => AlterAction::ValidateConstraint(name),
+            };
+            cx.alter(old.clone(), &action, notices).await?;
+            Box::pin(alter_below(cx, &old, &action, notices)).await?;
+            return Ok(None);
         }
         AlterAction::RenameColumn { .. }
         | AlterAction::SetDefault { .. }
@@ -657,6 +733,23 @@ async fn change_below(
         _ => return Ok(None),
     }
     Ok(Some(old))
+}
+
+/// Returns the default of the identity column `name` of a table or one of its ancestors.
+async fn identity_default(
+    catalog: &mut Catalog<'_>,
+    table: &Table,
+    name: &str,
+) -> SqlResult<Option<String>> {
+    let mut pending = vec![table.clone()];
+    while let Some(table) = pending.pop() {
+        match column(&table, name) {
+            Ok(found) if found.identity.is_some() => return Ok(found.default.clone()),
+            Ok(_) => pending = catalog.parents(&table).await?,
+            Err(_) => {}
+        }
+    }
+    Ok(None)
 }
 
 fn other_kind(name: &str) -> String {

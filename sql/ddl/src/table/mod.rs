@@ -22,6 +22,7 @@ mod like;
 mod locality;
 mod not_null_names;
 pub(crate) mod online;
+mod only;
 mod partition;
 pub(crate) mod policy;
 pub(crate) mod propagate;

@@ -11,6 +11,7 @@ use sql_catalog::descriptor::family::{
 };
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::partition;
+use sql_exec::sink::Notice;
 use sql_parse::{
     ColumnSpec, CreateTable, Name, PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart,
     PartitionOf,
@@ -30,8 +31,8 @@ use crate::change::Table;
 use crate::columns::{column_name, columns_in};
 use crate::definition;
 use crate::errors::{
-    about, invalid_object, invalid_table, invalid_value, type_mismatch, undefined_object,
-    wrong_type,
+    about, invalid_object, invalid_table, invalid_value, not_supported, type_mismatch,
+    undefined_object, wrong_type,
 };
 use crate::recursion::Propagate;
 use crate::rows;
@@ -337,6 +338,7 @@ pub(super) async fn columns_of_partition(
     cx: &mut StatementContext<'_>,
     create: &CreateTable,
     of: &PartitionOf,
+    notices: &mut Vec<Notice>,
 ) -> SqlResult<(Table, Vec<ColumnSpec>)> {
     let parent = cx.stored_table(&of.parent).await?;
     let parent = cx.begin_change(parent.id).await?;
@@ -350,11 +352,21 @@ pub(super) async fn columns_of_partition(
             let text = format!("column \"{}\" does not exist", own.name);
             SqlError::new(SqlState::UNDEFINED_COLUMN, text)
         })?;
-        column.not_null |= own.not_null;
-        column.not_null_name = own.not_null_name.clone().or(column.not_null_name.take());
-        if own.default.is_some() {
-            column.default.clone_from(&own.default);
+        if !own.generated.is_empty() {
+            return Err(not_supported("identity columns are not supported on partitions"));
         }
+        if own.computed.is_some() && column.computed.is_none() {
+            let text = format!("child column \"{}\" specifies generation expression", own.name);
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
+                .hint("A child table column cannot be generated unless its parent column is."));
+        }
+        let mut own = own.clone();
+        // Queries of the parent must see the parent's expression, and a row stores only one value.
+        if own.is_virtual && column.is_virtual && own.computed.take() != column.computed {
+            let text = format!("virtual column \"{}\" keeps its parent's expression", own.name);
+            notices.push(SqlError::new(SqlState::WARNING, text));
+        }
+        super::inherit::merge_column(column, own)?;
     }
     Ok((parent, columns))
 }
@@ -558,5 +570,6 @@ pub(super) async fn attach(
         check.inherited = parent.checks.iter().any(|above| above.name == check.name);
     }
     Catalog::of(cx).update(&child, table)?;
+    Box::pin(super::inherit::validate_checks(cx, parent, &child)).await?;
     enter_partition(cx, parent.id, child.id, bound).await
 }

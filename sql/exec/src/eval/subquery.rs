@@ -225,9 +225,9 @@ impl Run<'_> {
             SubqueryKind::Array => {
                 self.ctx.eval.reserve_elements(values.len())?;
                 let ty = plan.types().first().copied().unwrap_or(SqlType::Unknown);
-                let array = match ty.underlying() {
-                    SqlType::Array(_) => Array::nested(&values)?,
-                    _ => values.into(),
+                let array = match ty.adds_dimension() {
+                    true => Array::nested(&values)?,
+                    false => values.into(),
                 };
                 SubqueryResult::Value(Datum::Array(array))
             }

@@ -39,8 +39,8 @@ pub struct AlterDomain {
 pub enum AlterDomainAction {
     /// SET or DROP DEFAULT.
     Default(Option<String>),
-    /// SET (true) or DROP NOT NULL.
-    NotNull(bool),
+    /// SET (true) or DROP NOT NULL, and the name that ADD CONSTRAINT gives it.
+    NotNull(bool, Option<String>),
     /// ADD CHECK: the optional name, the condition text, and whether to validate existing values.
     Add(Option<String>, String, bool),
     /// DROP CONSTRAINT.
@@ -132,6 +132,15 @@ fn value(cursor: &mut Cursor<'_>, definition: &[TokenWithSpan]) -> SqlResult<(Co
     Ok((value, checks))
 }
 
+/// Fails with 42601 if an action of ALTER DOMAIN has further clauses, which it would not apply.
+fn check_single_clause(value: &ColumnSpec, checks: &Checks) -> SqlResult<()> {
+    if checks.len() + usize::from(value.not_null) + usize::from(value.default.is_some()) <= 1 {
+        return Ok(());
+    }
+    let text = "ALTER DOMAIN takes only one default or constraint";
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
+}
+
 impl CreateDomain {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         if !cursor.eat("domain") {
@@ -162,15 +171,16 @@ impl AlterDomain {
         };
         let action = if cursor.eat("set default") {
             let rest = with_type(&cursor.tokens[cursor.index - 1..]);
-            let (value, _) = value(cursor, &rest)?;
+            let (value, checks) = value(cursor, &rest)?;
+            check_single_clause(&value, &checks)?;
             cursor.index = cursor.tokens.len();
             AlterDomainAction::Default(value.default)
         } else if cursor.eat("drop default") {
             AlterDomainAction::Default(None)
         } else if cursor.eat("set not null") {
-            AlterDomainAction::NotNull(true)
+            AlterDomainAction::NotNull(true, None)
         } else if cursor.eat("drop not null") {
-            AlterDomainAction::NotNull(false)
+            AlterDomainAction::NotNull(false, None)
         } else if cursor.eat("add") {
             let rest = cursor.rest();
             let is = |at: usize, word: &str| {
@@ -181,10 +191,11 @@ impl AlterDomain {
             let not_valid = is(2, "not") && is(1, "valid");
             let rest = &rest[..rest.len() - 2 * usize::from(not_valid)];
             let (value, mut checks) = value(cursor, &with_type(rest))?;
+            check_single_clause(&value, &checks)?;
             cursor.index = cursor.tokens.len();
             match checks.pop() {
                 Some((name, text)) => AlterDomainAction::Add(name, text, !not_valid),
-                None if value.not_null => AlterDomainAction::NotNull(true),
+                None if value.not_null => AlterDomainAction::NotNull(true, value.not_null_name),
                 None => return Err(cursor.error()),
             }
         } else if cursor.eat("drop constraint") {

@@ -1,7 +1,7 @@
 //! CREATE, ALTER and DROP TYPE.
 
-use sql_values::error::{SqlError, SqlResult};
-use sqlparser::tokenizer::Token;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::column::ColumnSpec;
 use super::domain;
@@ -80,6 +80,8 @@ pub enum AlterTypeAction {
         name: String,
         /// IF EXISTS.
         if_exists: bool,
+        /// CASCADE.
+        cascade: bool,
     },
     /// OWNER TO.
     Owner(RoleSpec),
@@ -99,9 +101,18 @@ fn composite(cursor: &mut Cursor<'_>, name: Name) -> SqlResult<CreateType> {
         [_, fields @ .., last] if last.token == Token::RParen => fields,
         _ => return Err(cursor.error()),
     };
-    let columns = if fields.is_empty() { Vec::new() } else { domain::columns(cursor, fields)?.0 };
+    let columns = if fields.is_empty() { Vec::new() } else { attributes(cursor, fields)? };
     cursor.index = cursor.tokens.len();
     Ok(CreateType { name, new: NewType::Composite(columns) })
+}
+
+/// Parses the definitions of attributes, which can have no constraints.
+fn attributes(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Vec<ColumnSpec>> {
+    let (columns, constraints) = domain::columns(cursor, tokens)?;
+    if constraints.is_empty() {
+        return Ok(columns);
+    }
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, "an attribute cannot have constraints or a default"))
 }
 
 impl CreateType {
@@ -190,7 +201,7 @@ impl AlterType {
             let rest = cursor.rest();
             let suffix_len =
                 usize::from(cursor.ends_with("cascade") || cursor.ends_with("restrict"));
-            let (mut columns, _) = domain::columns(cursor, &rest[..rest.len() - suffix_len])?;
+            let mut columns = attributes(cursor, &rest[..rest.len() - suffix_len])?;
             let field = columns.pop().ok_or_else(|| cursor.error())?;
             cursor.index = cursor.tokens.len();
             AlterTypeAction::AddField(Box::new(field))
@@ -203,8 +214,8 @@ impl AlterType {
         } else if cursor.eat("drop attribute") {
             let if_exists = cursor.eat("if exists");
             let name = cursor.ident()?;
-            let _ = cursor.eat("cascade") || cursor.eat("restrict");
-            AlterTypeAction::DropField { name, if_exists }
+            let cascade = !cursor.eat("restrict") && cursor.eat("cascade");
+            AlterTypeAction::DropField { name, if_exists, cascade }
         } else if cursor.eat("alter attribute") {
             let mut rest = cursor.rest().to_vec();
             cursor.ident()?;
@@ -215,7 +226,7 @@ impl AlterType {
             if cursor.ends_with("cascade") || cursor.ends_with("restrict") {
                 rest.pop();
             }
-            let field = domain::columns(cursor, &rest)?.0.pop().ok_or_else(|| cursor.error())?;
+            let field = attributes(cursor, &rest)?.pop().ok_or_else(|| cursor.error())?;
             cursor.index = cursor.tokens.len();
             AlterTypeAction::RetypeField(Box::new(field))
         } else if cursor.is("set") || cursor.is("alter") {

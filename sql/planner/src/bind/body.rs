@@ -159,6 +159,7 @@ pub fn bind_body(
         };
         body.has_newer_writes |= bound.has_newer_writes;
         body.columns.extend(bound.columns);
+        body.fields.extend(bound.fields);
         body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {
             BodyForm::Return => bound.text.trim_start_matches("select ").to_owned(),

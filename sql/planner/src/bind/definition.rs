@@ -76,6 +76,8 @@ pub struct BoundDefinition {
     pub has_newer_writes: bool,
     /// The columns that the definition names.
     pub columns: BTreeSet<(TableId, ColumnId)>,
+    /// The fields that it takes from composite values, by the type's OID and their position.
+    pub fields: BTreeSet<(u32, usize)>,
     /// The tables whose primary key a GROUP BY relies on.
     pub primary_keys: BTreeSet<TableId>,
     /// The user-defined casts without which it would have another meaning, or none.
@@ -87,6 +89,15 @@ pub struct BoundDefinition {
     pub constant_types: Vec<SqlType>,
     /// The privileges that evaluating the definition requires.
     pub required_privileges: Vec<sql_plan::RequiredPrivilege>,
+}
+
+/// Marks the source of a function's column while a definition is bound. The rest of such a source is
+/// an entry of [`BoundDefinition::fields`].
+const FIELD_SOURCE: u32 = 1 << 31;
+
+/// Returns whether a column comes from a function's composite result, and not from a relation.
+pub(super) fn is_field(source: Option<(TableId, ColumnId)>) -> bool {
+    source.is_some_and(|(table, _)| table.0 & FIELD_SOURCE != 0)
 }
 
 /// Collects the binder's decisions about one text.
@@ -153,6 +164,13 @@ impl Binder<'_> {
     ) {
         let depth = self.budget.queries;
         let Some(recorder) = self.origin.recorder() else { return };
+        for (row, start) in rows {
+            let SqlType::Composite(ty) = row.underlying() else { continue };
+            let entries = scope.entries.iter_mut().skip(*start).take(ty.get().fields.len());
+            for (entry, at) in entries.zip(0..) {
+                entry.source.get_or_insert((TableId(FIELD_SOURCE | ty.oid()), ColumnId(at)));
+            }
+        }
         let joins = recorder.joins.at(depth);
         let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
         let mut is_needed = false;
@@ -422,8 +440,22 @@ impl Origin {
         self.record(position, || Resolution::Function(Provider::Core.qualifier(), name.to_owned()));
     }
 
-    /// Records the new name of a field that is about to be renamed.
+    /// Records that the definition reads one field of a composite value, or all of them.
+    fn record_fields(&mut self, row: SqlType, name: Option<&str>) {
+        if let Some(recorder) = self.recorder()
+            && let SqlType::Composite(ty) = row.underlying()
+        {
+            for (at, field) in ty.get().fields.iter().enumerate() {
+                if name.is_none_or(|name| field.name == name) {
+                    recorder.result.fields.insert((ty.oid(), at));
+                }
+            }
+        }
+    }
+
+    /// Records the use of a field, and its new name if it is about to be renamed.
     pub(crate) fn record_field(&mut self, position: Option<u32>, row: &Expr, name: &str) {
+        self.record_fields(row.ty(), Some(name));
         if let Some(Recorder {
             reading: ConstantMode::Stored(Some(UserType::Composite(new))), ..
         }) = self.recorder.as_deref()
@@ -441,6 +473,7 @@ impl Origin {
 
     /// Records the fields that `(row).*` selects, since the row's type may gain more.
     pub(crate) fn record_star(&mut self, item: &ast::Expr, row: SqlType) {
+        self.record_fields(row, None);
         if let ast::Expr::CompoundFieldAccess { root, access_chain } = item
             && matches!(
                 **root,
@@ -480,7 +513,12 @@ impl Origin {
     /// Records that the definition names a column.
     pub(crate) fn record_column(&mut self, source: Option<(TableId, ColumnId)>) {
         if let Some(recorder) = self.recorder() {
-            recorder.result.columns.extend(source);
+            match source.filter(|_| is_field(source)) {
+                Some((ty, at)) => {
+                    recorder.result.fields.insert((ty.0 & !FIELD_SOURCE, at.0.into()));
+                }
+                None => recorder.result.columns.extend(source),
+            }
             // An earlier release does not have the column.
             recorder.result.has_newer_writes |=
                 source.is_some_and(sql_catalog::system::is_unlisted_column);

@@ -355,10 +355,8 @@ impl Binder<'_> {
             exprs.push(expr);
             places.push(place);
         }
-        // Array elements add a dimension.
-        let is_array = |expr: &Expr| matches!(expr.ty().underlying(), SqlType::Array(_));
-        let is_nested = exprs.iter().any(is_array);
         if let Some((element, ty)) = cast {
+            let is_nested = exprs.iter().any(|expr| expr.ty().is_part_of_array_of(element));
             let mut cast = Vec::with_capacity(exprs.len());
             for (expr, place) in exprs.into_iter().zip(places) {
                 let of_part = if is_nested { ty } else { element };
@@ -374,6 +372,7 @@ impl Binder<'_> {
             .hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
         }
         let (exprs, ty) = self.unify(exprs, &places, "ARRAY")?;
+        let is_nested = ty.adds_dimension();
         if is_nested {
             return Ok(Expr::Array(exprs, ty));
         }

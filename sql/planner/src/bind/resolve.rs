@@ -738,9 +738,14 @@ impl Resolver<'_> {
     /// Resolves a call's polymorphic types from its arguments' base types.
     fn polymorphic_types(&self, params: &[ParamType], types: &[SqlType]) -> PolymorphicTypes {
         let types = &types.iter().map(|ty| ty.base()).collect::<Vec<_>>();
+        // An array can be an element only as the value of a domain.
+        let with_array = |ty: SqlType| {
+            let mut elements = types.iter().filter_map(|array| array.element());
+            elements.find(|it| matches!(ty, SqlType::Array(_)) && it.base() == ty).unwrap_or(ty)
+        };
         PolymorphicTypes {
-            element: element_type(params, types).unwrap_or(None),
-            common: self.compatible_type(params, types).unwrap_or(None),
+            element: element_type(params, types).unwrap_or(None).map(with_array),
+            common: self.compatible_type(params, types).unwrap_or(None).map(with_array),
             range: range_of(params, types, &RANGES).unwrap_or(None),
             common_range: range_of(params, types, &COMPATIBLE_RANGES).unwrap_or(None),
         }

@@ -117,7 +117,7 @@ impl Binder<'_> {
             return Err(one_column(&self.origin.source_map, query));
         };
         // An array column adds a dimension.
-        let is_array = matches!(column.ty.underlying(), SqlType::Array(_));
+        let is_array = column.ty.adds_dimension();
         let ty = Some(column.ty.underlying()).filter(|_| is_array).or_else(|| column.ty.array());
         let ty = ty.ok_or_else(|| {
             SqlError::new(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse as parse;
 use sql_plan::{Expr, WriteRules};
 use sql_values::error::SqlResult;
@@ -20,6 +21,14 @@ pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
         true => Expr::Coalesce(vec![Expr::Slot(at, column.ty), value], column.ty),
         false => value,
     }
+}
+
+/// Returns whether a statement updates rows without changing generated column `at` or its inputs.
+fn keeps_inputs(table: &TableDescriptor, writes: &WriteEvents, at: usize, value: &Expr) -> bool {
+    let mut early = table.triggers.iter().filter(|it| it.is_row && it.timing == Timing::Before);
+    writes.events.contains(&Event::Update)
+        && !early.any(|trigger| writes.events.iter().any(|event| trigger.events.has(*event)))
+        && value.slots().iter().chain([&at]).all(|slot| !writes.assigned.contains(slot))
 }
 
 impl Binder<'_> {
@@ -56,7 +65,14 @@ impl Binder<'_> {
         for (at, column) in table.columns.iter().enumerate() {
             if let Some(text) = &table.generation(column) {
                 let expression = parse::parse_expression(text)?;
-                let value = self.value_over(&expression, table, &column.name, column.ty)?;
+                let mut value = self.value_over(&expression, table, &column.name, column.ty)?;
+                if !column.hidden
+                    && !value.is_immutable()
+                    && keeps_inputs(table, writes, at, &value)
+                {
+                    // This session could convert the same inputs differently. A new row has NULL here.
+                    value = Expr::Coalesce(vec![Expr::Slot(at, column.ty), value], column.ty);
+                }
                 generated.push((at, as_generated(table, at, value)));
             }
         }

@@ -12,7 +12,7 @@ use sql_catalog::descriptor::{ColumnTuning, Descriptor, IndexDescriptor};
 use sql_catalog::system::PostgresVersion;
 use sql_parse::earlier::is_newer_syntax;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::CollationDef;
+use sql_values::types::{CollationDef, SqlType};
 use txn::version::{Gate, GateError, NodeVersion};
 
 mod newer_expressions;
@@ -26,6 +26,20 @@ struct GatedVersion {
 
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
+    GatedVersion {
+        byte: 23,
+        gate: Gate::Definitions4,
+        is_needed: |table| {
+            table.relation().is_some_and(|it| {
+                it.layout.next_hidden.is_some() || it.checks.iter().any(|check| check.oid.is_some())
+            })
+        },
+    },
+    GatedVersion {
+        byte: 23,
+        gate: Gate::Definitions4,
+        is_needed: |table| types_in(table).any(has_newer_domain),
+    },
     GatedVersion {
         byte: 22,
         gate: Gate::LogicalReplication,
@@ -119,6 +133,24 @@ fn uses_extensions(table: &Descriptor) -> bool {
     installed_by(table).is_some()
         || types_in(table).any(is_recent)
         || table.definitions().iter().any(|(_, text)| !providers(text).is_empty())
+}
+
+/// An earlier binary would drop a domain's newer fields, and would take an array of a domain over an
+/// array for the domain itself.
+fn has_newer_domain(ty: SqlType) -> bool {
+    match ty.uncollated() {
+        SqlType::Array(element) => {
+            matches!(element.scalar().underlying(), SqlType::Array(_))
+                || has_newer_domain(element.scalar())
+        }
+        SqlType::Domain(domain) => {
+            let domain = domain.get();
+            domain.not_null_name.is_some() || domain.is_element || has_newer_domain(domain.over)
+        }
+        SqlType::Composite(ty) => ty.get().fields.iter().any(|field| has_newer_domain(field.ty)),
+        SqlType::Range(ty) | SqlType::Multirange(ty) => has_newer_domain(ty.get().subtype),
+        _ => false,
+    }
 }
 
 /// An earlier binary cannot call a function whose SET clause names a setting that it lacks.

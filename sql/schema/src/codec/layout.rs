@@ -26,6 +26,9 @@ pub(super) struct StoredLayout {
     /// Written only once `Gate::Ingestion` is active.
     #[prost(uint32, repeated, tag = "8")]
     change_logs: Vec<u32>,
+    /// Since version 23.
+    #[prost(uint32, optional, tag = "9")]
+    next_hidden: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -49,6 +52,9 @@ struct StoredTransition {
     /// Written only once `Gate::NewerSql` is active.
     #[prost(sint64, optional, tag = "520")]
     time: Option<i64>,
+    /// Since version 23.
+    #[prost(uint32, optional, tag = "9")]
+    next_hidden: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -76,6 +82,7 @@ pub(super) fn encode_layout(layout: &Layout) -> Option<StoredLayout> {
         moved_to,
         is_widened: layout.is_widened,
         filled: None,
+        next_hidden: layout.next_hidden.map(u32::from),
         transition,
         change_logs: layout.change_logs.iter().map(|log| log.0).collect(),
     };
@@ -99,11 +106,12 @@ fn encode_transition(transition: Transition) -> StoredTransition {
         time_zone: transition.time_zone,
         time: transition.time,
         next_column: transition.next_column.into(),
+        next_hidden: transition.next_hidden.map(u32::from),
     }
 }
 
 pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
-    let StoredLayout { moved, moved_to, is_widened, filled, transition, change_logs } =
+    let StoredLayout { moved, moved_to, is_widened, filled, transition, change_logs, next_hidden } =
         stored.unwrap_or_default();
     if moved.len() != moved_to.len() {
         return Err(corrupted("an incomplete column mapping"));
@@ -117,7 +125,8 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
     });
     let transition = transition.or(earlier).map(decode_transition).transpose()?.map(Box::new);
     let change_logs = change_logs.into_iter().map(IndexId).collect();
-    Ok(Layout { moved, is_widened, transition, change_logs })
+    let next_hidden = next_hidden.map(column_id).transpose()?.map(|id| id.0);
+    Ok(Layout { moved, is_widened, transition, change_logs, next_hidden })
 }
 
 fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
@@ -134,6 +143,7 @@ fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
         time_zone: stored.time_zone,
         time: stored.time,
         next_column: column_id(stored.next_column)?.0,
+        next_hidden: stored.next_hidden.map(column_id).transpose()?.map(|id| id.0),
     })
 }
 

@@ -116,6 +116,11 @@ pub(super) struct Domain {
     default: Option<String>,
     #[prost(message, repeated, tag = "4")]
     checks: Vec<DomainCondition>,
+    /// Since version 23, like the next field.
+    #[prost(string, optional, tag = "5")]
+    not_null_name: Option<String>,
+    #[prost(bool, tag = "6")]
+    is_element: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -197,6 +202,8 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
             let domain = Domain {
                 over: Some(encode_any(ty.over)),
                 not_null: ty.not_null,
+                not_null_name: ty.not_null_name.clone(),
+                is_element: ty.is_element,
                 default: ty.default.as_deref().map(str::to_owned),
                 checks: ty.checks.iter().map(check).collect(),
             };
@@ -317,6 +324,8 @@ pub(super) fn decode_made(made: StoredUserType) -> SqlResult<UserType> {
         identity,
         over: decode_any(domain.over.unwrap_or_default())?,
         not_null: domain.not_null,
+        not_null_name: domain.not_null_name,
+        is_element: domain.is_element,
         default: domain.default.map(Into::into),
         checks: checks.collect(),
     };

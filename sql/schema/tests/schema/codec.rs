@@ -25,10 +25,12 @@ fn a_layout_comes_back_and_earlier_builds_refuse_it() {
         time_zone: "Asia/Tokyo".into(),
         time: Some(5),
         next_column: 4,
+        next_hidden: Some(2_049),
     };
     let indexes = vec![IndexDescriptor::new(IndexId(3), 16_385, "t_pkey", Vec::new())];
     for table in [
         with(Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() }),
+        with(Layout { next_hidden: Some(2_050), ..Layout::default() }),
         with(Layout { is_widened: true, ..Layout::default() }),
         with(Layout { change_logs: vec![IndexId(1 << 31)], ..Layout::default() }),
         with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),

@@ -21,6 +21,11 @@ pub struct DomainType {
     pub over: SqlType,
     /// True if NULL is not allowed.
     pub not_null: bool,
+    /// The name that a statement gave the NOT NULL constraint.
+    pub not_null_name: Option<String>,
+    /// The base type is an array, and an ARRAY constructor takes the domain's values as elements. Those
+    /// of a domain from before cluster version 4 add a dimension, on which stored views may rely.
+    pub is_element: bool,
     /// The default expression, as SQL text.
     pub default: Option<Cow<'static, str>>,
     /// Check constraints, in addition to those of the base type.
@@ -46,17 +51,37 @@ impl Definition for DomainType {
     }
 }
 
+impl SqlType {
+    /// Like [`Self::adds_dimension`], in a constructor that is cast to an array of `element`.
+    pub fn is_part_of_array_of(self, element: SqlType) -> bool {
+        let has_arrays = matches!(element.underlying(), SqlType::Array(_));
+        matches!(if has_arrays { self.uncollated() } else { self.underlying() }, SqlType::Array(_))
+    }
+
+    /// Returns whether a value of this type adds a dimension in an ARRAY constructor.
+    pub fn adds_dimension(self) -> bool {
+        matches!(self.underlying(), SqlType::Array(_))
+            && !matches!(self.uncollated(), SqlType::Domain(domain) if domain.get().is_element)
+    }
+}
+
 impl DomainType {
     /// Loads the type. Fails with 54000 at the size limit.
     pub fn kept(self) -> SqlResult<Handle<DomainType>> {
-        let DomainType { identity, over, not_null, default, checks } = &self;
-        load((identity, over.version(), not_null, default, checks), || {
-            over.hold();
-            let of_check = |check: &DomainCheck| {
-                size_of::<DomainCheck>() + string_bytes(&check.name) + string_bytes(&check.expr)
-            };
-            let texts = identity.heap_bytes() + default.as_deref().map_or(0, string_bytes);
-            Ok((self.clone(), texts + checks.iter().map(of_check).sum::<usize>()))
-        })
+        let DomainType { identity, over, not_null, not_null_name, is_element, default, checks } =
+            &self;
+        load(
+            (identity, over.version(), not_null, not_null_name, is_element, default, checks),
+            || {
+                over.hold();
+                let of_check = |check: &DomainCheck| {
+                    size_of::<DomainCheck>() + string_bytes(&check.name) + string_bytes(&check.expr)
+                };
+                let texts = identity.heap_bytes()
+                    + default.as_deref().map_or(0, string_bytes)
+                    + not_null_name.as_deref().map_or(0, string_bytes);
+                Ok((self.clone(), texts + checks.iter().map(of_check).sum::<usize>()))
+            },
+        )
     }
 }

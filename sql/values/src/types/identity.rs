@@ -204,7 +204,10 @@ impl SqlType {
             return ty.get().over.array_of()?.collated(Some(ty.get().derivation)).ok();
         }
         let user = UserType::of(self);
-        let id = TypeId::of(self)?;
+        let id = match (self, self.underlying()) {
+            (SqlType::Domain(_), SqlType::Array(inner)) => inner.id,
+            _ => TypeId::of(self)?,
+        };
         let array_oid = user.map_or(id.def().array_oid, UserType::array_oid);
         if array_oid == 0 {
             return None;

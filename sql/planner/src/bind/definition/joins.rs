@@ -150,7 +150,8 @@ impl Origin {
     fn record_positions(&mut self, scope: &Scope, alias: Option<&ast::TableAlias>) {
         let count = alias.filter(|_| self.view.is_none()).map_or(0, |alias| alias.columns.len());
         for at in scope.star.iter().take(count) {
-            self.record_column(scope.entries[*at].source);
+            let source = scope.entries[*at].source;
+            self.record_column(source.filter(|_| !super::is_field(source)));
         }
     }
 }

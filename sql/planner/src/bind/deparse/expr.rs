@@ -570,7 +570,7 @@ impl Printer<'_, '_> {
     fn array(&mut self, elements: Vec<Fragment>) -> SqlResult<Fragment> {
         let Some(first) = elements.first() else { return Err(unknown("an empty array")) };
         let ty = match first.ty {
-            array @ SqlType::Array(_) => array,
+            array if array.adds_dimension() => array,
             element => element.array().ok_or_else(|| unknown("this array"))?,
         };
         let texts: Vec<&str> = elements.iter().map(|element| element.text.as_str()).collect();
@@ -798,7 +798,7 @@ impl Printer<'_, '_> {
             });
         }
         // Array elements add a dimension.
-        let is_nested = items.iter().any(|item| matches!(item.ty.underlying(), SqlType::Array(_)));
+        let is_nested = items.iter().any(|item| item.ty.is_part_of_array_of(element));
         let part = if is_nested { ty } else { element };
         let items = items.into_iter().map(|item| self.converted(item, part));
         let items = items.collect::<SqlResult<_>>()?;

@@ -1,0 +1,126 @@
+//! OIDs and column numbers across copies, restores, jobs and upgrades.
+
+use sql::object_store::MemoryStore;
+use sql_schema::store::TxnCatalog;
+use txn::version::ClusterVersion;
+use txn_testing::LocalCluster;
+
+use super::backups::new_cluster;
+use super::jobs::{comes_to, youngest};
+use super::{engine, first, ok, pause, rows, session, session_in, state, unfinalized_session};
+
+const NUMBERS: &str = "SELECT attnum FROM pg_attribute
+    WHERE attrelid = 't'::regclass AND NOT attisdropped ORDER BY 1";
+
+#[tokio::test(start_paused = true)]
+async fn stored_oids_name_the_same_objects_in_a_copy() {
+    let node = engine(&LocalCluster::new());
+    let mut root = session(&node);
+    ok(&mut root, "CREATE DATABASE app").await;
+    let mut app = session_in(&node, "app").await;
+    let schema = "CREATE TABLE item (n int);
+        CREATE TABLE audit (relid oid PRIMARY KEY, types oid[], class regclass,
+            number int8 GENERATED ALWAYS AS (class::oid::int8) STORED UNIQUE);
+        CREATE INDEX ON audit ((relid::text)) WHERE relid = 'item'::regclass;
+        INSERT INTO audit VALUES ('item'::regclass, ARRAY['item'::regtype], 'item');
+        CREATE TABLE file (content oid);
+        INSERT INTO file VALUES (lo_from_bytea('file'::regclass, 'abc'));
+        CREATE TABLE dense (id oid PRIMARY KEY);
+        INSERT INTO dense SELECT generate_series(16380, 16479) EXCEPT SELECT content::int FROM file";
+    ok(&mut app, schema).await;
+    ok(&mut root, "CREATE DATABASE copy TEMPLATE app").await;
+    let mut copy = session_in(&node, "copy").await;
+    for rest in [
+        "audit WHERE relid = 'item'::regclass",
+        "audit WHERE types[1] = 'item'::regtype",
+        "audit WHERE number = 'item'::regclass::oid::int8",
+        "audit WHERE relid = 'item'::regclass AND relid::text = 'item'::regclass::oid::text",
+        "file WHERE lo_get(content) = 'abc'",
+    ] {
+        assert_eq!(first(&mut copy, &format!("SELECT count(*) FROM {rest}")).await, "1", "{rest}");
+    }
+    assert_eq!(first(&mut copy, "SELECT count(*) FROM dense").await, "99");
+
+    ok(&mut app, "CREATE TABLE hashed (relid oid) PARTITION BY HASH (relid)").await;
+    let mut output = super::Transcript::default();
+    root.simple_query("CREATE DATABASE pinned TEMPLATE app", &mut output).await.unwrap();
+    assert!(output.notices[0].message.starts_with("columns of type oid keep"));
+    let (mut pinned, query) = (session_in(&node, "pinned").await, "SELECT relid FROM audit");
+    assert_eq!(first(&mut pinned, query).await, first(&mut app, query).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_restore_removes_only_its_own_large_objects() {
+    let store = MemoryStore::default();
+    let (node, mut root) = new_cluster(&store);
+    ok(&mut root, "CREATE DATABASE app").await;
+    ok(&mut root, "CREATE DATABASE target").await;
+    let objects = "SELECT lo_from_bytea(n, 'abc') FROM generate_series(1, 140) n";
+    ok(&mut session_in(&node, "app").await, objects).await;
+    ok(&mut root, "BACKUP DATABASE app INTO '/b'").await;
+    let mut target = session_in(&node, "target").await;
+    store.state().latency_ms = 500;
+    let restore = "RESTORE FROM '/b' WITH new_db_name = target";
+    ok(&mut root, &format!("{restore}, detached")).await;
+    while youngest(&mut root).await.2 == 0 {
+        pause(1).await;
+    }
+    // The job finds the database in use only when it publishes.
+    ok(&mut target, "CREATE TABLE t (); SELECT lo_from_bytea(500, 'own')").await;
+    comes_to(&mut root, "failed").await;
+    assert_eq!(rows(&mut target, "SELECT oid FROM pg_largeobject_metadata").await, ["500"]);
+    assert_eq!(rows(&mut target, "SELECT loid FROM pg_largeobject").await, ["500"]);
+    ok(&mut target, "DROP TABLE t; SELECT lo_unlink(500)").await;
+    ok(&mut root, restore).await;
+    assert_eq!(first(&mut target, "SELECT sum(length(data)) FROM pg_largeobject").await, "420");
+}
+
+#[tokio::test(start_paused = true)]
+async fn tables_whose_ids_are_far_apart_share_no_oids() {
+    let node = engine(&LocalCluster::new());
+    let mut client = session(&node);
+    ok(&mut client, "CREATE TABLE early (n int DEFAULT 1 CHECK (n > 0))").await;
+    let early: u32 = first(&mut client, "SELECT 'early'::regclass::oid").await.parse().unwrap();
+    let catalog = TxnCatalog::of_session(node.leases.clone(), None);
+    let next = catalog.allocate(1).await.unwrap() + 1;
+    assert_eq!(catalog.allocate(early + (1 << 21) - next).await.unwrap(), next);
+    ok(&mut client, "CREATE TABLE late (n int DEFAULT 2 CHECK (n > 1))").await;
+    let oids = "SELECT oid FROM pg_attrdef UNION SELECT oid FROM pg_constraint";
+    assert_eq!(rows(&mut client, oids).await.len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_recomputes_a_virtual_column_and_uses_no_column_number() {
+    let mut client = session(&engine(&LocalCluster::new()));
+    let table = "CREATE TABLE t (n int, third numeric(4,1) GENERATED ALWAYS AS (n / 3.0) VIRTUAL);
+        INSERT INTO t SELECT 1 FROM generate_series(1, 150)";
+    ok(&mut client, table).await;
+    ok(&mut client, "ALTER TABLE t ALTER third TYPE numeric(6,3)").await;
+    assert_eq!(youngest(&mut client).await.1, "succeeded");
+    ok(&mut client, "ALTER TABLE t ADD later int").await;
+    assert_eq!(rows(&mut client, "SELECT DISTINCT third, later IS NULL FROM t").await, ["0.333,t"]);
+    assert_eq!(rows(&mut client, NUMBERS).await, ["1", "2", "3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn objects_from_before_the_upgrade_keep_their_numbers_and_meanings() {
+    let (mut client, version) = unfinalized_session(ClusterVersion(3));
+    let schema = "CREATE TABLE t (a int CONSTRAINT one CHECK (a > 0) CONSTRAINT two CHECK (a > 1));
+        ALTER TABLE t ADD b int; INSERT INTO t VALUES (5, 6); COMMENT ON CONSTRAINT two ON t IS '2';
+        CREATE DOMAIN ids AS int[] CONSTRAINT needed NOT NULL;
+        CREATE VIEW v AS SELECT ARRAY['{1}'::ids]";
+    ok(&mut client, schema).await;
+    assert_eq!(state(&mut client, "CREATE TABLE batches (a ids[])").await, "55000");
+    version.activate(ClusterVersion(4));
+    let changes =
+        "CREATE TABLE batches (a ids[]); INSERT INTO batches VALUES (ARRAY['{1}'::ids]::ids[]);
+        CREATE INDEX ON t ((a + b)); ALTER TABLE t ADD c int CONSTRAINT three CHECK (c > 2);
+        COMMENT ON CONSTRAINT three ON t IS '3'; ALTER TABLE t DROP CONSTRAINT one";
+    ok(&mut client, changes).await;
+    assert_eq!(rows(&mut client, NUMBERS).await, ["1", "3", "4"]);
+    assert_eq!(first(&mut client, "SELECT b FROM t WHERE a + b = 11").await, "6");
+    assert_eq!(first(&mut client, "TABLE v").await, "{{1}}");
+    let checks = "SELECT obj_description(oid, 'pg_constraint'), pg_get_constraintdef(oid)
+        FROM pg_constraint ORDER BY 1";
+    assert_eq!(rows(&mut client, checks).await, ["2,CHECK ((a > 1))", "3,CHECK ((c > 2))"]);
+}
