@@ -168,7 +168,6 @@ impl Txn {
 
     async fn commit_once(&mut self) -> Result<Timestamp, TxnError> {
         self.finish_lock_replication().await;
-        let deadline = self.op_deadline();
         if !self.has_writes() {
             self.verify_unwritten_locks(self.state.read_ts()).await?;
             // Without writes, it is enough that all reads are valid at one timestamp.
@@ -179,7 +178,8 @@ impl Txn {
         if let Some(first) = first {
             self.state.anchor_at(first, &self.sender.env);
         }
-        self.follow_last_write();
+        self.follow_last_write().await?;
+        let deadline = self.op_deadline();
         // The writes are final (G6), so savepoints are no longer needed.
         self.buffer.prepare_commit();
         let mut keys = self.held_keys(true);

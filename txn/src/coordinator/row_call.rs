@@ -105,7 +105,7 @@ impl Txn {
         let found = self.sender.lookup(&call.key, self.sender.deadline_in(LOOKUP_TIMEOUT)).await;
         let range = found.map_err(|_| declined())?;
         self.state.anchor_at(&call.key, &self.sender.env);
-        self.follow_last_write();
+        self.follow_last_write().await?;
         self.commit.check_deadline(self.state.write_ts())?;
         let modify = ModifyRow {
             key: call.key.clone(),
