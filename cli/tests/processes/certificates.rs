@@ -60,6 +60,8 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
         let mode = fs::metadata(cluster.certs(0).join(name)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
+    let public = fs::metadata(cluster.certs(0).join("ca.crt")).unwrap();
+    assert_eq!(public.permissions().mode() & 0o777, 0o644);
 
     wait_until("every range has a replica on each node", || {
         let status = text(&cluster.admin(1, &["status"]).stdout);

@@ -1,8 +1,8 @@
 //! The certificate directory, and the files in which users supply certificates and secrets.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -181,15 +181,23 @@ fn pem(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
+/// Sets a mode regardless of the node's umask, which would hide certificates from clients.
+fn set_mode(path: &Path, mode: u32) {
+    // Some file systems have no modes, and the node itself can use the file either way.
+    let _ = fs::set_permissions(path, Permissions::from_mode(mode));
+}
+
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), PkiError> {
     let temporary = path.with_extension(format!("{}.tmp", random_secret(4)?));
     let replace = || -> io::Result<()> {
         let directory = std::path::absolute(path)?.with_file_name("");
         if !directory.exists() {
             DirBuilder::new().recursive(true).mode(0o755).create(&directory)?;
+            set_mode(&directory, 0o755);
             File::open(directory.join(".."))?.sync_all()?;
         }
         let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+        set_mode(&temporary, mode);
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
