@@ -74,7 +74,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
         (is_generic && analyze, "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together"),
     ] {
         if is_wrong {
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+            cursor.source.tolerate(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
         }
     }
     let summary = summary.unwrap_or(analyze);
@@ -87,7 +87,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
         buffers,
         settings,
         memory,
-        serialize,
+        serialize: serialize.filter(|_| analyze),
         format,
     })
 }

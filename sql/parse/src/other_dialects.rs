@@ -17,17 +17,66 @@ type Checked = ControlFlow<SqlError>;
 
 const PASSED: Checked = ControlFlow::Continue(());
 
-/// Fails with a syntax error if the statement has such a clause.
-pub(crate) fn check(statement: &Statement) -> SqlResult<()> {
-    let check = |node: Node<'_>| match node {
-        Node::Statement(statement) => Checker.pre_visit_statement(statement),
-        Node::Query(query) => Checker.pre_visit_query(query),
-        Node::Select(select) => Checker.pre_visit_select(select),
-        Node::TableFactor(factor) => Checker.pre_visit_table_factor(factor),
-        Node::Expr(expr) => Checker.pre_visit_expr(expr),
-        Node::Relation(_) => PASSED,
+/// Fails with a syntax error if the statement has such a clause. Otherwise returns PostgreSQL's
+/// error for the first form that only Meridian accepts.
+pub(crate) fn check(statement: &Statement) -> SqlResult<Option<SqlError>> {
+    let mut first = None;
+    let check = |node: Node<'_>| {
+        if first.is_none() {
+            first = tolerated(&node).break_value();
+        }
+        match node {
+            Node::Statement(statement) => Checker.pre_visit_statement(statement),
+            Node::Query(query) => Checker.pre_visit_query(query),
+            Node::Select(select) => Checker.pre_visit_select(select),
+            Node::TableFactor(factor) => Checker.pre_visit_table_factor(factor),
+            Node::Expr(expr) => Checker.pre_visit_expr(expr),
+            Node::Relation(_) => PASSED,
+        }
     };
-    grow_stack(|| walk::nodes(statement, check)).break_value().map_or(Ok(()), Err)
+    grow_stack(|| walk::nodes(statement, check)).break_value().map_or(Ok(first), Err)
+}
+
+/// Reports a form that PostgreSQL refuses and release 0.1.0 ran correctly.
+fn tolerated(node: &Node<'_>) -> Checked {
+    match node {
+        Node::Statement(Statement::Insert(insert)) => {
+            let with = insert.source.iter().flat_map(|source| &source.with);
+            if with.flat_map(|with| &with.cte_tables).any(|cte| writes(&cte.query)) {
+                let text =
+                    "WITH clause containing a data-modifying statement must be at the top level";
+                return ControlFlow::Break(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            }
+            unlabelled_stars(insert.returning.iter().flatten())
+        }
+        Node::Statement(Statement::Update(update)) => {
+            unlabelled_stars(update.returning.iter().flatten())
+        }
+        Node::Statement(Statement::Delete(delete)) => {
+            unlabelled_stars(delete.returning.iter().flatten())
+        }
+        Node::Select(select) => unlabelled_stars(&select.projection),
+        Node::TableFactor(TableFactor::Table {
+            sample: Some(ast::TableSampleKind::AfterTableAlias(sample)),
+            ..
+        }) => refuse_any(sample.quantity.as_ref().and_then(|quantity| quantity.unit.as_ref())),
+        Node::Expr(Expr::Substring { shorthand: true, .. }) => refuse(&[(true, "from")]),
+        Node::Expr(Expr::Function(call)) => {
+            let is_empty =
+                matches!(&call.args, FunctionArguments::List(list) if list.args.is_empty());
+            if is_empty && is_named(call, "count") {
+                let text = "count(*) must be used to call a parameterless aggregate function";
+                return ControlFlow::Break(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            }
+            refuse(&[(call.null_treatment == Some(ast::NullTreatment::RespectNulls), "nulls")])
+        }
+        _ => PASSED,
+    }
+}
+
+fn is_named(call: &ast::Function, name: &str) -> bool {
+    matches!(call.name.0.as_slice(), [ast::ObjectNamePart::Identifier(word)]
+        if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(name))
 }
 
 /// Reports the first clause that is present, by the token at which PostgreSQL would stop.
@@ -50,33 +99,20 @@ struct Checker;
 impl Checker {
     fn pre_visit_statement(&mut self, statement: &Statement) -> Checked {
         match statement {
-            Statement::Insert(insert) => {
-                let with = insert.source.iter().flat_map(|source| &source.with);
-                if with.flat_map(|with| &with.cte_tables).any(|cte| writes(&cte.query)) {
-                    let text = "WITH clause containing a data-modifying statement must be at the top level";
-                    return ControlFlow::Break(SqlError::new(
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        text,
-                    ));
-                }
-                unlabelled_stars(insert.returning.iter().flatten())?;
-                refuse(&[
-                    (insert.or.is_some(), "or"),
-                    (insert.partitioned.is_some(), "partition"),
-                    (!insert.after_columns.is_empty(), "("),
-                ])
-            }
+            Statement::Insert(insert) => refuse(&[
+                (insert.or.is_some(), "or"),
+                (insert.partitioned.is_some(), "partition"),
+                (!insert.after_columns.is_empty(), "("),
+            ]),
             Statement::Update(update) => {
                 written_table(&update.table.relation)?;
-                unlabelled_stars(update.returning.iter().flatten())?;
                 refuse(&[(update.or.is_some(), "or")])
             }
             Statement::Delete(delete) => {
                 let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
                     &delete.from;
                 from.iter().try_for_each(|table| written_table(&table.relation))?;
-                refuse_any(delete.tables.first())?;
-                unlabelled_stars(delete.returning.iter().flatten())
+                refuse_any(delete.tables.first())
             }
             Statement::Merge(merge) => {
                 if let Some(ast::OutputClause::Returning { select_items, .. }) = &merge.output {
@@ -130,7 +166,6 @@ impl Checker {
     }
 
     fn pre_visit_select(&mut self, select: &ast::Select) -> Checked {
-        unlabelled_stars(&select.projection)?;
         let mut joins = select.from.iter().flat_map(|table| &table.joins);
         refuse(&[
             (joins.any(|join| join.global), "global"),
@@ -204,10 +239,7 @@ fn function(call: &ast::Function) -> Checked {
     let is_order =
         |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(_));
     refuse_any(list.clauses.iter().find(|clause| !is_order(clause)))?;
-    let is_named = |name: &str| {
-        matches!(call.name.0.as_slice(), [ast::ObjectNamePart::Identifier(word)]
-            if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(name))
-    };
+    let is_named = |name: &str| is_named(call, name);
     let star = list
         .args
         .iter()

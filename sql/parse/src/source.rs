@@ -1,5 +1,6 @@
 //! Tokenizes a text, splits it into statements, applies limits and rewrites, and locates errors.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -134,6 +135,7 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map),
                 is_stored: false,
                 is_earlier: false,
+                tolerated: OnceCell::new(),
             });
         }
         super::xml::patch(tokens)?;
@@ -163,6 +165,7 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
                 is_earlier: false,
+                tolerated: OnceCell::new(),
             };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
             if let ast::TableFactor::Table { alias: Some(alias), .. } = &*table {
@@ -187,6 +190,7 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
                 is_earlier: false,
+                tolerated: OnceCell::new(),
             };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
             if let Some(first) = first {
@@ -200,6 +204,7 @@ impl<'a> Text<'a> {
             source_map: Arc::new(source_map),
             is_stored: self.is_stored,
             is_earlier: false,
+            tolerated: OnceCell::new(),
         })
     }
 }
@@ -212,9 +217,16 @@ pub(crate) struct Source<'a> {
     pub(crate) is_stored: bool,
     /// Parses as the releases before cluster version 3 do ([`super::earlier`]).
     pub(crate) is_earlier: bool,
+    /// See [`crate::Parsed::tolerated`].
+    pub(crate) tolerated: OnceCell<Arc<SqlError>>,
 }
 
 impl<'a> Source<'a> {
+    /// Accepts what PostgreSQL refuses with this error. The statement's first one becomes a warning.
+    pub(crate) fn tolerate(&self, refusal: SqlError) {
+        self.tolerated.get_or_init(|| Arc::new(refusal));
+    }
+
     /// Parses an entire text as one grammar element.
     pub(crate) fn parse_all<T>(
         text: &'a str,
@@ -270,7 +282,9 @@ impl<'a> Source<'a> {
             Ok(statement)
         })?;
         if !self.is_stored {
-            other_dialects::check(&tree)?;
+            if let Some(refusal) = other_dialects::check(&tree)? {
+                self.tolerate(refusal);
+            }
             tablespace.as_deref().map(storage::check_tablespace).transpose()?;
         }
         Ok(tree)

@@ -81,6 +81,7 @@ impl Session {
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     pub(super) fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.retry.end_transaction(committed);
+        self.horizon.end_transaction(&self.state);
         if let Some(faults) = &mut self.faults {
             faults.has_run_ddl = false;
         }
@@ -147,6 +148,7 @@ impl Session {
         }
         self.resources.advisory.bind(&mut open.txn, true);
         open.txn.set_commit_wait(self.settings.present().commit_wait);
+        open.txn.set_strict_commit_time(self.settings.present().strict_commit_time);
         // If the commit fails, dropping these cancels the jobs in case it applied after all.
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;

@@ -48,9 +48,9 @@ impl Session {
         let mut prepared = self.prepare(statement, types).await?;
         // Drivers parse the unnamed statement for each execution, so it keeps sharing its plan.
         if name.is_empty() {
-            prepared.note_clock(&self.state);
+            prepared.note_clock(self);
         } else {
-            prepared.fix_clock(&self.state);
+            prepared.fix_clock(self);
         }
         self.statements.keep(name, prepared).map(drop)
     }

@@ -164,15 +164,18 @@ impl Prepared {
     }
 
     /// Makes literals such as `'now'` keep the start time of the preparing transaction.
-    pub(super) fn fix_clock(&mut self, state: &State) {
-        if let (Some(parsed), State::Open(open)) = (&mut self.parsed, state) {
+    pub(super) fn fix_clock(&mut self, session: &Session) {
+        if let (Some(parsed), State::Open(open)) = (&mut self.parsed, &session.state)
+            && !session.settings.present().acts_as_first_release
+        {
             clock_literals::fix(parsed, open.started);
         }
     }
 
     /// Defers [`Prepared::fix_clock`] to [`Prepared::with_fixed_clock`].
-    pub(super) fn note_clock(&mut self, state: &State) {
-        if let (Some(Statement::Query(_)), State::Open(open)) = (self.statement(), state)
+    pub(super) fn note_clock(&mut self, session: &Session) {
+        if let (Some(Statement::Query(_)), State::Open(open)) = (self.statement(), &session.state)
+            && !session.settings.present().acts_as_first_release
             && clock_literals::may_be_in(self.text())
         {
             self.clock = Some(open.started);
@@ -553,12 +556,12 @@ impl Session {
                 if let Statement::Query(query) = &**inner =>
             {
                 let plan = self.plan_ahead(query, text, &types).await?;
-                (plan.parameters.clone(), columns_of_control(statement))
+                (plan.parameters.clone(), columns_of_control(self, statement))
             }
             other => {
                 let columns = match stands_for(self, other) {
                     Some(prepared) => prepared.columns.clone(),
-                    None => columns_of_control(other),
+                    None => columns_of_control(self, other),
                 };
                 (Vec::new(), columns)
             }
@@ -886,8 +889,11 @@ pub(super) fn returns_rows(query: &Query, columns: &[OutputColumn]) -> bool {
 }
 
 /// Returns the result columns of a control statement or EXPLAIN.
-pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColumn>> {
+fn columns_of_control(session: &Session, statement: &Statement) -> Option<Vec<OutputColumn>> {
     match statement {
+        Statement::Control(sql_parse::Control::BackupCommand(command)) => {
+            Some(control::backup::columns_in(session, command))
+        }
         Statement::Control(control) => control::columns(control),
         Statement::Explain { options, .. } => Some(vec![sql_statement::explain::column(options)]),
         _ => None,

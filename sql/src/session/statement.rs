@@ -290,10 +290,16 @@ impl Session {
                     _ => None,
                 };
                 let change = called.as_ref().map_or(change, |(change, _)| change);
-                if let Some(what) = sql_ddl::runs_alone(change) {
-                    self.forbid_transaction(what)?;
-                    Box::pin(self.commit_first_step(change, sink)).await?;
+                let mut plain = None;
+                match sql_ddl::runs_alone(change).map(|what| self.forbid_transaction(what)) {
+                    Some(Ok(())) => Box::pin(self.commit_first_step(change, sink)).await?,
+                    Some(Err(refusal)) => {
+                        let cx = self.statement_context()?;
+                        plain = Some(sql_ddl::within_transaction(&cx, change, refusal)?);
+                    }
+                    None => {}
                 }
+                let change = plain.as_deref().unwrap_or(change);
                 self.read_ahead().await?;
                 if self.running.changes_schema {
                     paused::complete_all(&mut self.statement_context()?).await?;

@@ -27,6 +27,7 @@ mod divided;
 mod earlier_syntax;
 mod enums;
 mod explain;
+mod first_release;
 mod function_prepare;
 mod global_keys;
 mod idle_writers;

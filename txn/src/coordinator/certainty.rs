@@ -45,6 +45,8 @@ pub enum EarlyMove {
     Never,
     /// Before a plan that scans a whole table or index.
     BeforeFullScan,
+    /// Also before a plan that only reads, while the transaction has only read.
+    BeforePlainRead,
     /// Before any plan.
     BeforeAnyPlan,
 }

@@ -190,16 +190,45 @@ async fn a_repeatable_read_block_that_only_reads_does_not_fail() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_retry_of_a_serializable_block_that_only_reads_succeeds() {
-    let failures = Cell::new(0);
+async fn a_serializable_block_that_only_reads_does_not_fail() {
     beside_transfers(async |client| {
-        for _ in 0..4 {
-            match sum_by_key(client, "BEGIN").await {
-                Some(sum) => assert_eq!(sum, ROWS as i64),
-                None => failures.set(failures.get() + 1),
-            }
-            assert!(failures.get() <= 1);
+        for _ in 0..3 {
+            assert_eq!(sum_by_key(client, "BEGIN").await, Some(ROWS as i64));
         }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocks_that_always_write_stop_asking_other_nodes() {
+    const READ: &str = "BEGIN; SELECT v FROM t WHERE k = 1";
+    const WRITE: &str = "UPDATE t SET v = v + 1 WHERE k = 1; COMMIT";
+    const DELAY: Duration = Duration::from_millis(20);
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let mut client = WireClient::open(&cluster, holder(&cluster).await).await.unwrap();
+        run(&mut client, "CREATE TABLE t (k INT PRIMARY KEY, v INT)").await;
+        run(&mut client, "INSERT INTO t VALUES (1, 0)").await;
+        sleep(Duration::from_secs(2)).await;
+        cluster.shape_links(LinkProfile { base: DELAY, ..LinkProfile::LAN });
+        // The row is local, so only a poll takes a round trip.
+        let mut polls = async |first: &str, rest: &str| {
+            let start = Instant::now();
+            run(&mut client, first).await;
+            let has_polled = start.elapsed() >= DELAY;
+            run(&mut client, rest).await;
+            has_polled
+        };
+        for block in 0..20 {
+            assert_eq!(polls(READ, WRITE).await, block < 16, "block {block}");
+        }
+        assert!(!polls(&format!("{READ} FOR UPDATE"), WRITE).await);
+        assert!(polls("BEGIN; SELECT k, v FROM t WHERE k = 1", "COMMIT").await);
+        polls(READ, "ROLLBACK").await;
+        for _ in 0..20 {
+            assert!(polls(READ, WRITE).await, "one such block has only read");
+        }
+        cluster.stop().await;
     })
     .await;
 }

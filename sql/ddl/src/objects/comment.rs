@@ -170,8 +170,12 @@ async fn commented(
         CommentTarget::Extension(name) if extension::is_built_in(name) => return Ok(None),
         CommentTarget::Extension(name) => {
             let found = extension::find(cx, name).await?;
-            let found = found.ok_or_else(|| extension::missing(name))?;
-            cx.check_owns(&found)?;
+            let owned = found
+                .ok_or_else(|| extension::missing(name))
+                .and_then(|found| cx.check_owns(&found).map(|()| found));
+            // Dumps have this statement, and release 0.1.0 skipped it for every role.
+            let tolerated = [SqlState::UNDEFINED_OBJECT, SqlState::INSUFFICIENT_PRIVILEGE];
+            let Some(found) = cx.tolerating(&tolerated, owned)? else { return Ok(None) };
             (PG_EXTENSION, (found.id.0, 0))
         }
     }))

@@ -163,10 +163,11 @@ async fn update(
     }
     // Without a record, the extension may have been created with any earlier version.
     if let Some(has) = recorded_version(found).filter(|has| numbers(has) > numbers(wanted)) {
-        return Err(invalid_value(format!(
+        cx.tolerate(invalid_value(format!(
             "extension \"{}\" has no update path from version \"{has}\" to version \"{wanted}\"",
             extension.name()
         )));
+        return Ok(true);
     }
     let old = cx.begin_object_change(found.id).await?;
     let new = old.with_definition(ObjectDefinition::Extension(extension, Some(wanted.to_owned())));

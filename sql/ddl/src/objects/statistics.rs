@@ -23,6 +23,16 @@ use crate::{definition, names, relocate};
 const MAX_PARTS: usize = 8;
 const MAX_TARGET: i32 = 10_000;
 
+/// The faults of a definition for which CREATE STATISTICS is skipped, as release 0.1.0 skipped all.
+const TOLERATED: [SqlState; 6] = [
+    SqlState::DUPLICATE_COLUMN,
+    SqlState::FEATURE_NOT_SUPPORTED,
+    SqlState::INVALID_OBJECT_DEFINITION,
+    SqlState::SYNTAX_ERROR,
+    SqlState::TOO_MANY_COLUMNS,
+    SqlState::UNDEFINED_COLUMN,
+];
+
 /// Skips a statement until all nodes can read statistics objects, as the previous release does.
 fn skipped(txn: &Txn, command: &'static str) -> Option<Done> {
     let text = format!("{command} has no effect until the cluster's upgrade is finalized");
@@ -43,7 +53,8 @@ pub(super) async fn find(cx: &mut StatementContext<'_>, name: &Name) -> SqlResul
     Err(undefined_object(format!("statistics object \"{schema}{}\" does not exist", name.name)))
 }
 
-/// Like [`find`]. With `if_exists`, a missing object gives a notice instead.
+/// Like [`find`]. A missing object gives a notice with `if_exists`, and otherwise a warning: it may
+/// have been created under release 0.1.0, which stored none.
 async fn find_or_skip(
     cx: &mut StatementContext<'_>,
     name: &Name,
@@ -55,7 +66,7 @@ async fn find_or_skip(
             notices.push(skipping(&error));
             Ok(None)
         }
-        found => found.map(Some),
+        found => cx.tolerating(&[SqlState::UNDEFINED_OBJECT], found),
     }
 }
 
@@ -124,7 +135,8 @@ impl Run for CreateStatistics {
         }
         if !table.is_stored() {
             let text = format!("cannot define statistics for relation \"{}\"", table.name);
-            return Err(not_supported_for(&table, text));
+            cx.tolerate(not_supported_for(&table, text));
+            return Ok((Self::NAME.into(), Vec::new()));
         }
         let schema = match &self.name {
             // The object must vanish with a temporary table, even if the node dies.
@@ -141,11 +153,17 @@ impl Run for CreateStatistics {
             let text = format!("statistics object \"{name}\" already exists");
             return match self.if_not_exists {
                 true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
-                false => Err(duplicate_object(text)),
+                false => {
+                    cx.tolerate(duplicate_object(text));
+                    Ok((Self::NAME.into(), Vec::new()))
+                }
             };
         }
-        let object = Box::pin(define(cx, self, &table)).await?;
-        statistics_object::create(&mut Catalog::of(cx), &table, (&schema, name), object).await?;
+        let object = Box::pin(define(cx, self, &table)).await;
+        if let Some(object) = cx.tolerating(&TOLERATED, object)? {
+            statistics_object::create(&mut Catalog::of(cx), &table, (&schema, name), object)
+                .await?;
+        }
         Ok((Self::NAME.into(), Vec::new()))
     }
 }

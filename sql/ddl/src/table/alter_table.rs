@@ -478,9 +478,8 @@ async fn check_kind(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlRes
         [AlterAction::Rename(_)] if kind == ObjectKind::Index => return Ok(()),
         _ => {}
     }
-    lookup::check_kind(cx, &alter.name, kind)
-        .await
-        .map_err(|error| SqlError { hint: None, ..error })
+    let checked = lookup::check_kind(cx, &alter.name, kind).await;
+    cx.tolerating(&[SqlState::WRONG_OBJECT_TYPE], checked).map(|_| ())
 }
 
 /// Runs the actions on a table whose schema lock is already held.
@@ -494,9 +493,9 @@ pub(crate) async fn take_actions(
     let alter = &ttl::expand(found, alter);
     for action in &alter.actions {
         match action {
-            AlterAction::AddConstraint(added) => storage_parameters::check_keys([added])?,
+            AlterAction::AddConstraint(added) => storage_parameters::check_keys(cx, [added])?,
             AlterAction::AddColumn { constraints, .. } => {
-                storage_parameters::check_keys(constraints)?;
+                storage_parameters::check_keys(cx, constraints)?;
             }
             _ => {}
         }
@@ -625,7 +624,7 @@ async fn set_options(
     is_reset: bool,
 ) -> SqlResult<Option<Notice>> {
     if !is_reset {
-        storage_parameters::check_table(options, table.is_partitioned())?;
+        storage_parameters::check_table(cx, options, table.is_partitioned());
     }
     change_options(&mut table.options, options, is_reset);
     match options.iter().any(|(name, _)| locality::is_parameter(name)) {

@@ -5,7 +5,7 @@
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_parse::{ColumnSpec, TuningChange};
 use sql_statement::context::StatementContext;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlResult, SqlState};
 use txn::db::Txn;
 use txn::version::Gate;
 
@@ -40,10 +40,12 @@ pub(super) fn tune_column(
     name: &str,
     change: &TuningChange,
 ) -> SqlResult<()> {
-    let found = column(old, name)?;
-    if let TuningChange::Set(options) = change {
-        storage_parameters::check_column(options)?;
-    }
+    let checked = column(old, name).and_then(|found| match change {
+        TuningChange::Set(options) => storage_parameters::check_column(options).map(|()| found),
+        _ => Ok(found),
+    });
+    let tolerated = [SqlState::UNDEFINED_COLUMN, SqlState::INVALID_PARAMETER_VALUE];
+    let Some(found) = cx.tolerating(&tolerated, checked)? else { return Ok(()) };
     let mut changed = found.clone();
     apply(&mut changed, change);
     if changed.tuning == found.tuning || !cx.open.txn.version().is_active(Gate::NewerSql) {

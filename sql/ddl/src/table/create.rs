@@ -46,7 +46,7 @@ pub(crate) async fn create_table(
     let id = TableId(Catalog::of(cx).allocate(1).await?);
     let mut table = TableDescriptor::new(id, &schema, name, RelationKind::Table);
     table.persistence = persistence;
-    table.options = super::storage_parameters::of_new_table(create)?;
+    table.options = super::storage_parameters::of_new_table(cx, create)?;
     let (likes, constraints, models) = like::with_likes(cx, create).await?;
     let mut sources: Vec<_> = models.iter().map(|(source, _)| source.clone()).collect();
     let (mut partition, mut inherited) =

@@ -28,19 +28,9 @@ pub(crate) fn concurrently(alter: &AlterTable) -> Option<&Name> {
     }
 }
 
-/// Resolves the partition, and fails unless it can be detached in this mode.
-async fn find(
-    cx: &mut StatementContext<'_>,
-    parent: &Table,
-    name: &Name,
-    mode: DetachMode,
-) -> SqlResult<Table> {
+/// Resolves a partition of `parent`.
+async fn find(cx: &mut StatementContext<'_>, parent: &Table, name: &Name) -> SqlResult<Table> {
     let child = cx.stored_table(name).await?;
-    let not_ready = |text: String| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text);
-    if mode == DetachMode::Concurrently && parent.family.default_partition().is_some() {
-        let text = "cannot detach partitions concurrently when a default partition exists";
-        return Err(not_ready(text.to_owned()));
-    }
     if parent.family.bound_of(child.id).is_none() {
         let text = format!(
             "relation \"{}\" is not a partition of relation \"{}\"",
@@ -48,11 +38,23 @@ async fn find(
         );
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
     }
-    if mode == DetachMode::Finalize && parent.family.leaving() != Some(child.id) {
-        let text = format!("cannot complete detaching partition \"{}\"", child.name);
-        return Err(not_ready(text).detail("There's no pending concurrent detach."));
-    }
     Ok(child)
+}
+
+/// Returns PostgreSQL's error if the mode does not apply. The statement is then a plain DETACH.
+fn refusal(parent: &Table, child: &Table, mode: DetachMode) -> Option<SqlError> {
+    let not_ready = |text: String| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text);
+    match mode {
+        DetachMode::Concurrently if parent.family.default_partition().is_some() => {
+            let text = "cannot detach partitions concurrently when a default partition exists";
+            Some(not_ready(text.to_owned()))
+        }
+        DetachMode::Finalize if parent.family.leaving() != Some(child.id) => {
+            let text = format!("cannot complete detaching partition \"{}\"", child.name);
+            Some(not_ready(text))
+        }
+        _ => None,
+    }
 }
 
 /// Fails with 23503 if the partition's rows are referenced through its parent. The referencing
@@ -82,9 +84,11 @@ pub(crate) async fn hide(cx: &mut StatementContext<'_>, alter: &AlterTable) -> S
     cx.open.catalog.set_change_level(Level::Privileges);
     let parent = cx.begin_change(found.id).await?;
     online::check_no_validation(cx, parent.id).await?;
-    let child = find(cx, &parent, name, DetachMode::Concurrently).await?;
+    let child = find(cx, &parent, name).await?;
     cx.check_owns(&child)?;
-    if parent.family.leaving() == Some(child.id) {
+    if parent.family.leaving() == Some(child.id)
+        || refusal(&parent, &child, DetachMode::Concurrently).is_some()
+    {
         return Ok(());
     }
     check_none_leaving(cx, &parent).await?;
@@ -101,15 +105,18 @@ pub(super) async fn lock_when_unused(
     parent: &Table,
     alter: &AlterTable,
 ) -> SqlResult<()> {
-    let [AlterAction::Detach(name, mode @ (DetachMode::Concurrently | DetachMode::Finalize))] =
+    let [AlterAction::Detach(name, DetachMode::Concurrently | DetachMode::Finalize)] =
         alter.actions.as_slice()
     else {
         return Ok(());
     };
     cx.check_owns(parent)?;
-    let child = find(cx, parent, name, *mode).await?;
+    let child = find(cx, parent, name).await?;
     cx.check_owns(&child)?;
     let is_visible = parent.family.leaving() != Some(child.id);
+    if is_visible {
+        check_none_leaving(cx, parent).await?;
+    }
     let mut ids = Vec::from_iter(is_visible.then_some(parent.id));
     ids.push(child.id);
     ids.extend(Catalog::of(cx).tables_below(child.id).await?);
@@ -127,7 +134,7 @@ pub(super) async fn detach(
     name: &Name,
     mode: DetachMode,
 ) -> SqlResult<()> {
-    let child = find(cx, parent, name, mode).await?;
+    let child = find(cx, parent, name).await?;
     check_not_referred(cx, parent, &child).await?;
     let old = cx.begin_change(parent.id).await?;
     Catalog::of(cx).edit(&old, |it| it.family.children.retain(|other| other.table != child.id))?;
@@ -142,7 +149,9 @@ pub(super) async fn detach(
     Catalog::of(cx).update(&old, table)?;
     trigger::detach_triggers(cx, child.id).await?;
     propagate::detach_foreign_keys(cx, child.id).await?;
-    if matches!(mode, DetachMode::Concurrently | DetachMode::Finalize) {
+    if let Some(refusal) = refusal(parent, &child, mode) {
+        cx.tolerate(refusal.detail("The partition was detached without this option."));
+    } else if mode != DetachMode::Plain && !cx.session.settings.present().acts_as_first_release {
         Box::pin(keep_bound(cx, parent, &child)).await?;
     }
     cx.open.catalog.set_change_level(outer);

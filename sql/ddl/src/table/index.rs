@@ -44,7 +44,7 @@ impl Run for CreateIndex {
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
         let method = index_method::named(self.method.as_deref())?;
-        storage_parameters::check_index(method, &self.options)?;
+        storage_parameters::check_index(cx, method, &self.options)?;
         // Index expressions run as the table's owner, and the settings they change are discarded.
         let mut owner = None;
         if let Some(table) = cx.find_table(&self.table).await? {
@@ -284,7 +284,7 @@ pub(super) async fn set_index_options(
         return Err(SqlError::unsupported("changing this index parameter"));
     }
     if !is_reset {
-        storage_parameters::check_index(index.method, changes)?;
+        storage_parameters::check_index(cx, index.method, changes)?;
     }
     let old = cx.begin_change(table.id).await?;
     let mut table = (*old).clone();

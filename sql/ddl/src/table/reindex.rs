@@ -1,7 +1,7 @@
 //! REINDEX, which computes indexes again from the table's rows.
 //!
-//! Rebuilding blocks the table. CONCURRENTLY, SCHEMA and DATABASE therefore first compare each
-//! index with its table, which blocks no query, and rebuild only those that differ.
+//! Rebuilding blocks the table. The statement therefore first compares each index with its table,
+//! which blocks no query, and rebuilds only if one differs.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableId};
@@ -31,9 +31,13 @@ impl Run for Reindex {
     const NAME: &str = "REINDEX";
 
     async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        let compares_first = self.runs_alone().is_some() || cx.open.read_only;
+        // A comparison misses the rows that others write with a replaced function: after an earlier
+        // statement's snapshot, or before this transaction commits the function.
+        let may_miss_rows =
+            !cx.open.read_only && (cx.open.statements > 0 || cx.open.catalog.is_changing());
         for (id, indexes) in Box::pin(select(cx, &self.target)).await? {
             let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
+            let compares_first = !may_miss_rows || computed_indexes(&table).is_empty();
             Box::pin(reindex_as_owner(cx, &table, &indexes, compares_first)).await?;
         }
         Ok((Self::NAME.into(), Vec::new()))
@@ -139,7 +143,7 @@ async fn select(
             cx.check_owns(&table)?;
             if !table.is_stored() && !table.is_virtual() {
                 let text = format!("\"{}\" is not a table or materialized view", table.name);
-                return Err(wrong_type(text));
+                cx.tolerate(wrong_type(text));
             }
             let mut tables = vec![table.clone()];
             if table.is_partitioned() {
@@ -150,7 +154,10 @@ async fn select(
             tables
         }
         ReindexTarget::Schema(name) => {
-            Catalog::of(cx).schema(name).await?.ok_or_else(|| no_schema(name))?;
+            if Catalog::of(cx).schema(name).await?.is_none() {
+                cx.tolerate(no_schema(name));
+                return Ok(Vec::new());
+            }
             let rights = rights::rights_of_schema(cx, name).await?;
             cx.check_owner(&rights, &format!("schema {name}"))?;
             let all = Catalog::of(cx).objects_of_schema(name).await?;
@@ -159,7 +166,8 @@ async fn select(
         ReindexTarget::Database(name) | ReindexTarget::System(name) => {
             let current = cx.session.database;
             if name.as_ref().is_some_and(|name| name != current) {
-                return Err(not_supported("can only reindex the currently open database"));
+                cx.tolerate(not_supported("can only reindex the currently open database"));
+                return Ok(Vec::new());
             }
             let database = lookup::database_named(cx, current).await?;
             rights::check_owns_database(cx, &database).await?;

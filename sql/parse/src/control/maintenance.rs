@@ -33,7 +33,7 @@ impl Vacuum {
         let tables = maintained(cursor)?;
         if !analyze && tables.iter().any(|table| !table.columns.is_empty()) {
             let text = "ANALYZE option must be specified when a column list is provided";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            cursor.source.tolerate(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
         Ok(Some(Vacuum { analyze, is_full, tables }))
     }

@@ -110,11 +110,12 @@ pub(crate) fn options(
         let (position, name) = (cursor.position(), cursor.ident()?);
         if !known.split(' ').any(|known| known == name) {
             let text = format!("unrecognized {statement} option \"{name}\"");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+            cursor.source.tolerate(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
         }
         let value = cursor.string().or_else(|| cursor.number()).or_else(|| cursor.ident().ok());
         if name == "tablespace" {
-            crate::storage::check_tablespace(value.as_deref().unwrap_or_default())?;
+            crate::storage::check_tablespace(value.as_deref().unwrap_or_default())
+                .unwrap_or_else(|refusal| cursor.source.tolerate(refusal));
         }
         Ok((name, !matches!(value.as_deref(), Some("off" | "false" | "0"))))
     })?;

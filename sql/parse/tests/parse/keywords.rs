@@ -88,7 +88,7 @@ fn every_keyword_is_a_name_where_postgresql_accepts_one() {
 #[test]
 fn definitions_with_the_syntax_of_other_dialects_still_load() {
     let query = "SELECT lag(a) RESPECT NULLS OVER (), SUBSTR(b FROM 2) FROM t";
-    assert!(sql_parse::parse(query).is_err());
+    assert!(sql_parse::parse(query).unwrap()[0].tolerated.is_some());
     assert!(sql_parse::parse_query(query).is_ok());
     assert!(sql_parse::parse_stored(&format!("{query}; {query};")).is_ok_and(|all| all.len() == 2));
     assert!(sql_parse::parse_expression("SUBSTR(b FROM 2) <> ''").is_ok());

@@ -179,8 +179,8 @@ impl Binder<'_> {
         list: &ast::FunctionArgumentList,
         position: Option<u32>,
     ) -> SqlResult<()> {
-        // Earlier releases stored `count()`.
-        if !list.args.is_empty() || self.origin.is_in_bound_sql() {
+        // Earlier releases accepted `count()`, about which the parser warns.
+        if !list.args.is_empty() || callee.name == "count" || self.origin.is_in_bound_sql() {
             return Ok(());
         }
         let all = self.overloads(callee, Signature::positional(&[]))?;

@@ -9,6 +9,9 @@ use sql_values::error::SqlResult;
 use super::{Run, Tag, output};
 use crate::session::{Session, as_of};
 
+/// RESTORE returned this many columns in release 0.1.0.
+const FIRST_RESTORE_COLUMNS: usize = 2;
+
 impl Run for BackupCommand {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let only_reads = matches!(self.action, BackupAction::List | BackupAction::Verify);
@@ -29,16 +32,28 @@ impl Run for BackupCommand {
         }
         let rows = Box::pin(execution.finish(&session.engine)).await?;
         execution.notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
-        sink.columns(&output(columns(self)))?;
-        for row in rows {
+        let columns = columns_in(session, self);
+        sink.columns(&columns)?;
+        for mut row in rows {
+            row.truncate(columns.len());
             sink.row(&row)?;
         }
         Ok(self.action.name().into())
     }
+}
 
-    fn columns(&self) -> Option<Vec<OutputColumn>> {
-        Some(output(columns(self)))
+/// Returns a statement's result columns, which depend on the session's `compatible_release`.
+pub(in crate::session) fn columns_in(
+    session: &Session,
+    command: &BackupCommand,
+) -> Vec<OutputColumn> {
+    let mut all = output(columns(command));
+    if session.settings.present().acts_as_first_release
+        && matches!(command.action, BackupAction::Restore)
+    {
+        all.truncate(FIRST_RESTORE_COLUMNS);
     }
+    all
 }
 
 /// Copies a database, and returns the command tag.

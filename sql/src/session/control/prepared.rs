@@ -15,7 +15,7 @@ impl Run for Prepare {
         let known = session.declared_types(self).await?;
         let mut prepared = session.prepare(Some((**statement).clone()), known).await?;
         prepared.written = Some(text.clone());
-        prepared.fix_clock(&session.state);
+        prepared.fix_clock(session);
         session.statements.keep(name, prepared)?;
         Ok("PREPARE".into())
     }

@@ -102,7 +102,7 @@ async fn with_current_literals(
     let Some(mut current) = with_context(&prepared, tables, session.settings.present()) else {
         return Ok(prepared);
     };
-    current.fix_clock(&session.state);
+    current.fix_clock(session);
     session.statements.keep(name, current)
 }
 
@@ -117,7 +117,9 @@ pub(super) async fn reread_literals(
     let then = prepared.read_under().tables.clone();
     let tables = versions(cx, &then).await?;
     let mut current = with_context(prepared, tables, cx.session.settings.present());
-    if let Some(parsed) = current.as_mut().and_then(|current| current.parsed.as_mut()) {
+    if let Some(parsed) = current.as_mut().and_then(|current| current.parsed.as_mut())
+        && !cx.session.settings.present().acts_as_first_release
+    {
         clock_literals::fix(parsed, cx.open.started);
     }
     Ok(current)

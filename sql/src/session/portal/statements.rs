@@ -149,8 +149,10 @@ impl SessionStatements for Statements {
             let plan = Box::pin(cx.plan_ahead(query, &parsed.text, &types)).await?;
             let (types, columns) = signature(query, &plan);
             let mut parsed = parsed.clone();
-            clock_literals::fix(&mut parsed, cx.open.started);
             let present = cx.session.settings.present();
+            if !present.acts_as_first_release {
+                clock_literals::fix(&mut parsed, cx.open.started);
+            }
             parameters::fix_format(&mut parsed, present);
             let mut prepared = Prepared::new(Some(parsed), types, columns);
             *prepared.read_under() = LiteralContext::of(&plan, present);

@@ -50,6 +50,7 @@ mod sql_result;
 pub mod statistics;
 pub mod system_tables;
 mod table_locks;
+pub mod tolerance;
 pub mod transaction;
 mod triggers;
 mod unattended;

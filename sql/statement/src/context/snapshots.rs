@@ -84,13 +84,21 @@ pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> Sq
 
 /// Returns whether the transaction should try to end its uncertainty before `plan` runs.
 pub(super) fn needs_early_move(txn: &Txn, plan: &Plan) -> bool {
+    let has = |test: fn(&Node) -> bool| {
+        plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&test))
+    };
     match txn.early_move() {
         EarlyMove::Never => false,
-        EarlyMove::BeforeFullScan => {
-            plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&is_full_scan))
+        EarlyMove::BeforeFullScan => has(is_full_scan),
+        EarlyMove::BeforePlainRead => {
+            txn.has_only_read() && !plan.tables.is_empty() && !has(locks_rows) || has(is_full_scan)
         }
         EarlyMove::BeforeAnyPlan => true,
     }
+}
+
+fn locks_rows(node: &Node) -> bool {
+    node.is_modification() || matches!(node, Node::Scan(scan) if scan.is_locking())
 }
 
 /// True for a plain scan of a whole index that other sessions may write often.

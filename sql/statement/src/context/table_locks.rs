@@ -237,8 +237,9 @@ impl StatementContext<'_> {
         if is_strong {
             // An earlier release looks for the fence only if it has no lease at all.
             let is_scoped = open.txn.version().is_active(Gate::ScopedLocks);
+            let blocks_readers = self.session.settings.present().acts_as_first_release;
             let level = match lock.mode {
-                _ if !is_scoped => Level::Structure,
+                _ if !is_scoped || blocks_readers => Level::Structure,
                 TableLockMode::Share | TableLockMode::ShareRowExclusive => Level::Writes,
                 TableLockMode::Exclusive => Level::RowLocks,
                 _ => Level::Structure,

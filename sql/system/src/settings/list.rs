@@ -147,6 +147,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("commit_siblings", "5", Kind::Integer(0, 1_000)),
     // Meridian's own: strict serializability, among sessions that have it on.
     known("commit_wait", "off", Kind::Bool),
+    // Meridian's own: `0.1` selects that release's behaviour where later ones contradict it.
+    known("compatible_release", "current", Kind::OneOf(&["current", "0.1"])),
     known("compute_query_id", "auto", Kind::Switch(&["auto", "regress"])),
     known("constraint_exclusion", "partition", Kind::Switch(&["partition"])),
     known("cpu_index_tuple_cost", "0.005", COST),
@@ -304,6 +306,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     reported("standard_conforming_strings", "on", Kind::Only(true)),
     known("statement_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("stats_fetch_consistency", "cache", Kind::OneOf(&["none", "cache", "snapshot"])),
+    // Meridian's own: a commit fails if it cannot be dated within 200 ms of its last write.
+    known("strict_commit_time", "off", Kind::Bool),
     known("synchronize_seqscans", "on", Kind::Bool),
     known("synchronous_commit", "on", Kind::Switch(&["local", "remote_write", "remote_apply"])),
     // Meridian's own: READ COMMITTED replicates each row lock before granting it.

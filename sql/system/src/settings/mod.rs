@@ -155,6 +155,10 @@ pub struct ParsedSettings {
     pub autocommit_before_ddl: bool,
     /// Acknowledge a commit only once no later transaction can be ordered before it.
     pub commit_wait: bool,
+    /// A commit fails if it cannot move up to the time of its last write.
+    pub strict_commit_time: bool,
+    /// `compatible_release` is `0.1`.
+    pub acts_as_first_release: bool,
     is_replica: bool,
     /// READ COMMITTED replicates each row lock before granting it.
     pub synchronous_locks: bool,
@@ -485,6 +489,8 @@ impl Settings {
                 .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
+            strict_commit_time: self.is_on("strict_commit_time"),
+            acts_as_first_release: self.get("compatible_release").as_deref() == Some("0.1"),
             is_replica: self.has_replica_role(),
             synchronous_locks: self.is_on("synchronous_locks"),
             without: match self.get("debug_plan_without").as_deref() {

@@ -1,0 +1,35 @@
+//! Warnings for statements that PostgreSQL refuses, and that run because an earlier release ran them.
+
+use sql_system::settings::Settings;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::{SessionResources, StatementContext};
+
+const HINT: &str = "PostgreSQL refuses this statement. Meridian accepts it for compatibility.";
+
+/// Queues PostgreSQL's error as a warning.
+pub fn tolerate(settings: &Settings, resources: &SessionResources, refusal: SqlError) {
+    let warning = SqlError { state: SqlState::WARNING, ..refusal }.hint(HINT);
+    if settings.wants(&warning) {
+        resources.advisory.warn(warning);
+    }
+}
+
+impl StatementContext<'_> {
+    /// Queues PostgreSQL's error as a warning.
+    pub fn tolerate(&self, refusal: SqlError) {
+        tolerate(self.session.settings, self.session.resources, refusal);
+    }
+
+    /// Turns an error with one of `states` into a warning and `None`. Others, such as a denied
+    /// privilege or a conflict, remain errors.
+    pub fn tolerating<T>(&self, states: &[SqlState], result: SqlResult<T>) -> SqlResult<Option<T>> {
+        match result {
+            Err(refusal) if states.contains(&refusal.state) => {
+                self.tolerate(refusal);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+}
