@@ -47,7 +47,7 @@ pub(crate) async fn create_table(
     let mut table = TableDescriptor::new(id, &schema, name, RelationKind::Table);
     table.persistence = persistence;
     separate_hidden_ids(&cx.open.txn, &mut table);
-    table.options = super::storage_parameters::of_new_table(create)?;
+    table.options = super::storage_parameters::of_new_table(cx, create)?;
     let (likes, constraints, models) = like::with_likes(cx, create).await?;
     let mut sources: Vec<_> = models.iter().map(|(source, _)| source.clone()).collect();
     let (mut partition, mut inherited) =
