@@ -168,32 +168,35 @@ impl RaftEngineLog {
         };
         let files = Arc::new(Files::default());
         let engine = files.guard(|| Engine::open_with_file_system(config, files.clone()))??;
-        let synced = Synced::open(path.as_ref())?;
-        files.synced.get_or_init(|| synced);
-        let mut states = BTreeMap::new();
-        for number in engine.raft_groups() {
-            let range = RangeId(number);
-            if number != MARKER_GROUP
-                && let Some(state) = load(&engine, range)?
-            {
-                states.insert(range, state);
-            }
-        }
-        let mut records = marker()?;
-        files.guard(|| engine.write(&mut records, false))??;
         let number = OPENED.fetch_add(1, Ordering::Relaxed) + 1;
-        Ok(Self {
+        // From here on, an error drops the log, which closes the engine without a panic.
+        let mut log = Self {
             engine,
             files,
             number,
-            states: RwLock::new(states),
+            states: RwLock::default(),
             appended: Mutex::default(),
             writer: Mutex::new(Writer { is_unsynced: true, is_purging: false, written: 0 }),
             since_purge: AtomicU64::new(0),
             purge_every: options.file_bytes / 2,
             shrink_policy: Mutex::default(),
             in_the_way: Mutex::default(),
-        })
+        };
+        let synced = Synced::open(path.as_ref())?;
+        log.files.synced.get_or_init(|| synced);
+        let mut states = BTreeMap::new();
+        for number in log.engine.raft_groups() {
+            let range = RangeId(number);
+            if number != MARKER_GROUP
+                && let Some(state) = load(&log.engine, range)?
+            {
+                states.insert(range, state);
+            }
+        }
+        log.states = RwLock::new(states);
+        let mut records = marker()?;
+        log.files.guard(|| log.engine.write(&mut records, false))??;
+        Ok(log)
     }
 
     fn flush_now(&self, sync: bool) -> Result<(), LogError> {

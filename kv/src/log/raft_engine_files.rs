@@ -39,6 +39,8 @@ struct DiskFailure {
     first: OnceLock<(ErrorKind, String)>,
     /// The log is being dropped, so nothing depends on further syncs.
     is_closing: AtomicBool,
+    #[cfg(test)]
+    refuses_syncs: AtomicBool,
 }
 
 impl DiskFailure {
@@ -114,17 +116,35 @@ impl Handle for LogFile {
     }
 
     fn sync(&self) -> Result<()> {
+        // raft-engine syncs when it is dropped, also by a panic, and an error there would panic
+        // outside `Files::guard`. No acknowledged write depends on that sync.
+        let is_closing = self.failed.is_closing.load(Ordering::Acquire) || std::thread::panicking();
+        match self.sync_and_record() {
+            Err(error) if is_closing => {
+                tracing::warn!("the Raft log was closed without a final sync: {error}");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}
+
+impl LogFile {
+    fn sync_file(&self) -> Result<()> {
+        #[cfg(test)]
+        if self.failed.refuses_syncs.load(Ordering::Relaxed) {
+            return Err(Error::other("injected"));
+        }
+        self.file.sync()
+    }
+
+    fn sync_and_record(&self) -> Result<()> {
         // A second attempt could succeed without the dropped pages, and record them as synced.
         if let Some(error) = self.failed.error() {
-            // raft-engine syncs when it is dropped, where an error would panic again.
-            return if self.failed.is_closing.load(Ordering::Acquire) {
-                Ok(())
-            } else {
-                Err(error)
-            };
+            return Err(error);
         }
         let offset = self.written.load(Ordering::Acquire);
-        self.file.sync().inspect_err(|error| {
+        self.sync_file().inspect_err(|error| {
             self.failed.first.get_or_init(|| (error.kind(), "the disk refused a sync".into()));
         })?;
         if let (Some((queue, file)), Some(synced), 1..) = (self.id, self.synced.get(), offset) {
@@ -241,6 +261,8 @@ impl FileSystem for Files {
 mod tests {
     use std::fmt::Debug;
 
+    use raft_engine::{Config, Engine, LogBatch};
+
     use super::*;
 
     /// Returns the error for a write that unwraps `result`, or `None` if the panic goes on.
@@ -249,6 +271,28 @@ mod tests {
         let outcome = catch_unwind(AssertUnwindSafe(|| files.guard(|| result.unwrap())));
         assert_eq!(files.check().is_err(), outcome.is_ok());
         outcome.ok().map(|result| result.unwrap_err().kind())
+    }
+
+    #[test]
+    fn a_first_failed_sync_while_closing_neither_panics_nor_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { dir: dir.path().to_str().unwrap().to_owned(), ..Config::default() };
+        let files = Arc::new(Files::default());
+        let engine = Engine::open_with_file_system(config.clone(), files.clone()).unwrap();
+        files.synced.get_or_init(|| Synced::open(dir.path()).unwrap());
+        for (key, sync) in [(b"a", true), (b"b", false)] {
+            let mut batch = LogBatch::default();
+            batch.put(1, key.to_vec(), vec![7]).unwrap();
+            engine.write(&mut batch, sync).unwrap();
+        }
+        let synced = || Synced::read(dir.path(), Queue::Append).unwrap().offset;
+        let before = synced();
+        files.failed.refuses_syncs.store(true, Ordering::Relaxed);
+        files.close();
+        drop(engine);
+        assert!(files.check().is_err());
+        assert_eq!(synced(), before);
+        assert_eq!(Engine::open(config).unwrap().get(1, b"a"), Some(vec![7]));
     }
 
     #[test]
