@@ -138,8 +138,10 @@ impl Rewriter {
             rights: TableRights { own, parts },
             types: _,
             is_unbound: _,
+            path_ordered,
         } = &mut **descriptor;
         self.id(id);
+        path_ordered.iter_mut().for_each(|oid| self.id(oid));
         self.rights(own);
         for (mut part, mut rights) in std::mem::take(parts) {
             // The parts of a relation are column numbers.

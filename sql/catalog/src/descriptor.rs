@@ -93,6 +93,9 @@ pub struct Header {
     pub types: Held,
     /// True if it was created before descriptor version 17 and its definitions are not yet bound.
     pub is_unbound: bool,
+    /// The OIDs of the object, or of its overloads, that precede built-in ones only as the search
+    /// path says. The catalog sets them when the descriptor is written.
+    pub path_ordered: Vec<u32>,
 }
 
 impl Header {
@@ -107,6 +110,7 @@ impl Header {
             rights: TableRights::default(),
             types: Held::default(),
             is_unbound: false,
+            path_ordered: Vec::new(),
         }
     }
 

@@ -132,6 +132,9 @@ struct Table {
     /// Its requested version. Written only once `Gate::NewerSql` is active.
     #[prost(string, optional, tag = "521")]
     extension_version: Option<String>,
+    /// Written only once `Gate::NameOrder` is active.
+    #[prost(uint32, repeated, tag = "640")]
+    path_ordered: Vec<u32>,
     /// Since version 22: it is a cast.
     #[prost(message, optional, tag = "330")]
     cast: Option<cast::StoredCast>,
@@ -533,6 +536,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         next_index: table.next_index,
         building: table.building.iter().map(encode_index).collect(),
         is_bound: !descriptor.is_unbound,
+        path_ordered: descriptor.path_ordered.clone(),
         row_security: policy::encode(&table.row_security),
         statistics: descriptor.statistics_object().map(|(_, it)| statistics_object::encode(it)),
         publications: publication::encode(descriptor),
@@ -793,6 +797,7 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
         rights: decode_table_rights(table.rights),
         types: Held::default(),
         is_unbound: !table.is_bound,
+        path_ordered: table.path_ordered,
     };
     if let Some(definition) = definition {
         return Ok(ObjectDescriptor { header, definition }.into());

@@ -130,6 +130,7 @@ impl Level {
             expected.name.clone_from(&new.name);
         }
         expected.rights.clone_from(&new.rights);
+        expected.path_ordered.clone_from(&new.path_ordered);
         // Compares the stored form, because a NaN default is not equal to itself.
         crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
     }
