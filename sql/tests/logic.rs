@@ -10,6 +10,7 @@
 //! query [rowsort] [names]       it returns the rows below `----`, values separated by ` | `;
 //!                               with `names`, the column names come first
 //! session name                  the records below run in this session
+//! version 3                     first: the cluster starts at this version; later: it is upgraded
 //! ```
 //!
 //! For a statement, lines below `----` give the expected notices and error detail, hint and
@@ -34,7 +35,9 @@ use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::plan::OutputColumn;
 use sql::session::{Notice, ResultSink, Session, SqlEngine};
 use sql::types::{Datum, TextFormat};
+use txn::Env;
 use txn::db::{Config, Db};
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use txn_testing::LocalCluster;
 
 /// The server's allocator, with which statements run faster.
@@ -117,13 +120,19 @@ struct Runner {
 
 impl Runner {
     fn new() -> Runner {
+        Runner::at(ClusterVersion::NEWEST)
+    }
+
+    fn at(version: ClusterVersion) -> Runner {
         let cluster = LocalCluster::new();
+        let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
+        env.version.activate(version);
         cluster.server().set_scan_processor(sql::scan_processor());
         // With tiny chunks, even the scripts' small tables are scanned by pushdown.
         let mut config = Config::default();
         config.memory.chunk_rows = 9;
-        let db = Db::new(cluster.env.clone(), cluster.clone(), config);
-        let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+        let db = Db::new(env.clone(), cluster.clone(), config);
+        let engine = SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES));
         Runner { engine, sessions: BTreeMap::new(), current: "main".into() }
     }
 
@@ -148,6 +157,14 @@ impl Runner {
         let words: Vec<_> = record.head.splitn(4, ' ').collect();
         if let ["session", name] = words.as_slice() {
             self.current = (*name).to_owned();
+            return None;
+        }
+        if let ["version", number] = words.as_slice() {
+            let version = ClusterVersion(number.parse().expect("a version"));
+            if self.sessions.is_empty() {
+                *self = Runner::at(version);
+            }
+            self.engine.env.version.activate(version);
             return None;
         }
         let result = self.run(&record.sql).await;

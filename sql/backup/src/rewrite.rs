@@ -141,7 +141,7 @@ impl Rewriter {
             path_ordered,
         } = &mut **descriptor;
         self.id(id);
-        path_ordered.iter_mut().for_each(|oid| self.id(oid));
+        self.each(path_ordered);
         self.rights(own);
         for (mut part, mut rights) in std::mem::take(parts) {
             // The parts of a relation are column numbers.

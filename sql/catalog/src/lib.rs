@@ -11,6 +11,7 @@ pub mod statistics;
 pub mod system;
 
 pub mod published;
+pub mod resolve;
 
 use std::sync::Arc;
 
@@ -40,9 +41,18 @@ pub trait CatalogView: Send + Sync {
     fn report_work(&self, _units: u32) -> SqlResult<()> {
         Ok(())
     }
-    /// Looks up a user-defined type in a schema or along the search path.
-    fn type_descriptor(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Option<Descriptor>> {
-        Ok(None)
+    /// Returns the first wanted descriptor of a name, in a schema or along the search path.
+    fn search(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> SqlResult<Option<Descriptor>> {
+        Ok(self.table(schema, name)?.map(Descriptor::from).filter(is_wanted))
+    }
+    /// Returns the user-defined type that a name means, if any.
+    fn type_descriptor(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Descriptor>> {
+        Ok(resolve::type_owner(self, schema, name)?.filter(Descriptor::is_type))
     }
     /// Looks up user-defined functions in a schema or along the search path. Returns one descriptor
     /// per schema.
@@ -53,9 +63,9 @@ pub trait CatalogView: Send + Sync {
     fn has_routines(&self, _schema: Option<&str>, _name: &str) -> bool {
         false
     }
-    /// Returns the schemas whose functions hide built-in ones with the same argument types.
-    fn schemas_before_built_ins(&self) -> Vec<&str> {
-        Vec::new()
+    /// Like [`Self::search_path`], but includes schemas that are missing or that the role may not use.
+    fn configured_path(&self) -> &[String] {
+        &[]
     }
     /// Looks up an installed extension in a schema or along the search path.
     fn extension(
@@ -89,7 +99,7 @@ pub trait CatalogView: Send + Sync {
             return Ok(name);
         }
         let own = if let SqlType::Array(element) = ty { element.scalar() } else { ty }.typname();
-        if self.type_descriptor(None, &own)?.is_none() && self.table(None, &own)?.is_none() {
+        if resolve::type_owner(self, None, &own)?.is_none() {
             return self.member_called(ty.extension(), &name);
         }
         let installed = ty.extension().map(|it| self.installed(it)).transpose()?.flatten();
@@ -110,27 +120,9 @@ pub trait CatalogView: Send + Sync {
     ) -> Option<Descriptor> {
         None
     }
-    /// Looks up a user-defined collation in a schema or along the search path.
-    fn collation_descriptor(
-        &self,
-        _schema: Option<&str>,
-        _name: &str,
-    ) -> SqlResult<Option<Descriptor>> {
-        Ok(None)
-    }
-    /// Looks up a collation. Built-in ones have no descriptor, and all but the newer take precedence.
+    /// Looks up a collation. Built-in ones have no descriptor.
     fn collation(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<FoundCollation>> {
-        if let Some(def) =
-            CollationDef::named(name).filter(|def| schema.is_none_or(|schema| schema == def.schema))
-        {
-            return Ok(Some((def.kept()?, None)));
-        }
-        if let Some(found) = self.collation_descriptor(schema, name)? {
-            return Ok(found.collation().cloned().map(|own| (own, Some(found))));
-        }
-        let newer = CollationDef::newer(name)
-            .filter(|def| schema.is_none_or(|schema| schema == def.schema));
-        newer.map(|def| Ok((def.kept()?, None))).transpose()
+        resolve::collation(self, schema, name)
     }
     /// Every collation, with its owner.
     fn collations(&self) -> SqlResult<Vec<(CollationDef, u32)>> {

@@ -200,17 +200,6 @@ pub fn table(schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
     PostgresVersion::V15.table(schema, name)
 }
 
-/// Orders a search path for a relation's name. The views of `pg_stat_statements` are not part of
-/// PostgreSQL's catalog, so a user's relation of the same name comes first.
-pub fn search_order<'a>(
-    path: &'a [String],
-    name: &str,
-) -> impl Iterator<Item = &'a String> + use<'a> {
-    let yields = matches!(name, "pg_stat_statements" | "pg_stat_statements_info");
-    let is_last = move |schema: &&String| yields && *schema == "pg_catalog";
-    path.iter().filter(move |schema| !is_last(schema)).chain(path.iter().filter(is_last))
-}
-
 /// The system table with this id, in the earliest version that has it.
 pub fn table_by_id(id: TableId) -> Option<Arc<TableDescriptor>> {
     PostgresVersion::V15.table_by_id(id).or_else(|| PostgresVersion::V18.table_by_id(id))

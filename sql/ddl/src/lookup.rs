@@ -3,25 +3,25 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, ObjectKind, TableDescriptor};
 use sql_catalog::function::ParamType;
-use sql_catalog::{FoundCollation, system};
+use sql_catalog::{FoundCollation, resolve, system};
 use sql_parse::types::NamedType;
 use sql_parse::{
     ColumnSpec, Name, ParameterModeSpec, RoutineKind, RoutineName, TypeSpec, no_collation,
     not_collatable,
 };
-use sql_planner::bind::{Environment, find_provided_type};
+use sql_planner::bind::{self, Environment};
 use sql_rows::OrSql;
 use sql_schema::databases;
 use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Derivation, SqlType, UserType};
+use sql_values::types::{Derivation, SqlType};
 
 use crate::catalog::Catalog;
 use crate::columns;
-use crate::errors::{undefined_object, undefined_type, wrong_type};
+use crate::errors::{undefined_object, wrong_type};
 
 pub(crate) async fn find_collation(
     cx: &mut StatementContext<'_>,
@@ -164,18 +164,43 @@ pub(crate) async fn parameter_type(
             return Err(SqlError::unsupported("a function of type event_trigger"));
         }
     }
-    if find_type(cx, name).await?.is_none()
-        && let Some(table) = cx.find_table(name).await?
-    {
-        // The type of a table's rows.
-        let ty = system::type_of_rows(&table)?;
-        let ty = if named.is_array { ty.array() } else { Some(ty) };
-        return ty.map(ParamType::Exact).ok_or_else(|| named.undefined());
-    }
     Ok(ParamType::Exact(type_named(cx, named).await?.with_typmod(-1)))
 }
 
-/// Resolves a function to its descriptor and OID.
+/// Returns the functions that a name can mean in a new definition, built-in ones included.
+pub(crate) async fn overloads(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+) -> SqlResult<Vec<resolve::Overload>> {
+    name.within(cx.session.database)?;
+    check_usage(cx, name).await?;
+    let find = |it: &Environment<'_>| {
+        resolve::functions(it.catalog, it.functions, name.schema.as_deref(), &name.name)
+    };
+    Box::pin(cx.bind_with(&[], find)).await
+}
+
+/// Fails with 42501 if a name is qualified with a schema that the role may not use.
+async fn check_usage(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<()> {
+    if name.schema.is_some() {
+        cx.schemas_for(name).await?;
+    }
+    Ok(())
+}
+
+/// Like [`find_routine`], but returns `None` if a built-in function comes first.
+pub(crate) async fn find_visible_routine(
+    cx: &mut StatementContext<'_>,
+    kind: RoutineKind,
+    wanted: &RoutineName,
+) -> SqlResult<Option<(Descriptor, u32)>> {
+    let Some((group, oid)) = find_routine(cx, kind, wanted).await? else { return Ok(None) };
+    let visible = overloads(cx, &wanted.name).await?;
+    Ok(visible.iter().any(|overload| overload.oid == oid).then_some((group, oid)))
+}
+
+/// Resolves a function that a statement changes to its descriptor and OID. Built-in functions
+/// cannot be changed, so they do not compete.
 pub(crate) async fn find_routine(
     cx: &mut StatementContext<'_>,
     kind: RoutineKind,
@@ -208,8 +233,9 @@ pub(crate) async fn find_routine(
                 .as_ref()
                 .is_none_or(|types| inputs().map(|input| input.ty).eq(types.iter().copied()))
     };
+    let stored = group_name(&name.name);
     for schema in cx.schemas_for(name).await? {
-        if system::is_virtual_schema(&schema) {
+        if name.schema.is_none() && !resolve::is_searched(&schema, &stored) {
             continue;
         }
         let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? else { continue };
@@ -269,7 +295,7 @@ pub(crate) async fn no_routine(
     SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
 }
 
-/// Looks up a user-defined type.
+/// Looks up a type that a statement changes. Built-in types cannot be changed, so they do not compete.
 pub(crate) async fn find_type(
     cx: &mut StatementContext<'_>,
     name: &Name,
@@ -302,23 +328,9 @@ pub(crate) async fn typed(
 /// Resolves a type name through the catalog.
 #[txn::boxed]
 pub async fn type_named(cx: &mut StatementContext<'_>, named: &NamedType) -> SqlResult<SqlType> {
-    let found = find_type(cx, &named.name).await?;
-    let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
-    let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
-    if named.may_be_user_defined()
-        && let (None, Some(table)) = (ty, cx.find_table(&named.name).await?)
-    {
-        // The rows of a table have a type too.
-        let rows = system::type_of_rows(&table)?;
-        let ty = if named.is_array { rows.array() } else { Some(rows) };
-        return ty.ok_or_else(|| undefined_type(&named.name));
-    }
-    if let Some(ty) = ty.filter(|_| named.may_be_user_defined()) {
-        return Ok(ty);
-    }
-    let provided =
-        |environment: &Environment<'_>| Ok(find_provided_type(environment.catalog, named)?.0);
-    let found = Box::pin(cx.bind_with(&[], provided)).await;
+    check_usage(cx, &named.name).await?;
+    let find = |environment: &Environment<'_>| bind::find_type(environment.catalog, named);
+    let found = Box::pin(cx.bind_with(&[], find)).await;
     found.map_err(|error| SqlError { position: None, ..error })
 }
 

@@ -1,13 +1,14 @@
 //! The descriptor of a database's publications, and the effects of other statements on it.
 //!
-//! Every change locks that descriptor first and the named tables afterwards. As in PostgreSQL it
+//! Every change locks its publication first and the named tables afterwards. As in PostgreSQL it
 //! waits for no query or writer, because each statement looks for the newest versions.
 
 use sql_catalog::descriptor::publication::{DESCRIPTOR_NAME, Publication, PublicationEntry};
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
-use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableDescriptor, TableId};
 use sql_schema::level::Level;
+use sql_schema::store::{PublicationLock, concurrent_change};
 use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
 use sql_values::error::SqlResult;
@@ -21,45 +22,41 @@ pub(crate) async fn all(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Publicat
     Ok(list.map(|list| list.publications().to_vec()).unwrap_or_default())
 }
 
-async fn lock(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<Descriptor> {
-    let open = &mut *cx.open;
-    open.catalog.begin_change_at(&mut open.txn, cx.schema_locks, id, Level::Privileges).await
-}
-
-/// Locks the publications and changes them. Does nothing if the database has never had one.
-pub(crate) async fn edit(
+/// Takes a lock, and returns the latest publications.
+pub(crate) async fn locked(
     cx: &mut StatementContext<'_>,
-    change: impl FnOnce(&mut Vec<Publication>),
-) -> SqlResult<()> {
-    let Some(list) = Catalog::of(cx).descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await? else {
-        return Ok(());
-    };
-    let old = lock(cx, list.id).await?;
-    let mut all = old.publications().to_vec();
-    change(&mut all);
-    if all == old.publications() {
-        return Ok(());
-    }
-    Catalog::of(cx).update(&old, old.with_definition(ObjectDefinition::Publications(all)))
+    lock: PublicationLock<'_>,
+) -> SqlResult<Vec<Publication>> {
+    let open = &mut *cx.open;
+    let all = open.catalog.lock_publications(&mut open.txn, cx.schema_locks, lock).await?;
+    // That lock is replicated. Return to the transaction's own kind of row lock.
+    open.set_alone(open.alone);
+    Ok(all)
 }
 
-/// Locks the publications and returns them.
-pub(crate) async fn locked(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Publication>> {
-    edit(cx, |_| {}).await?;
-    all(cx).await
+/// Locks a publication and returns its latest version. Fails with 40001 if it has lost its name.
+async fn lock_again(cx: &mut StatementContext<'_>, seen: &Publication) -> SqlResult<Publication> {
+    let all = locked(cx, PublicationLock::Name(&seen.name)).await?;
+    all.into_iter()
+        .find(|it| it.oid == seen.oid && it.name == seen.name)
+        .ok_or_else(concurrent_change)
 }
 
-/// Locks a table and changes its entries. The caller has locked the publications.
+/// Locks a table and changes its entries. The caller has locked the publication.
 pub(crate) async fn edit_entries(
     cx: &mut StatementContext<'_>,
     table: TableId,
     change: impl FnOnce(&mut Vec<PublicationEntry>),
 ) -> SqlResult<()> {
-    let old = lock(cx, table).await?;
+    let open = &mut *cx.open;
+    let old = open
+        .catalog
+        .begin_change_at(&mut open.txn, cx.schema_locks, table, Level::Privileges)
+        .await?;
     Catalog::of(cx).edit(change::as_relation(&old)?, |table| change(&mut table.publications))
 }
 
-/// Returns the tables that a publication names. The caller has locked the publications.
+/// Returns the tables that a publication names. The caller has locked the publication.
 pub(crate) async fn named_tables(
     cx: &mut StatementContext<'_>,
     publication: &Publication,
@@ -69,7 +66,7 @@ pub(crate) async fn named_tables(
     Ok(tables.filter(|table| table.entry_for(publication).is_some()).cloned().collect())
 }
 
-/// Drops a publication. The caller has locked the publications.
+/// Drops a publication. The caller has locked the publication.
 pub(crate) async fn remove(
     cx: &mut StatementContext<'_>,
     publication: &Publication,
@@ -79,7 +76,7 @@ pub(crate) async fn remove(
         edit_entries(cx, table.id, |entries| entries.retain(|it| it.publication != oid)).await?;
     }
     Catalog::of(cx).forget_comment(oid).await?;
-    edit(cx, |all| all.retain(|it| it.oid != oid)).await
+    cx.open.catalog.put_publication(&mut cx.open.txn, oid, None).await
 }
 
 /// Gives a role's publications to another role, or else drops them.
@@ -88,13 +85,12 @@ pub(crate) async fn disown(
     role: u32,
     heir: Option<u32>,
 ) -> SqlResult<()> {
-    if all(cx).await?.iter().all(|it| it.owner != role) {
-        return Ok(());
-    }
-    let mut owned = locked(cx).await?;
+    let mut owned = all(cx).await?;
     owned.retain(|it| it.owner == role);
-    for publication in &owned {
+    for seen in &owned {
+        let publication = &lock_again(cx, seen).await?;
         match heir {
+            _ if publication.owner != role => {}
             Some(heir) => give(cx, publication, heir).await?,
             None => remove(cx, publication).await?,
         }
@@ -129,30 +125,29 @@ pub(crate) async fn give(
 
 /// Writes a new or changed publication.
 pub(crate) async fn store(cx: &mut StatementContext<'_>, new: Publication) -> SqlResult<()> {
-    edit(cx, |all| match all.binary_search_by_key(&new.oid, |it| it.oid) {
-        Ok(at) => all[at] = new,
-        Err(at) => all.insert(at, new),
-    })
-    .await
+    cx.open.catalog.put_publication(&mut cx.open.txn, new.oid, Some(new)).await
 }
 
-/// Follows a schema that is renamed or, without a new name, dropped. It takes the lock even if no
-/// publication has the schema, because another transaction may be adding it.
+/// Follows a schema that is renamed or, without a new name, dropped. It locks the schema even if no
+/// publication has it, because another transaction may be adding it.
 pub(crate) async fn follow_schema(
     cx: &mut StatementContext<'_>,
     name: &str,
     new: Option<&str>,
 ) -> SqlResult<()> {
-    edit(cx, |all| {
-        for schemas in all.iter_mut().map(|it| &mut it.schemas) {
-            let Some(at) = schemas.iter().position(|schema| schema.name == name) else { continue };
-            match new {
-                Some(new) => new.clone_into(&mut schemas[at].name),
-                None => drop(schemas.remove(at)),
-            }
+    let mut having = locked(cx, PublicationLock::RemovedSchema(name)).await?;
+    having.retain(|it| it.has_schema(name));
+    for seen in &having {
+        let mut publication = lock_again(cx, seen).await?;
+        let schemas = &mut publication.schemas;
+        let Some(at) = schemas.iter().position(|schema| schema.name == name) else { continue };
+        match new {
+            Some(new) => new.clone_into(&mut schemas[at].name),
+            None => drop(schemas.remove(at)),
         }
-    })
-    .await
+        store(cx, publication).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether a publication may include the table.

@@ -1,7 +1,7 @@
 //! Parses and resolves object names for the `reg` types and the catalog functions.
 
 use sql_catalog::descriptor::Descriptor;
-use sql_catalog::system;
+use sql_catalog::{resolve, system};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, UserType};
@@ -29,12 +29,14 @@ pub(super) fn written_function(
 }
 
 /// Returns a user-defined function's name, qualified unless the search path finds it first.
-pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &Descriptor) -> SqlResult<String> {
+pub(super) fn routine_called(
+    ctx: &EvalContext<'_>,
+    group: &Descriptor,
+    oid: u32,
+) -> SqlResult<String> {
     let name = quoted_identifier(group.routine_name());
-    let found = ctx.catalog.routines(None, group.routine_name())?;
-    let is_built_in = !ctx.functions.functions(group.routine_name()).is_empty();
-    let yields = sql_values::types::geometry::has_name(group.routine_name());
-    Ok(match (yields || !is_built_in) && found.first().is_some_and(|first| first.id == group.id) {
+    let visible = resolve::functions(ctx.catalog, ctx.functions, None, group.routine_name())?;
+    Ok(match visible.iter().any(|overload| overload.oid == oid) {
         true => name,
         false => format!("{}.{name}", quoted_identifier(&group.schema)),
     })
@@ -111,15 +113,8 @@ pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u3
         return Ok(Some(ty.oid()));
     }
     match ctx.catalog.type_named(name) {
-        Ok(ty) => return Ok(Some(ty.oid())),
-        Err(error) if error.state == SqlState::UNDEFINED_OBJECT => {}
-        Err(error) => return Err(SqlError { position: None, ..error }),
+        Ok(ty) => Ok(Some(ty.oid())),
+        Err(error) if error.state == SqlState::UNDEFINED_OBJECT => Ok(None),
+        Err(error) => Err(SqlError { position: None, ..error }),
     }
-    let (element, is_array) = match name.strip_suffix("[]") {
-        Some(element) => (element, true),
-        None => (name, false),
-    };
-    let (schema, name) = split_name(ctx, element)?;
-    let table = ctx.catalog.table(schema.as_deref(), &name)?;
-    Ok(table.map(|table| system::row_type(&table) | u32::from(is_array)))
 }

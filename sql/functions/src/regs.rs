@@ -3,8 +3,8 @@
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::{name_of_role, role_of_name};
 use sql_catalog::function::Operator;
+use sql_catalog::resolve;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{CollationDef, Datum, SqlType};
 
@@ -107,27 +107,12 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
             if schema.as_ref().is_some_and(|schema| schema_oid(ctx, schema).is_none()) {
                 return Err(no_schema(schema.as_deref().unwrap_or_default()));
             }
-            let takes =
-                |args: &mut dyn Iterator<Item = u32>| args.map(Some).eq(types.iter().copied());
-            let known = ctx.functions.functions(&name).iter();
-            let mut known =
-                known.filter(|known| takes(&mut known.args.iter().map(|arg| arg.oid())));
-            let of_types = io::functions().iter();
-            let mut of_types =
-                of_types.filter(|io| io.name == name && takes(&mut io.args.iter().copied()));
-            let built_in = known.next().map(|known| known.oid);
-            let built_in = built_in
-                .or_else(|| of_types.next().map(|io| io.oid))
-                .filter(|_| schema.as_deref().is_none_or(|schema| schema == "pg_catalog"));
-            let mut written = ctx.catalog.routines(schema.as_deref(), &name)?;
-            let earlier = ctx.catalog.schemas_before_built_ins();
-            let yields = built_in.is_none() || sql_values::types::geometry::has_name(&name);
-            written.retain(|group| yields || earlier.contains(&group.schema.as_str()));
-            let mut all = written.iter().flat_map(|group| group.routines());
-            let found = all.find(|own| takes(&mut own.inputs().map(|input| input.ty.oid())));
-            let mut members = visible_members(ctx, schema.as_deref(), &name)?.iter();
-            let member = members.find(|own| takes(&mut own.args.iter().map(|arg| arg.oid())));
-            Ok(found.map(|found| found.oid).or(built_in).or(member.map(|member| member.oid)))
+            let takes = |args: &[u32]| args.iter().copied().map(Some).eq(types.iter().copied());
+            let all = resolve::functions(ctx.catalog, ctx.functions, schema.as_deref(), &name)?;
+            let of_type = io::functions().iter().find(|io| io.name == name && takes(&io.args));
+            let of_type = of_type.filter(|_| schema.is_none_or(|schema| schema == resolve::CORE));
+            let found = all.iter().find(|overload| takes(&overload.inputs));
+            Ok(of_type.map(|io| io.oid).or(found.map(|found| found.oid)))
         }
         SqlType::RegOper => {
             let Some(name) = operator_name(ctx, text)? else { return Ok(None) };
@@ -208,7 +193,7 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
                 let Some(routine) = group.routine(oid) else { return Ok(None) };
                 let inputs = routine.inputs().map(|input| type_called(ctx, input.ty));
                 let types: Vec<String> = inputs.collect();
-                Some(format!("{}({})", routine_called(ctx, &group)?, types.join(",")))
+                Some(format!("{}({})", routine_called(ctx, &group, oid)?, types.join(",")))
             }
         },
         // Only the operator types print oid 0 as `0` instead of `-`.
@@ -271,19 +256,6 @@ fn to_regrole(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn to_regcollation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     found(ctx, SqlType::RegCollation, args)
-}
-
-/// Returns the functions of a name that an extension provides in a schema or on the search path.
-pub(super) fn visible_members(
-    ctx: &EvalContext<'_>,
-    schema: Option<&str>,
-    name: &str,
-) -> SqlResult<&'static [sql_catalog::function::FunctionRef]> {
-    let members = ctx.functions.extension_functions(name);
-    match members.first().and_then(|member| Extension::of_oid(member.oid)) {
-        Some(extension) if ctx.catalog.extension(schema, extension)?.is_some() => Ok(members),
-        _ => Ok(&[]),
-    }
 }
 
 /// Functions to register, listed by oid.

@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::roles::name_of_role;
-use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{
     ColumnId, Descriptor, Header, IndexDescriptor, TableDescriptor, TableId,
 };
-use sql_catalog::function::ParamType;
-use sql_catalog::system;
+use sql_catalog::function::{ParamType, newer};
+use sql_catalog::{resolve, system};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::geometry::has_name as has_geometric_name;
-use sql_values::types::{CollationDef, Datum, SqlType, UserType};
+use sql_values::types::{CollationDef, Datum, SqlType};
 
 use super::io;
 use super::naming::{routine_called, schema_oid, split_name, type_oid, written_function};
@@ -46,19 +44,14 @@ pub(super) fn index_of_oid(
 
 fn visible(ctx: &EvalContext<'_>, object: &Header, is_type: bool) -> SqlResult<bool> {
     let found = match is_type {
-        true => ctx.catalog.type_descriptor(None, &object.name)?.map(|found| found.id),
+        true => resolve::class_owner(ctx.catalog, None, &object.name)?.map(|found| found.id),
         false => ctx.catalog.table(None, &object.name)?.map(|found| found.id),
     };
     Ok(found == Some(object.id))
 }
 
 fn index_is_visible(ctx: &EvalContext<'_>, index: &IndexDescriptor) -> SqlResult<bool> {
-    for schema in ctx.catalog.search_path() {
-        if let Some(owner) = ctx.catalog.owner_of_name(&schema, &index.name)? {
-            return Ok(owner.indexes().iter().any(|own| own.oid == index.oid));
-        }
-    }
-    Ok(false)
+    Ok(resolve::class_oid(ctx.catalog, None, &index.name)? == Some(index.oid))
 }
 
 /// Returns the name of a table or of its index, with the schema if the table is not visible.
@@ -102,8 +95,12 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
                     if ctx.functions.functions(name).len() > 1 { "pg_catalog." } else { "" };
                 return Ok(Some(format!("{schema}{name}")));
             }
-            let written = written_function(ctx, oid)?;
-            written.map(|(group, _)| routine_called(ctx, &group)).transpose()
+            let Some((group, _)) = written_function(ctx, oid)? else { return Ok(None) };
+            let name = group.routine_name();
+            if functions_named(ctx, None, name)?.iter().all(|it| group.routine(*it).is_some()) {
+                return routine_called(ctx, &group, oid).map(Some);
+            }
+            Ok(Some([&group.schema, name].map(quoted_identifier).join(".")))
         }
         SqlType::RegNamespace => {
             let known = ctx.catalog.schemas().into_iter().find(|(_, known)| *known == oid);
@@ -143,7 +140,10 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
     }
     let Some((table, is_array)) = system::table_of_row_type(oid) else { return Ok(None) };
     let Some(table) = ctx.catalog.table_by_id(TableId(table))? else { return Ok(None) };
-    let name = qualified(ctx, &table, &table.name)?;
+    let name = match resolve::type_owner(ctx.catalog, None, &table.name)? {
+        Some(first) if first.id == table.id => quoted_identifier(&table.name),
+        _ => qualified_in_full(&table),
+    };
     Ok(Some(if is_array { name + "[]" } else { name }))
 }
 
@@ -197,6 +197,25 @@ pub(super) fn reg_missing(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> Sql
     SqlError::new(state, format!("{what} \"{shown}\" does not exist"))
 }
 
+/// Returns the OIDs that a `regproc` name can mean.
+fn functions_named(ctx: &EvalContext<'_>, schema: Option<&str>, name: &str) -> SqlResult<Vec<u32>> {
+    let mut all = resolve::functions(ctx.catalog, ctx.functions, schema, name)?;
+    if all.is_empty() {
+        // As in a call, any schema stands for that of an extension which is built in.
+        return Ok(ctx.functions.functions(name).iter().map(|function| function.oid).collect());
+    }
+    let is_earlier = |it: &resolve::Overload| {
+        it.group.as_ref().is_some_and(|own| resolve::is_earlier(own, it.oid))
+    };
+    if all.iter().any(is_earlier) {
+        // Newer built-in functions must not make such a name ambiguous.
+        all.retain(|it| {
+            it.group.is_some() || !ctx.functions.function(it.oid).is_some_and(newer::may_yield)
+        });
+    }
+    Ok(all.iter().map(|overload| overload.oid).collect())
+}
+
 /// Resolves a `reg` name. Returns `None` if the text is numeric or the object is missing.
 pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Option<u32>> {
     if is_number(text) {
@@ -213,38 +232,11 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
                 let text = format!("permission denied for schema {schema}");
                 return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
             }
-            if let Some(table) = ctx.catalog.table(schema.as_deref(), &name)? {
-                return Ok(Some(table.id.0));
-            }
-            let ty = ctx.catalog.type_descriptor(schema.as_deref(), &name)?;
-            if let Some(UserType::Composite(ty)) = ty.and_then(|ty| ty.user_type()) {
-                return Ok(Some(ty.oid()));
-            }
-            let schemas = schema.map_or_else(|| ctx.catalog.search_path(), |schema| vec![schema]);
-            for schema in schemas {
-                if let Some(table) = ctx.catalog.owner_of_name(&schema, &name)?
-                    && let Some(index) = table.indexes().iter().find(|index| index.name == name)
-                {
-                    return Ok(Some(index.oid));
-                }
-            }
-            Ok(None)
+            resolve::class_oid(ctx.catalog, schema.as_deref(), &name)
         }
         SqlType::RegProc => {
             let (schema, name) = split_name(ctx, bare)?;
-            let is_searched = schema.as_deref().is_none_or(|schema| schema == "pg_catalog");
-            let built_in = ctx.functions.functions(&name);
-            let written = ctx.catalog.routines(schema.as_deref(), &name)?;
-            let routines = written.iter().flat_map(|group| group.routines());
-            let members = match built_in {
-                [] => regs::visible_members(ctx, schema.as_deref(), &name)?,
-                // As in a call, a user's function hides the geometric ones.
-                _ if schema.is_none() && !written.is_empty() && has_geometric_name(&name) => &[],
-                // As in a call, any schema stands for that of an extension which is built in.
-                _ if is_searched || written.is_empty() => built_in,
-                _ => &[],
-            };
-            let mut oids = routines.map(|own| own.oid).chain(members.iter().map(|own| own.oid));
+            let mut oids = functions_named(ctx, schema.as_deref(), &name)?.into_iter();
             match (oids.next(), oids.next()) {
                 (Some(only), None) => Ok(Some(only)),
                 (Some(_), Some(_)) => Err(SqlError::new(
@@ -364,7 +356,7 @@ pub(super) fn always_false(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum>
 
 fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
-    if SqlType::from_oid(oid).is_some_and(|ty| ty.extension().is_none()) {
+    if SqlType::from_oid(oid).is_some_and(|ty| !ty.yields_to_users()) {
         return Ok(Datum::Bool(true));
     }
     // A type is printed with its schema only if it is not visible.
@@ -376,24 +368,14 @@ fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// A function is visible if it is the first with its signature on the search path.
 fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
-    let takes = |routine: &RoutineDescriptor| -> Vec<u32> {
-        routine.inputs().map(|input| input.ty.oid()).collect()
-    };
-    let types = |function: &Function| Vec::from_iter(function.args.iter().map(|arg| arg.oid()));
     let written = written_function(ctx, oid)?;
-    let (name, own) = match (&written, ctx.functions.function(oid)) {
-        (Some((group, _)), _) => (group.routine_name(), group.routine(oid).map(takes)),
-        (None, Some(function)) => (&*function.name, Some(types(function))),
+    let name = match (&written, ctx.functions.function(oid)) {
+        (Some((group, _)), _) => group.routine_name(),
+        (None, Some(function)) => &*function.name,
         (None, None) => return Ok(Datum::Null),
     };
-    let mut built_in = ctx.functions.functions(name).iter();
-    let is_built_in = written.is_none() || built_in.any(|it| Some(types(it)) == own);
-    let earlier = ctx.catalog.schemas_before_built_ins();
-    let mut searched = ctx.catalog.routines(None, name)?;
-    searched.retain(|group| !is_built_in || earlier.contains(&group.schema.as_str()));
-    let mut routines = searched.iter().flat_map(|group| group.routines());
-    let first = routines.find(|routine| Some(takes(routine)) == own);
-    Ok(Datum::Bool(first.map_or(written.is_none(), |first| first.oid == oid)))
+    let visible = resolve::functions(ctx.catalog, ctx.functions, None, name)?;
+    Ok(Datum::Bool(visible.iter().any(|overload| overload.oid == oid)))
 }
 
 fn operator_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -16,7 +16,7 @@ use super::{EvalContext, Function};
 fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String> {
     let function = trigger.function;
     let name = match ctx.catalog.descriptor_by_id(TableId(function.group))? {
-        Some(group) if function.group != 0 => routine_called(ctx, &group)?,
+        Some(group) if function.group != 0 => routine_called(ctx, &group, function.oid)?,
         _ => {
             let known = ctx.functions.function(function.oid);
             known.map_or("", |function| &*function.name).to_owned()

@@ -67,13 +67,15 @@ pub struct TransitionLayout {
     pub new: Events,
 }
 
-/// A row security condition that must be true, or the statement fails.
+/// A condition of row security or of a view that must be true, or the statement fails.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyCheck {
     /// The rows that are checked.
     pub stage: PolicyStage,
     /// The name of a restrictive policy; `None` for the combined permissive ones.
     pub policy: Option<String>,
+    /// The view whose condition this is, if it is not a policy's.
+    pub view: Option<String>,
     /// The condition over the target's columns.
     pub condition: Expr,
 }

@@ -323,8 +323,14 @@ impl CatalogView for Catalog {
         Ok(system::table(schema.unwrap_or("pg_catalog"), name).or_else(own))
     }
 
-    fn type_descriptor(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Descriptor>> {
-        Ok(self.named(schema, name).find(|it| it.is_type()).cloned())
+    fn search(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> SqlResult<Option<Descriptor>> {
+        let built_in = system::table(schema.unwrap_or("pg_catalog"), name).map(Descriptor::from);
+        Ok(built_in.into_iter().chain(self.named(schema, name).cloned()).find(is_wanted))
     }
 
     fn installed(&self, extension: Extension) -> SqlResult<Option<Descriptor>> {

@@ -22,6 +22,7 @@ mod locks;
 mod objects;
 mod one_version;
 mod overloads;
+mod publications;
 mod publish;
 mod release;
 mod role_scope;
@@ -62,6 +63,7 @@ use acquire::{FoundTable, decoded};
 use dependents::Searches;
 pub use dependents::copies_in;
 pub use epoch::CatalogEpoch;
+pub use publications::{MAX_PUBLICATIONS, PublicationLock};
 pub use publish::Staged;
 pub use release::LockMark;
 pub use roles::{MAX_ROLES, RoleChanges};
@@ -222,8 +224,8 @@ pub struct TxnCatalog {
     /// The latest mark.
     mark: LockMark,
     role_changes: RoleChanges,
-    /// The schema lock of the roles, if the commit has taken it.
-    roles_lock: Option<SchemaLockGuard>,
+    /// The schema locks of the roles and the publications, if the commit has taken them.
+    commit_locks: Vec<SchemaLockGuard>,
     /// Tables whose fences are deleted at commit.
     fenced: BTreeSet<TableId>,
     created: BTreeSet<TableId>,
@@ -282,7 +284,7 @@ impl TxnCatalog {
             entered: BTreeMap::new(),
             mark: LockMark::default(),
             role_changes: RoleChanges::default(),
-            roles_lock: None,
+            commit_locks: Vec::new(),
             fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
@@ -639,6 +641,8 @@ impl TxnCatalog {
         mut table: Descriptor,
     ) -> SqlResult<()> {
         table.database = self.database;
+        let is_finalized = txn.version().is_active(txn::version::Gate::NameOrder);
+        table.path_ordered = sql_catalog::resolve::path_ordered(old, &table, is_finalized);
         let named = old.map(roles::roles_in).unwrap_or_default();
         roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
@@ -823,6 +827,7 @@ impl TxnCatalog {
         if self.is_changing() || !self.role_changes.named.is_empty() {
             Box::pin(self.finish_commit_marks(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
+            Box::pin(self.write_publications(txn)).await?;
             Box::pin(self.write_homes(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }

@@ -14,15 +14,15 @@ use sql_catalog::descriptor::extension::{
 };
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
+use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::text_search;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 
 use sql_catalog::descriptor::{
-    Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId, collation_name,
+    Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId,
 };
 use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
-use sql_catalog::{CatalogView, system};
+use sql_catalog::{CatalogView, resolve, system};
 use sql_functions as func;
 
 use sql_planner::bind::Environment;
@@ -32,7 +32,7 @@ use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::interrupt::Interrupt;
-use sql_values::types::{SqlType, TextStyle, UserType};
+use sql_values::types::{SqlType, TextStyle};
 
 /// The session context for catalog lookups.
 #[derive(Clone, Debug)]
@@ -169,7 +169,7 @@ impl<'a> StatementCatalog<'a> {
     /// other lookups that miss, this one does not make the plan depend on every absent name.
     fn overloads_on_path(&self, name: &str) -> Vec<Descriptor> {
         let mut found = Vec::new();
-        for schema in self.identity.search_path.iter().filter(|it| holds_visible_functions(it)) {
+        for schema in resolve::search_order(self.identity.search_path, name) {
             let is_known = self.by_name().contains_key(&(schema.as_str(), name));
             let may_exist = is_known || !self.catalog.lacks_overloads(schema, name);
             match may_exist.then(|| self.in_schema(schema, name)).flatten() {
@@ -217,8 +217,8 @@ impl<'a> StatementCatalog<'a> {
 
     /// The search path without the schemas that the role may not use. A plan that depends on a
     /// skipped schema is not shared with other roles. `name` is the object to find, if any.
-    fn usable_path(&self, name: &str) -> impl Iterator<Item = &String> {
-        system::search_order(self.identity.search_path, name).filter(|schema| {
+    fn usable_path<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s String> {
+        resolve::search_order(self.identity.search_path, name).filter(|schema| {
             let may_use = system::is_virtual_schema(schema) || self.may_use_schema(schema);
             self.is_shadowable.fetch_or(!may_use, Ordering::Relaxed);
             self.has_passed_over.fetch_or(!may_use, Ordering::Relaxed);
@@ -233,11 +233,22 @@ impl<'a> StatementCatalog<'a> {
         name: &str,
         is_wanted: impl Fn(&Descriptor) -> bool,
     ) -> Option<Descriptor> {
-        let found = |schema: &str| self.wanted_in(schema, name, &is_wanted);
-        match schema {
-            Some(schema) => found(schema),
-            None => self.usable_path(name).find_map(|schema| found(schema)),
+        if let Some(schema) = schema {
+            return self.wanted_in(schema, name, is_wanted);
         }
+        let path = self.identity.search_path;
+        let is_wanted = |it: &Descriptor| is_wanted(it) && !resolve::is_hidden_relation(path, it);
+        let mut skipped = false;
+        let found = self.usable_path(name).find_map(|schema| {
+            let found = self.wanted_in(schema, name, is_wanted);
+            // The plan cache key covers the session's temporary objects.
+            skipped |= found.is_none()
+                && !(system::is_temporary_schema(schema) || system::is_virtual_schema(schema));
+            found
+        })?;
+        // A new object in a skipped schema could shadow it, but an extension is installed only once.
+        self.is_shadowable.fetch_or(skipped && !is_descriptor_name(name), Ordering::Relaxed);
+        Some(found)
     }
 
     fn in_schema(&self, schema: &str, name: &str) -> Option<Descriptor> {
@@ -294,22 +305,9 @@ impl StatementCatalog<'_> {
         let (name, first) = match found.definition() {
             Some(ObjectDefinition::Routines(_)) => {
                 let name = found.routine_name();
-                let inputs = |routine: &RoutineDescriptor| {
-                    routine.inputs().map(|input| input.ty).collect::<Vec<_>>()
-                };
-                let own = inputs(found.routines().first()?);
-                let mut groups = self.routines(None, name).ok()?.into_iter();
-                let first =
-                    groups.find(|group| group.routines().iter().any(|other| inputs(other) == own));
-                let built_in = func::registry().functions(name);
-                let is_free = built_in.iter().all(|function| *function.args != *own);
-                (name, first.filter(|_| is_free || sql_values::types::geometry::has_name(name)))
-            }
-            // A user's type hides a geometric one.
-            Some(ObjectDefinition::Type(_))
-                if sql_values::types::geometry::has_name(&found.name) =>
-            {
-                (found.name.as_str(), self.type_descriptor(None, &found.name).ok()?)
+                let all = resolve::functions(self, func::registry(), None, name).ok()?;
+                let own = all.into_iter().find(|it| Some(it.oid) == object.routine);
+                (name, own.and_then(|own| own.group))
             }
             Some(ObjectDefinition::Collation(collation)) => {
                 let name = collation.def.name.as_str();
@@ -317,7 +315,8 @@ impl StatementCatalog<'_> {
             }
             Some(ObjectDefinition::Type(ty)) => {
                 let first = self.type_descriptor(None, &ty.name()).ok()?;
-                (found.name.as_str(), first.filter(|_| SqlType::from_name(&ty.name()).is_none()))
+                let is_free = SqlType::from_name(&ty.name()).is_none_or(SqlType::yields_to_users);
+                (found.name.as_str(), first.filter(|_| is_free))
             }
             _ => return Some(self.relation_called(&found)),
         };
@@ -328,11 +327,6 @@ impl StatementCatalog<'_> {
     }
 }
 
-/// As in PostgreSQL, a temporary function is found only by its qualified name.
-fn holds_visible_functions(schema: &str) -> bool {
-    !system::is_temporary_schema(schema) && !system::is_virtual_schema(schema)
-}
-
 impl CatalogView for StatementCatalog<'_> {
     fn report_work(&self, units: u32) -> SqlResult<()> {
         // The plan cache may save this work.
@@ -340,30 +334,16 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let relation =
-            |schema: &str| self.wanted_in(schema, name, Descriptor::is_relation)?.into_relation();
-        Ok(match schema {
-            Some(schema) => relation(schema),
-            None => {
-                let mut skipped = false;
-                self.usable_path(name).find_map(|schema| {
-                    let found = relation(schema);
-                    match found {
-                        // A new object in an earlier schema could shadow it.
-                        Some(_) if skipped => self.is_shadowable.store(true, Ordering::Relaxed),
-                        Some(_) => {}
-                        // The plan cache key covers the session's temporary objects.
-                        None if system::is_temporary_schema(schema) => {}
-                        None => skipped |= !system::is_virtual_schema(schema),
-                    }
-                    found
-                })
-            }
-        })
+        Ok(self.find(schema, name, Descriptor::is_relation).and_then(Descriptor::into_relation))
     }
 
-    fn type_descriptor(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Descriptor>> {
-        Ok(self.find(schema, name, Descriptor::is_type))
+    fn search(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> SqlResult<Option<Descriptor>> {
+        Ok(self.find(schema, name, is_wanted))
     }
 
     fn unscoped(&self, name: &str) -> Option<Descriptor> {
@@ -379,24 +359,7 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn search_object(&self, ty: SqlType, schema: Option<&str>, name: &str) -> Option<Descriptor> {
         let name = text_search::descriptor_name(ty, name);
-        let found = |schema: &str| self.in_schema(schema, &name).filter(|it| it.name == name);
-        if let Some(schema) = schema {
-            return found(schema);
-        }
-        self.usable_path(&name).filter(|it| holds_visible_functions(it)).find_map(|schema| {
-            let found = found(schema);
-            // An object created here later would hide those in later schemas.
-            self.is_shadowable.fetch_or(found.is_none(), Ordering::Relaxed);
-            found
-        })
-    }
-
-    fn collation_descriptor(
-        &self,
-        schema: Option<&str>,
-        name: &str,
-    ) -> SqlResult<Option<Descriptor>> {
-        Ok(self.find(schema, &collation_name(name), |found| found.collation().is_some()))
+        self.find(schema, &name, |found| found.name == name)
     }
 
     fn extension(
@@ -437,9 +400,8 @@ impl CatalogView for StatementCatalog<'_> {
         }
     }
 
-    fn schemas_before_built_ins(&self) -> Vec<&str> {
-        let path = self.identity.search_path.iter().map(String::as_str);
-        path.take_while(|it| *it != "pg_catalog").filter(|it| holds_visible_functions(it)).collect()
+    fn configured_path(&self) -> &[String] {
+        self.identity.search_path
     }
 
     fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Descriptor>> {
@@ -451,7 +413,7 @@ impl CatalogView for StatementCatalog<'_> {
             return Ok(self.overloads_on_path(&name));
         }
         let mut found = Vec::new();
-        for schema in self.usable_path(&name).filter(|schema| holds_visible_functions(schema)) {
+        for schema in self.usable_path(&name) {
             match self.in_schema(schema, &name) {
                 Some(group) => found.push(group),
                 // A function created here later could change the resolution.
@@ -679,16 +641,7 @@ impl CatalogView for StatementCatalog<'_> {
     fn type_named(&self, text: &str) -> SqlResult<SqlType> {
         match sql_parse::parse_type_or_name(text)? {
             (ty, None) => Ok(ty),
-            (_, Some(named)) => {
-                let name = &named.name;
-                let found = self.type_descriptor(name.schema.as_deref(), &name.name)?;
-                let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
-                let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
-                match ty {
-                    Some(ty) if named.may_be_user_defined() => Ok(ty),
-                    _ => Ok(sql_planner::bind::find_provided_type(self, &named)?.0),
-                }
-            }
+            (_, Some(named)) => sql_planner::bind::find_type(self, &named),
         }
     }
 }

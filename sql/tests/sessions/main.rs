@@ -39,6 +39,7 @@ mod large_changes;
 mod loaded_types;
 mod lock_levels;
 mod lock_matrix;
+mod lock_rights;
 mod locks;
 mod logins;
 mod monitoring;

@@ -3,7 +3,7 @@
 use sql::session::Session;
 use txn_testing::LocalCluster;
 
-use super::{engine, first, ok, run, session, state};
+use super::{engine, first, ok, outcome, pause, run, session, state};
 
 const BEGIN: &str = "begin isolation level repeatable read";
 
@@ -68,4 +68,58 @@ async fn invalid_imports_are_refused() {
     }
     ok(&mut exporter, "commit").await;
     assert_eq!(state(&mut importer, &format!("{BEGIN}; {import}")).await, "22023");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_snapshot_shows_nothing_that_the_role_may_not_read() {
+    let (grant, join) = ("grant select on secret to bob", "grant readers to bob");
+    let view = "create view shown as table secret; grant select on shown to bob";
+    for (before, changes, query, expected) in [
+        (grant, ["revoke select on secret from bob", "drop table secret"], "table secret", "42P01"),
+        ("", ["truncate secret", grant], "table secret", "40001"),
+        ("", ["truncate secret", join], "table secret", "40001"),
+        ("", ["truncate secret", view], "table shown", "40001"),
+        ("", ["alter table secret drop b", join], "table secret", "40001"),
+        ("", ["", grant], "table secret", "00000"),
+        (grant, ["truncate secret", join], "table secret", "00000"),
+    ] {
+        for mode in ["read only", "read write"] {
+            let node = engine(&LocalCluster::new());
+            let [mut root, mut exporter, mut importer] = [(); 3].map(|()| session(&node));
+            let setup = "create role bob; create role readers; \
+                create table secret as select 1 a, 2 b; grant select on secret to readers";
+            ok(&mut root, &format!("{setup}; {before}")).await;
+            ok(&mut exporter, "set role bob").await;
+            ok(&mut importer, "set role bob").await;
+            ok(&mut exporter, &format!("{BEGIN} {mode}")).await;
+            let name = first(&mut exporter, "select pg_export_snapshot()").await;
+            for change in changes {
+                ok(&mut root, change).await;
+            }
+            // The session remembers the checks that a plan has passed.
+            for _ in 0..3 {
+                outcome(&mut importer, query, 5_000).await;
+            }
+            ok(&mut importer, &format!("{BEGIN} {mode}; set transaction snapshot '{name}'")).await;
+            for reader in [&mut importer, &mut exporter] {
+                assert_eq!(outcome(reader, query, 5_000).await, expected, "{changes:?}, {mode}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_historical_read_reaches_no_rows_from_before_a_grant() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    ok(&mut one, "create role bob; create table secret as select 1 a").await;
+    pause(10_000).await;
+    ok(&mut one, "truncate secret; grant select on secret to bob").await;
+    for (role, expected) in [("none", "00000"), ("bob", "42501")] {
+        for query in ["table secret", "select pg_export_snapshot()"] {
+            ok(&mut one, &format!("set role {role}")).await;
+            ok(&mut one, "begin as of system time '-5s'").await;
+            assert_eq!(outcome(&mut one, query, 5_000).await, expected, "{query}");
+            ok(&mut one, "rollback").await;
+        }
+    }
 }

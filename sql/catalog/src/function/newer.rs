@@ -1,11 +1,34 @@
-//! The functions of PostgreSQL 16 to 18, which releases before cluster version 3 lack.
+//! The built-in functions that some release lacked, so that its users could define their own.
 //!
-//! Users of those releases could define functions with the same names, so a user's function that
-//! fits a call hides these. Bound SQL qualifies them with `pg_ext_core`.
+//! A user's function from before cluster version 4 keeps the calls that fit it. Bound SQL qualifies
+//! the built-in ones with `pg_ext_core`.
 
-use sql_values::types::SqlType;
+use sql_values::extension::Extension;
+use sql_values::types::{SqlType, geometry, xml};
 
-/// The names, each with the OIDs of its newer overloads. SQL/JSON syntax has no OID.
+use super::{Function, LargeObjectRequest, ParamType};
+
+/// The function that empties `pg_stat_statements`.
+pub const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
+
+/// Administration functions that a user's function could hide in release 0.2.0.
+const ADMINISTRATION: [&str; 4] = [
+    "pg_current_wal_lsn",
+    "pg_get_wal_replay_pause_state",
+    "pg_is_wal_replay_paused",
+    RESET_STATEMENTS,
+];
+
+/// Administration functions that have followed the search path since release 0.2.0.
+const ESTABLISHED: [&str; 5] = [
+    "pg_export_snapshot",
+    "pg_reload_conf",
+    "pg_stat_clear_snapshot",
+    "pg_stat_force_next_flush",
+    "pg_stat_reset",
+];
+
+/// The names that gained overloads in cluster version 3, with their OIDs. SQL/JSON syntax has none.
 const NEWER: &[(&str, &[u32])] = &[
     ("any_value", &[6291]),
     ("array_reverse", &[6381]),
@@ -101,6 +124,49 @@ pub fn overloads(name: &str) -> Option<&'static [u32]> {
 /// Returns whether a function is a newer one.
 pub fn contains(name: &str, oid: u32) -> bool {
     overloads(name).is_some_and(|oids| oids.contains(&oid))
+}
+
+/// True for the names of the functions for XML, geometry, large objects and administration.
+pub fn is_added_name(name: &str) -> bool {
+    let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
+    xml::is_member(name)
+        || ADMINISTRATION.contains(&name)
+        || ESTABLISHED.contains(&name)
+        || geometry::has_name(name)
+        || name.starts_with("lo")
+            && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+}
+
+fn is_search_type(param: &ParamType) -> bool {
+    matches!(param, ParamType::Exact(SqlType::TsVector | SqlType::TsQuery | SqlType::RegConfig))
+}
+
+/// Returns whether a function belongs to text search.
+pub fn is_text_search(function: &Function) -> bool {
+    function.name.starts_with("ts_")
+        || function.args.iter().chain([&function.result]).any(is_search_type)
+}
+
+fn is_added(function: &Function) -> bool {
+    let name = &*function.name;
+    contains(name, function.oid) || is_added_name(name) && !ESTABLISHED.contains(&name)
+}
+
+/// Returns whether a built-in function may lose a call to a user's earlier function.
+pub fn may_yield(function: &Function) -> bool {
+    is_added(function) || is_text_search(function) || Extension::of_oid(function.oid).is_some()
+}
+
+/// Returns whether a user's earlier function with the same arguments and this result type takes
+/// the place of a built-in one.
+pub fn is_replaceable(function: &Function, result: ParamType) -> bool {
+    // A function that takes a feature's own types cannot be older than the feature.
+    let is_own_type =
+        |arg: &ParamType| is_search_type(arg) || Extension::of_oid(arg.oid()).is_some();
+    // A wrapper around a text search function must not call itself.
+    let is_wrapper = is_text_search(function) && function.result == result;
+    is_added(function)
+        || may_yield(function) && !is_wrapper && !function.args.iter().any(is_own_type)
 }
 
 /// Returns the function of an explicit cast that PostgreSQL 18 added. `pg_cast` does not list these,

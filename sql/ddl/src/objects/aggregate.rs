@@ -14,7 +14,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::routine::{self, invalid};
-use crate::catalog::Catalog;
 use crate::change::{Done, Run};
 use crate::errors::type_mismatch;
 use crate::{lookup, names};
@@ -126,20 +125,19 @@ async fn function_for(
     given: &[ParamType],
 ) -> SqlResult<Found> {
     let mut candidates = Vec::new();
-    if name.schema.as_deref().is_none_or(|schema| schema == "pg_catalog") {
-        let known = sql_functions::registry().functions(&name.name);
-        candidates.extend(known.iter().map(|known| {
-            let callable = Callable { group: 0, oid: known.oid };
-            let args = known.args.to_vec();
-            Candidate { callable, args, result: known.result, strict: known.strict }
-        }));
-    }
-    for schema in cx.schemas_for(name).await? {
-        let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? else { continue };
-        for known in group
-            .routines()
-            .iter()
-            .filter(|known| !known.is_procedure && !known.is_set && known.aggregate.is_none())
+    for overload in lookup::overloads(cx, name).await? {
+        let Some(group) = overload.group else {
+            // An aggregate cannot record a dependency on an extension.
+            let mut core = sql_functions::registry().functions(&name.name).iter();
+            candidates.extend(core.find(|known| known.oid == overload.oid).map(|known| {
+                let callable = Callable { group: 0, oid: known.oid };
+                let args = known.args.to_vec();
+                Candidate { callable, args, result: known.result, strict: known.strict }
+            }));
+            continue;
+        };
+        if let Some(known) = group.routine(overload.oid)
+            && !(known.is_procedure || known.is_set || known.aggregate.is_some())
         {
             let callable = Callable { group: group.id.0, oid: known.oid };
             let args = known.inputs().map(|input| input.ty).collect();

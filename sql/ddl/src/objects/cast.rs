@@ -105,7 +105,7 @@ async fn find_function(
     cx: &mut StatementContext<'_>,
     wanted: &RoutineName,
 ) -> SqlResult<(Callable, FunctionRef)> {
-    if let Some((group, oid)) = lookup::find_routine(cx, RoutineKind::Any, wanted).await?
+    if let Some((group, oid)) = lookup::find_visible_routine(cx, RoutineKind::Any, wanted).await?
         && let Some(routine) = group.routine(oid)
     {
         return Ok((Callable { group: group.id.0, oid }, routine.function(&group)?));

@@ -8,6 +8,7 @@ use sql_catalog::descriptor::publication::{Action, Actions, DESCRIPTOR_NAME, Pub
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_parse::{AlterPublication, AlterPublicationAction, CreatePublication, DropPublication};
+use sql_schema::store::{MAX_PUBLICATIONS, PublicationLock};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -17,9 +18,6 @@ use crate::change::{Done, Run};
 use crate::errors::{duplicate_object, skipping, syntax_error, undefined_object};
 use crate::table::storage_parameters::boolean;
 use crate::{publications, rights};
-
-/// Maximum publications per database, which share one descriptor.
-const MAX_PUBLICATIONS: usize = 1_000;
 
 impl Run for CreatePublication {
     const NAME: &str = "CREATE PUBLICATION";
@@ -37,7 +35,9 @@ impl Run for CreatePublication {
             unscoped::create(cx, DESCRIPTOR_NAME, ObjectDefinition::Publications(Vec::new()))
                 .await?;
         }
-        let all = publications::locked(cx).await?;
+        // The name may be that of a publication which the role must not lock.
+        check_free(&publications::all(cx).await?, &self.name)?;
+        let all = publications::locked(cx, PublicationLock::Name(&self.name)).await?;
         check_free(&all, &self.name)?;
         if all.len() >= MAX_PUBLICATIONS {
             let text = format!("a database can have at most {MAX_PUBLICATIONS} publications");
@@ -80,6 +80,7 @@ impl Run for AlterPublication {
             }
             AlterPublicationAction::Rename(name) => {
                 check_free(&publications::all(cx).await?, name)?;
+                check_free(&publications::locked(cx, PublicationLock::Name(name)).await?, name)?;
                 publication.name.clone_from(name);
             }
             AlterPublicationAction::Owner(spec) => {
@@ -116,7 +117,7 @@ impl Run for DropPublication {
     }
 }
 
-/// Locks the publications, and returns one that the current role owns.
+/// Locks and returns a publication that the current role owns.
 pub(super) async fn lock_own(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<Publication> {
     let find = |cx: &StatementContext<'_>, all: Vec<Publication>| {
         let found = all.into_iter().find(|it| it.name == name);
@@ -128,7 +129,7 @@ pub(super) async fn lock_own(cx: &mut StatementContext<'_>, name: &str) -> SqlRe
     // A statement that is about to be denied must not make others wait.
     let seen = publications::all(cx).await?;
     find(cx, seen)?;
-    let locked = publications::locked(cx).await?;
+    let locked = publications::locked(cx, PublicationLock::Name(name)).await?;
     find(cx, locked)
 }
 

@@ -88,16 +88,8 @@ async fn check_difference(
     name: &Name,
     subtype: SqlType,
 ) -> SqlResult<()> {
-    let wanted = [ParamType::Exact(subtype); 2];
-    let known = sql_functions::registry().functions(&name.name);
-    let mut is_there = known.iter().any(|function| *function.args == wanted);
-    for schema in cx.session.settings.present().schemas_of(name) {
-        if let Some(group) = Catalog::of(cx).group(&schema, &name.name).await? {
-            let mut own = group.routines().iter();
-            is_there |= own.any(|own| own.inputs().map(|input| input.ty).eq(wanted));
-        }
-    }
-    if is_there {
+    let wanted = [ParamType::Exact(subtype).oid(); 2];
+    if lookup::overloads(cx, name).await?.iter().any(|overload| overload.inputs == wanted) {
         return Ok(());
     }
     let ty = subtype.name();

@@ -254,7 +254,7 @@ async fn trigger_function(
     name: &sql_parse::Name,
 ) -> SqlResult<Callable> {
     let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
-    let found = lookup::find_routine(cx, RoutineKind::Function, &wanted).await?;
+    let found = lookup::find_visible_routine(cx, RoutineKind::Function, &wanted).await?;
     let (callable, result) = match &found {
         Some((group, oid)) => {
             if let Some(bound) = &cx.current_role.bound

@@ -34,7 +34,7 @@ impl<'p> Policies<'p> {
         Policies { leaf: Some(leaf), ..self }
     }
 
-    /// Fails with 42501 unless the row satisfies all conditions.
+    /// Fails with 42501, or 55000 for a view, unless the row satisfies all conditions.
     pub(super) async fn check(self, row: &[Datum], run: &mut Run<'_>) -> SqlResult<()> {
         if self.checks.is_empty() {
             return Ok(());
@@ -51,6 +51,10 @@ impl<'p> Policies<'p> {
 
     fn violation(self, check: &PolicyCheck) -> SqlError {
         const USING: &str = " (USING expression)";
+        if let Some(view) = &check.view {
+            let text = format!("ON CONFLICT DO UPDATE cannot affect a row outside view \"{view}\"");
+            return SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text);
+        }
         let (row, clause) = match self.stage {
             PolicyStage::Inserted | PolicyStage::Updated => ("new", ""),
             PolicyStage::ConflictFound | PolicyStage::ConflictUpdate => ("new", USING),

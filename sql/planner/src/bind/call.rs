@@ -295,7 +295,7 @@ impl Binder<'_> {
         // These names are newer than the functions, so a user's function keeps such a call.
         let has_newer_names = !named.is_empty() && name.starts_with("regexp_");
         let has_order = super::extension::has_built_in_arguments(&self.resolver, callee)
-            && !(has_newer_names && self.has_rivals(callee))
+            && !(has_newer_names && self.has_rivals(callee) && self.has_leading_rival(callee))
             && (self.resolver.functions.argument_names(name).is_some() && !named.is_empty()
                 || self.resolver.functions.defaults(name).is_some());
         if has_order && has_newer_names {
@@ -411,7 +411,7 @@ impl Binder<'_> {
             && (known.is_empty()
                 || arg.ty() == SqlType::Unknown
                 || is_plain_cast(&self.resolver, name, arg.ty().base(), ty))
-            && !(is_recent(ty) && self.resolver.catalog.has_routines(None, name))
+            && !(is_recent(ty) && self.has_leading_rival(callee))
         {
             return Ok(Some(ty));
         }
@@ -644,7 +644,7 @@ impl Binder<'_> {
         let name = callee.name.as_str();
         if CONDITIONALS.contains(&name)
             && !(self.mode.is_call || callee.schema.is_some() || given.args.is_empty())
-            && !self.resolver.catalog.has_routines(None, name)
+            && !self.has_leading_rival(callee)
         {
             self.origin.record_newer_write();
             let value = self.conditional(name, given.args, position)?;

@@ -129,7 +129,7 @@ impl Binder<'_> {
                     (Provider::of_oid(function.oid), self.resolver.functions.functions(name));
                 if provider != Provider::Core
                     || are_text_search(core)
-                    || extension::yields_to_users(name)
+                    || sql_catalog::function::newer::is_added_name(name)
                     || sql_catalog::function::newer::contains(name, function.oid)
                 {
                     self.origin.record(position, || {

@@ -376,9 +376,7 @@ impl Binder<'_> {
                     .map(|array| RowSource::Call((name.clone(), vec![array], position)));
                 arrays.collect()
             }
-            "trim"
-                if name.schema.is_none() && !self.resolver.catalog.has_routines(None, "trim") =>
-            {
+            "trim" if name.schema.is_none() && !self.has_leading_rival(&name) => {
                 self.origin.record_newer_write();
                 vec![RowSource::Call((Callee::built_in("btrim"), args, position))]
             }

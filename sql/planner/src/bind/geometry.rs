@@ -1,13 +1,13 @@
-//! The names of the geometric types.
-//!
-//! Users of earlier releases could define types and functions with these names, so theirs come first.
+//! Calls that name a geometric type.
 
 use sql_catalog::descriptor::extension::Provider;
+use sql_catalog::function::{FunctionRef, ParamType};
+use sql_catalog::resolve;
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, UserType};
 
 use super::Resolver;
-use super::udf::Callee;
+use super::udf::{Callee, user_functions};
 
 /// Returns the user's type that a call names.
 pub(super) fn user_type(
@@ -29,7 +29,13 @@ pub(super) fn type_called(
     from: SqlType,
 ) -> SqlResult<Option<SqlType>> {
     let schema = callee.schema.as_deref();
-    if !callee.is_built_in && resolver.catalog.has_routines(schema, &callee.name) {
+    // As in PostgreSQL, a function for exactly this type comes before a cast.
+    let is_exact = |own: &FunctionRef| *own.args == [ParamType::Exact(from.base())];
+    if !callee.is_built_in
+        && resolver.catalog.has_routines(schema, &callee.name)
+        && (resolve::function_hides_core(resolver.catalog, schema, &callee.name)
+            || user_functions(resolver, callee)?.iter().any(is_exact))
+    {
         return Ok(None);
     }
     if let Some(own) = user_type(resolver, callee)? {

@@ -110,7 +110,6 @@ pub use definition::{BoundDefinition, ConstantMode, Usage, bind_definition, with
 pub use deparse::deparse_policy;
 pub use deparse::explicit_expression;
 pub(crate) use deparse::{deparse_expression, deparse_view};
-pub use extension::find_provided_type;
 pub(crate) use fold::{constant_cast, fold_call};
 pub(crate) use implication::implies;
 pub use inline::statements_of;
@@ -127,6 +126,7 @@ pub use standalone::{
 pub use target::Writable;
 pub(crate) use target::writable;
 pub use trigger::{DOCUMENT_TRIGGERS, bind_trigger_condition, columns_of_condition};
+pub use type_name::{ROW_TYPE, find_type};
 pub use udf::{Arguments, bind_cast, bind_free};
 pub(crate) use udf::{bind_as, bind_typed};
 pub use view::{QueryDescription, view_column_sources};

@@ -4,13 +4,18 @@
 //! [`super::resolve`] picks the best. Bound SQL refers to a user's function by ID, so a bare name
 //! there means the built-in function, as it does in Meridian's own queries.
 
-use sql_catalog::descriptor::extension::Provider;
+use std::collections::BTreeMap;
+
+use sql_catalog::descriptor::Descriptor;
+use sql_catalog::descriptor::extension::{Provider, is_recent};
 use sql_catalog::function::{Body, Function, FunctionRef, ParamType, newer};
+use sql_catalog::resolve;
 use sql_values::error::SqlResult;
-use sql_values::types::SqlType;
+use sql_values::extension::Extension;
+use sql_values::types::{SqlType, geometry};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
-use super::candidates::{CallArguments, Choice, candidates, declared};
+use super::candidates::{CallArguments, Choice, candidates, declared, origin};
 use super::udf::{Callee, user_functions};
 use super::{Binder, Resolver, extension};
 
@@ -63,50 +68,20 @@ impl Binder<'_> {
             && self.resolver.catalog.has_routines(callee.schema.as_deref(), &callee.name)
     }
 
+    /// Returns whether a user's function comes before the syntax or cast that a call could mean.
+    pub(super) fn has_leading_rival(&self, callee: &Callee) -> bool {
+        let (catalog, schema) = (self.resolver.catalog, callee.schema.as_deref());
+        !callee.is_built_in && resolve::function_hides_core(catalog, schema, &callee.name)
+    }
+
     /// Returns the candidates for a call. Of two with the same parameter types, the first wins.
     pub(super) fn overloads(
         &mut self,
         callee: &Callee,
         call: Signature<'_>,
     ) -> SqlResult<Vec<FunctionRef>> {
-        let is_plain = !self.origin.is_in_bound_sql()
-            && extension::follows_search_path(&self.resolver, callee);
-        if !is_plain
-            && let Some(all) = extension::overloads(&mut self.resolver, callee, call.types)?
-        {
-            let older = extension::older_overloads(callee, &all, call.types);
-            return Ok(if best(&self.resolver, &older, call).is_some() { older } else { all });
-        }
-        let built_in = self.resolver.functions.functions(&callee.name);
-        if let Some(all) = around_newer(&mut self.resolver, callee, call)? {
-            return Ok(all);
-        }
-        if built_in.is_empty() || callee.is_elsewhere() {
-            return user_functions(&mut self.resolver, callee);
-        }
-        if callee.is_built_in {
-            return Ok(built_in.to_vec());
-        }
-        if self.origin.is_in_bound_sql() {
-            // A definition from before bound SQL may still name a user's function.
-            if best(&self.resolver, built_in, call).is_some() {
-                return Ok(built_in.to_vec());
-            }
-            return Ok([built_in.to_vec(), user_functions(&mut self.resolver, callee)?].concat());
-        }
-        if callee.schema.is_some() {
-            // Earlier releases found built-in functions in `public`, so they remain the fallback.
-            let own = user_functions(&mut self.resolver, callee)?;
-            let is_own = best(&self.resolver, &own, call).is_some();
-            return Ok(if is_own { own } else { [built_in.to_vec(), own].concat() });
-        }
-        // Nothing can beat an exact match in the first schema, so the catalog need not be read.
-        if built_in.iter().any(|function| call.is_exactly(function, declared))
-            && self.resolver.catalog.schemas_before_built_ins().is_empty()
-        {
-            return Ok(built_in.to_vec());
-        }
-        on_search_path(&mut self.resolver, callee)
+        let is_bound = self.origin.is_in_bound_sql();
+        competitors(&mut self.resolver, callee, call, is_bound)
     }
 
     /// Returns whether a user's function takes a call as written, before the arguments are arranged
@@ -125,10 +100,19 @@ impl Binder<'_> {
         let built_in = self.resolver.functions.functions(&callee.name);
         let fits =
             arranged.and_then(|types| best(&self.resolver, built_in, Signature::positional(types)));
-        Ok(fits.is_none()
-            || callee.schema.is_some()
-            || call.is_exactly(&rival, declared)
-            || call.is_exactly(&rival, SqlType::base))
+        let Some(fits) = fits.filter(|_| callee.schema.is_none()) else { return Ok(true) };
+        // Of two functions that take the given arguments as the same types, the first wins.
+        let names = self.resolver.functions.argument_names(&callee.name).unwrap_or_default();
+        let named = call.names.iter().filter_map(|name| names.iter().position(|it| it == name));
+        let places = (0..call.types.len() - call.names.len()).chain(named);
+        let params: Vec<_> = places.filter_map(|at| fits.args.get(at).copied()).collect();
+        let taken = candidates(std::slice::from_ref(&rival), call.types.len(), call.names, false);
+        if taken.iter().any(|candidate| candidate.params == params) {
+            let groups = self.resolver.catalog.routines(None, &callee.name)?;
+            let all = ranked(&self.resolver, &[fits], vec![rival], &groups)?;
+            return Ok(all.first().is_some_and(|first| origin(first).is_some()));
+        }
+        Ok(call.is_exactly(&rival, declared) || call.is_exactly(&rival, SqlType::base))
     }
 
     /// Guesses whether a call is an aggregate before its arguments are bound. If the name has both
@@ -196,47 +180,94 @@ impl Binder<'_> {
     }
 }
 
-/// Returns the candidates for a call that a [newer] function fits, if they are not the usual ones.
-/// A call that fitted a user's function in an earlier release keeps its meaning.
-fn around_newer(
+/// Returns the candidates for a call, in order of precedence.
+fn competitors(
     resolver: &mut Resolver<'_>,
     callee: &Callee,
     call: Signature<'_>,
-) -> SqlResult<Option<Vec<FunctionRef>>> {
-    let Some(oids) = newer::overloads(&callee.name).filter(|_| !callee.is_built_in) else {
-        return Ok(None);
-    };
-    let (schema, built_in) = (callee.schema.as_deref(), resolver.functions.functions(&callee.name));
-    if schema.and_then(Provider::parse) == Some(Provider::Core) {
-        return Ok(Some(built_in.to_vec()));
+    is_bound: bool,
+) -> SqlResult<Vec<FunctionRef>> {
+    let (catalog, schema, name) = (resolver.catalog, callee.schema.as_deref(), &callee.name);
+    let mut provided = extension::provided_functions(resolver, callee, call.types)?;
+    if provided.is_empty() {
+        let own = user_functions(resolver, callee)?;
+        // Earlier releases looked on the search path for a function that `pg_catalog` lacks.
+        let groups = callee.is_built_in.then(|| catalog.routines(schema, name)).transpose()?;
+        return Ok(groups.map(|groups| earlier(&own, &groups)).unwrap_or(own));
     }
-    let (recent, mut older): (Vec<FunctionRef>, Vec<FunctionRef>) =
-        built_in.iter().cloned().partition(|function| oids.contains(&function.oid));
-    let fits =
-        |function: &FunctionRef| best(resolver, std::slice::from_ref(function), call).is_some();
-    if callee.is_elsewhere()
-        || !recent.iter().any(fits)
-        || !resolver.catalog.has_routines(schema, &callee.name)
+    if callee.is_built_in || schema.and_then(Provider::parse).is_some() {
+        return Ok(provided);
+    }
+    if geometry::has_name(name)
+        && super::geometry::user_type(resolver, callee)?.is_some_and(|ty| ty.as_range().is_some())
     {
-        return Ok(None);
+        return user_functions(resolver, callee);
     }
-    older.extend(user_functions(resolver, callee)?);
-    Ok(best(resolver, &older, call).map(|_| older))
+    // The catalog need not be read if no user's function can beat a built-in one.
+    let is_decided = match is_bound {
+        true => best(resolver, &provided, call).is_some_and(|it| !newer::may_yield(&it)),
+        false => {
+            schema.is_none()
+                && !resolve::has_schema_before_core(catalog.configured_path())
+                && provided.iter().any(|it| call.is_exactly(it, declared) && !newer::may_yield(it))
+        }
+    };
+    if is_decided || !catalog.has_routines(schema, name) {
+        return Ok(provided);
+    }
+    let (groups, mut own) = (catalog.routines(schema, name)?, user_functions(resolver, callee)?);
+    let earlier = earlier(&own, &groups);
+    if is_bound && best(resolver, &provided, call).is_some() {
+        // Only a definition that is older than the built-in function means a user's by a bare name.
+        own.clone_from(&earlier);
+    }
+    if schema.is_some() && best(resolver, &own, call).is_some() {
+        // The functions of `pg_catalog` are only the fallback in another schema.
+        provided.retain(|function| Extension::of_oid(function.oid).is_some());
+    }
+    let provided = without_newer(resolver, provided, earlier, call);
+    ranked(resolver, &provided, own, &groups)
 }
 
-/// Returns the built-in and user-defined functions of a bare name, in search path order.
-fn on_search_path(resolver: &mut Resolver<'_>, callee: &Callee) -> SqlResult<Vec<FunctionRef>> {
-    let (catalog, built_in) = (resolver.catalog, resolver.functions.functions(&callee.name));
-    let groups = catalog.routines(None, &callee.name)?;
-    if groups.is_empty() {
-        return Ok(built_in.to_vec());
+/// Returns those of the users' functions that predate the upgrade.
+fn earlier(own: &[FunctionRef], groups: &[Descriptor]) -> Vec<FunctionRef> {
+    let is_earlier = |oid: u32| {
+        groups.iter().any(|group| group.routine(oid).is_some() && resolve::is_earlier(group, oid))
+    };
+    own.iter().filter(|function| is_earlier(function.oid)).cloned().collect()
+}
+
+/// Removes the [newer] functions if the call meant one of the `earlier` before they existed.
+fn without_newer(
+    resolver: &Resolver<'_>,
+    provided: Vec<FunctionRef>,
+    mut earlier: Vec<FunctionRef>,
+    call: Signature<'_>,
+) -> Vec<FunctionRef> {
+    if !provided.iter().any(|function| newer::contains(&function.name, function.oid)) {
+        // The other newer functions came with their types, which nothing older can use.
+        let is_new = |param: &ParamType| matches!(param, ParamType::Exact(ty) if is_recent(*ty));
+        let is_old_call = !call.types.iter().any(|ty| is_recent(*ty));
+        earlier.retain(|it| is_old_call && !it.args.iter().chain([&it.result]).any(is_new));
     }
-    let before = catalog.schemas_before_built_ins();
-    let earlier = groups.iter().filter(|group| before.contains(&group.schema.as_str()));
-    let at: usize = earlier.map(|group| group.routines().len()).sum();
-    let mut all = user_functions(resolver, callee)?;
-    all.splice(at..at, built_in.iter().cloned());
-    Ok(all)
+    let mut older = provided.clone();
+    older.retain(|it| !newer::may_yield(it) || Extension::of_oid(it.oid).is_some());
+    let meant = best(resolver, &[older.as_slice(), &earlier].concat(), call);
+    if meant.is_some_and(|function| origin(&function).is_some()) { older } else { provided }
+}
+
+/// Merges built-in functions with those of the users' `groups` that are in `own`.
+fn ranked(
+    resolver: &Resolver<'_>,
+    provided: &[FunctionRef],
+    own: Vec<FunctionRef>,
+    groups: &[Descriptor],
+) -> SqlResult<Vec<FunctionRef>> {
+    let key = |function: &FunctionRef| (function.oid, origin(function).is_some());
+    let mut all: BTreeMap<_, _> =
+        provided.iter().cloned().chain(own).map(|it| (key(&it), it)).collect();
+    let order = resolve::rank_functions(resolver.catalog, provided, groups)?;
+    Ok(order.iter().filter_map(|it| all.remove(&(it.oid, it.group.is_some()))).collect())
 }
 
 /// Returns whether a printed call needs its schema, because the bare name would resolve to another
@@ -252,24 +283,7 @@ pub(super) fn is_hidden(
     if !is_provided || !resolver.catalog.has_routines(None, name) {
         return Ok(false);
     }
-    // Some built-in functions yield to a user's, wherever that is on the search path.
-    let bare = Callee::bare(name);
-    if !extension::follows_search_path(resolver, &bare)
-        && let Some(all) = extension::overloads(resolver, &bare, call.types)?
-    {
-        let older = extension::older_overloads(&bare, &all, call.types);
-        let found = best(resolver, &older, call).or_else(|| best(resolver, &all, call));
-        if found.is_none_or(|found| found.oid != function.oid) {
-            return Ok(true);
-        }
-    }
-    if !is_core {
-        return Ok(false);
-    }
-    if let Some(older) = around_newer(resolver, &bare, call)? {
-        return Ok(best(resolver, &older, call).is_none_or(|found| found.oid != function.oid));
-    }
-    let all = on_search_path(resolver, &bare)?;
+    let all = competitors(resolver, &Callee::bare(name), call, false)?;
     Ok(best(resolver, &all, call).is_none_or(|found| found.oid != function.oid))
 }
 

@@ -98,13 +98,9 @@ impl Binder<'_> {
         self.need(need).add(wanted, columns);
         // View owners need the same privilege on the underlying relations.
         for (behind, view) in target.through() {
-            let visible = behind.columns.iter().filter(|column| !column.hidden);
-            let columns: BTreeSet<ColumnId> = match wanted {
-                Privileges::DELETE => BTreeSet::new(),
-                _ if behind.id == target.id => {
-                    places.iter().map(|at| behind.columns[*at].id).collect()
-                }
-                _ => visible.map(|column| column.id).collect(),
+            let columns = match wanted {
+                Privileges::DELETE => Vec::new(),
+                _ => target.columns_behind(behind.id, places),
             };
             let mut need = RequiredPrivilege::new(behind.id, None, *view);
             need.add(wanted, columns);

@@ -43,7 +43,7 @@ impl Binder<'_> {
             || fits
                 && match callee.schema.as_deref() {
                     Some(schema) => Provider::parse(schema) == Some(Provider::Core),
-                    None => callee.is_built_in || !self.resolver.catalog.has_routines(None, name),
+                    None => !self.has_leading_rival(callee),
                 };
         is_syntax.then(|| {
             self.origin.record_core_call(position, name);

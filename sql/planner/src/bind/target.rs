@@ -13,7 +13,7 @@ use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor, TableId};
 use sql_parse::name;
 use sql_parse::source_map::SourceMap;
-use sql_plan::{Expr, Node, RowLock, node};
+use sql_plan::{Expr, Node, PolicyCheck, PolicyStage, RowLock, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
@@ -65,6 +65,10 @@ struct ViewMapping {
     checks: Vec<(String, Expr)>,
     /// View defaults by table column position, outermost first.
     defaults: Vec<(usize, String)>,
+    /// How many of the innermost `conditions` are behind a security barrier.
+    barred: usize,
+    /// The updatable columns of the views behind this one, each with its position in the table.
+    inner_columns: Vec<(TableId, ColumnId, usize)>,
 }
 
 /// A view's updatability.
@@ -122,6 +126,32 @@ impl Target {
             seen.view.columns.get(at).map(|column| column.id)
         };
         (seen.view.id, places.iter().filter_map(column).collect())
+    }
+
+    /// Maps base table positions to the columns of one of the relations of [`Self::through`].
+    pub(crate) fn columns_behind(&self, relation: TableId, places: &[usize]) -> Vec<ColumnId> {
+        if relation == self.table.id {
+            return places.iter().map(|at| self.table.columns[*at].id).collect();
+        }
+        let all = self.view.iter().flat_map(|seen| &seen.inner_columns);
+        let written = all.filter(|(view, _, at)| *view == relation && places.contains(at));
+        written.map(|(_, column, _)| *column).collect()
+    }
+
+    /// Returns the conditions that the existing row of an upsert must meet: those of views with a
+    /// security barrier or a check option. As in PostgreSQL, other views do not limit that row.
+    pub(crate) fn conflict_checks(&self) -> Vec<PolicyCheck> {
+        let Some(seen) = &self.view else { return Vec::new() };
+        let check = |stage, (view, condition): &(String, Expr)| PolicyCheck {
+            stage,
+            policy: None,
+            view: Some(view.clone()),
+            condition: condition.clone(),
+        };
+        // Even the outcome of the clause's WHERE would reveal the values behind a barrier.
+        let barred = seen.conditions.iter().rev().take(seen.barred);
+        let checked = seen.checks.iter().map(|it| check(PolicyStage::ConflictUpdate, it));
+        barred.map(|it| check(PolicyStage::ConflictFound, it)).chain(checked).collect()
     }
 
     /// Returns the view default that overrides a table column's default in INSERT.
@@ -524,6 +554,14 @@ impl Binder<'_> {
             Ok(found) => found,
             Err(reason) => return Ok(Err(reason)),
         };
+        let (mut barred, mut inner_columns) = (0, Vec::new());
+        if let Some(seen) = &inner.view {
+            let own = seen.view.columns.iter().zip(&seen.columns).filter_map(|(column, expr)| {
+                Some((seen.view.id, column.id, written_as(expr, &inner.table)?))
+            });
+            inner_columns.extend(own.chain(seen.inner_columns.iter().copied()));
+            barred = seen.barred;
+        }
         let (known, demanded, behind) = inner
             .view
             .map(|seen| (seen.conditions, seen.checks, seen.defaults))
@@ -543,7 +581,12 @@ impl Binder<'_> {
             Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
             Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
         };
-        let seen = ViewMapping { view: view.clone(), columns, conditions, checks, defaults };
+        if definition.is_barrier() {
+            barred = conditions.len();
+        }
+        let view = view.clone();
+        let seen =
+            ViewMapping { view, columns, conditions, checks, defaults, barred, inner_columns };
         let mut through = inner.through;
         through.push(named);
         let (table, family) = (inner.table, inner.family);

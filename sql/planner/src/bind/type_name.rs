@@ -1,45 +1,72 @@
 //! Type names.
 
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::definition::ObjectRef;
-use sql_catalog::system;
-use sql_parse::types;
+use sql_catalog::{CatalogView, resolve, system};
+use sql_parse::types::{self, NamedType};
 use sql_values::error::SqlResult;
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, UserType};
 use sqlparser::ast;
 
 use super::Binder;
+use super::extension::find_provided_type;
+
+/// Stands in place of a schema to make a type name mean a relation first, as in `box%ROWTYPE`.
+pub const ROW_TYPE: &str = "pg_rowtype";
+
+/// Resolves a type name outside a plan.
+pub fn find_type(catalog: &dyn CatalogView, named: &NamedType) -> SqlResult<SqlType> {
+    match find_owner(catalog, named)? {
+        Some(owner) => type_defined_by(&owner, named, UserType::ty),
+        None => Ok(find_provided_type(catalog, named)?.0),
+    }
+}
+
+fn find_owner(catalog: &dyn CatalogView, named: &NamedType) -> SqlResult<Option<Descriptor>> {
+    named.name.within(catalog.database())?;
+    match named.may_be_user_defined() {
+        true => resolve::type_owner(catalog, named.name.schema.as_deref(), &named.name.name),
+        false => Ok(None),
+    }
+}
+
+/// Returns a relation's row type, or the `version` of a user's type, with the brackets of `named`.
+fn type_defined_by(
+    owner: &Descriptor,
+    named: &NamedType,
+    version: impl FnOnce(UserType) -> SqlType,
+) -> SqlResult<SqlType> {
+    let ty = match owner.relation() {
+        Some(table) => Some(system::type_of_rows(table)?),
+        None => owner.user_type().map(version),
+    };
+    let ty = if named.is_array { ty.and_then(SqlType::array) } else { ty };
+    ty.ok_or_else(|| named.undefined())
+}
 
 impl Binder<'_> {
     /// Resolves a type name. A user-defined type becomes a plan dependency.
     pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
         let (known, named) = types::resolve_or_name(ty, &self.origin.source_map)?;
-        let Some(named) = named else { return Ok(known) };
-        let name = &named.name;
-        name.within(self.resolver.catalog.database())?;
-        let schema = name.schema.as_deref();
-        if !named.may_be_user_defined() {
-            return self.provided_type(&named);
+        let Some(mut named) = named else { return Ok(known) };
+        let mut found = None;
+        if named.name.schema.take_if(|schema| schema == ROW_TYPE).is_some() {
+            found = resolve::class_owner(self.resolver.catalog, None, &named.name.name)?;
         }
-        let found = match self.resolver.catalog.type_descriptor(schema, &name.name)? {
-            Some(found) => found,
-            // A table name denotes its row type.
-            None if let Some(table) = self.resolver.catalog.table(schema, &name.name)? => {
-                self.resolver.depend_on_table(&table);
-                table.into()
-            }
-            None => return self.provided_type(&named),
+        if found.is_none() {
+            found = find_owner(self.resolver.catalog, &named)?;
+        }
+        let Some(found) = found else {
+            return self.provided_type(&named);
         };
+        if let Some(table) = found.relation() {
+            self.resolver.depend_on_table(table);
+        }
         self.resolver.depend(&found);
         self.qualify_type(ty, &found);
-        let ty = match found.relation() {
-            Some(table) => system::type_of_rows(table)?,
-            None => {
-                let ty = found.user_type().ok_or_else(|| named.undefined())?;
-                let is_bound = schema.and_then(ObjectRef::parse).is_some();
-                if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }
-            }
-        };
-        let ty = if named.is_array { ty.array() } else { Some(ty) };
-        ty.ok_or_else(|| named.undefined())
+        let is_bound = named.name.schema.as_deref().and_then(ObjectRef::parse).is_some();
+        type_defined_by(&found, &named, |ty| {
+            if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }
+        })
     }
 }

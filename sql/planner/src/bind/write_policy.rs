@@ -30,7 +30,7 @@ impl Binder<'_> {
         let mut checks = Vec::new();
         for &(_, stage, command, clause) in wanted.iter().filter(|(is_wanted, ..)| *is_wanted) {
             for (policy, condition) in table.conditions(self, command, clause)? {
-                let check = PolicyCheck { stage, policy, condition };
+                let check = PolicyCheck { stage, policy, view: None, condition };
                 if !checks.contains(&check) {
                     checks.push(check);
                 }
@@ -46,13 +46,17 @@ impl Binder<'_> {
         conflict: Option<&OnConflict>,
         returning: Option<&[Expr]>,
     ) -> SqlResult<Vec<PolicyCheck>> {
-        let Some(table) = self.protected_target(target) else { return Ok(Vec::new()) };
+        let updates = conflict.is_some_and(|conflict| conflict.update.is_some());
+        let of_views = if updates { target.conflict_checks() } else { Vec::new() };
+        let Some(table) = self.protected_target(target) else { return Ok(of_views) };
         let reads = conflict.is_some_and(|conflict| conflict.index.is_some())
             || returning.into_iter().flatten().any(|expr| !expr.slots().is_empty());
-        let updates = conflict.is_some_and(|conflict| conflict.update.is_some());
         let condition = conflict.and_then(|conflict| conflict.condition.as_ref());
-        let may_leak = condition
-            .is_some_and(|it| !is_leakproof(it, self.resolver.functions, self.resolver.catalog));
+        let early = of_views.iter().filter(|check| check.stage == PolicyStage::ConflictFound);
+        let may_leak = early
+            .map(|check| &check.condition)
+            .chain(condition)
+            .any(|it| !is_leakproof(it, self.resolver.functions, self.resolver.catalog));
         let wanted = [
             (true, PolicyStage::Inserted, Insert, Check),
             (reads, PolicyStage::Inserted, Select, Using),
@@ -62,7 +66,7 @@ impl Binder<'_> {
             (updates, PolicyStage::Updated, Update, Check),
             (updates, PolicyStage::Updated, Select, Using),
         ];
-        self.bind_policy_checks(&table, &wanted)
+        Ok([self.bind_policy_checks(&table, &wanted)?, of_views].concat())
     }
 
     /// Filters the target's rows within the `input` of an UPDATE or DELETE, and returns the checks

@@ -188,6 +188,9 @@ impl TxnCatalog {
         if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
+        if self.role_changes.publication_list == Some(id) {
+            return Box::pin(self.enter_publications(txn, id)).await;
+        }
         if self.was_dropped(id) {
             return Ok(None);
         }
@@ -230,7 +233,7 @@ impl TxnCatalog {
     }
 
     /// Whether the snapshot may be older than the current statement.
-    fn has_old_snapshot(&self, txn: &Txn) -> bool {
+    pub(super) fn has_old_snapshot(&self, txn: &Txn) -> bool {
         !self.statement.is_first && !self.is_past && txn.isolation() != Isolation::ReadCommitted
     }
 

@@ -81,6 +81,9 @@ impl TxnCatalog {
         if !has_roles {
             self.roles(txn).await?;
         }
+        if let Some(list) = self.role_changes.publication_list {
+            Box::pin(self.enter_publications(txn, list)).await?;
+        }
         self.is_whole = true;
         Ok(())
     }

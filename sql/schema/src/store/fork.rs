@@ -27,7 +27,7 @@ impl TxnCatalog {
             entered: self.entered.clone(),
             mark: self.mark,
             role_changes: self.role_changes.clone(),
-            roles_lock: None,
+            commit_locks: Vec::new(),
             fenced: self.fenced.clone(),
             created: self.created.clone(),
             locked: self.locked.clone(),

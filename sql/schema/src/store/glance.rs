@@ -104,6 +104,27 @@ impl TxnCatalog {
         Ok(has_changed)
     }
 
+    /// Returns the relations that the statement has leased, but has neither written nor locked.
+    pub fn looked_up(&self) -> BTreeSet<TableId> {
+        let is_new = |used: &&Used| {
+            !used.is_in_use
+                && used.lacks_write_protection()
+                && used.lock_lease.is_none()
+                && used.table.is_relation()
+                // A browse would not find a table that is younger than the snapshot.
+                && used.snapshot_version.is_some()
+        };
+        self.used.values().filter(is_new).map(|used| used.table.id).collect()
+    }
+
+    /// Gives up the lease on one of [`Self::looked_up`] that no plan uses. It stays browsed.
+    pub fn release_looked_up(&mut self, id: TableId) {
+        if let Some(used) = self.used.get_mut(&id) {
+            *used = Used { is_browsed: true, ..Used::of(used.table.clone()) };
+            self.holder.holdings().leases.remove(&id.0);
+        }
+    }
+
     /// Forgets what earlier statements have glanced at, which may no longer match its relatives.
     pub(super) fn forget_glances(&mut self) {
         let count = self.used.len();

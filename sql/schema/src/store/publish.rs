@@ -24,7 +24,7 @@ pub struct Staged {
     pub loads: Vec<(Arc<Staging>, Timestamp)>,
     published: Vec<Arc<Staging>>,
     /// The tables whose commit marks the transaction may have written.
-    marked: BTreeSet<TableId>,
+    pub(super) marked: BTreeSet<TableId>,
     /// The tables whose locality the transaction may have changed.
     rehomed: BTreeSet<TableId>,
 }

@@ -31,6 +31,8 @@ pub(super) enum Scope {
     Defaults(DatabaseId, u32, Option<String>),
     /// The access rules.
     Rules,
+    /// The publication of this name, which is not part of the roles (`publications`).
+    Publication(DatabaseId, String),
 }
 
 impl Scope {
@@ -49,6 +51,7 @@ impl Scope {
                 (7, [database.0, *role], schema.as_deref().unwrap_or(""))
             }
             Scope::Rules => (8, [0, 0], ""),
+            Scope::Publication(database, name) => (9, [database.0, 0], name.as_str()),
         };
         keys::role_lock(kind, ids, name)
     }

@@ -14,9 +14,10 @@
 //!   also takes the schema lock at once, and all DDL leases the descriptor for DROP ROLE to wait
 //!   for. Scope locks are taken either way, so the gate may open during a transaction.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::publication::Publication;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, TableId};
@@ -45,6 +46,10 @@ pub struct RoleChanges {
     pub(super) named: BTreeSet<u32>,
     /// The roles that no other transaction can drop.
     kept: BTreeSet<u32>,
+    /// The changed publications by OID, which the commit merges in the same way. `None` is a drop.
+    pub(super) publications: BTreeMap<u32, Option<Publication>>,
+    /// Their descriptor, if there are any.
+    pub(super) publication_list: Option<TableId>,
 }
 
 /// The changes, as the difference between two versions of the descriptor.
@@ -180,7 +185,11 @@ impl TxnCatalog {
     }
 
     /// Takes replicated locks, and leaves the transaction set to replicate further ones.
-    async fn lock_scopes(&self, txn: &mut Txn, locks: Vec<(Scope, LockStrength)>) -> SqlResult<()> {
+    pub(super) async fn lock_scopes(
+        &self,
+        txn: &mut Txn,
+        locks: Vec<(Scope, LockStrength)>,
+    ) -> SqlResult<()> {
         txn.replicate_locks(true);
         // A schema change limits its waits for rows. These locks stand for the objects themselves.
         txn.set_lock_timeout(self.lock_timeout);
@@ -282,29 +291,35 @@ impl TxnCatalog {
 
     /// Undoes later changes of the roles. The caller rolls back the transaction's locks.
     pub fn restore_role_changes(&mut self, earlier: RoleChanges) {
+        if let Some(list) = self.role_changes.publication_list {
+            self.forget(list);
+            self.is_whole = false;
+        }
         self.role_changes = earlier;
         self.used.entry(ROLES).and_modify(|used| used.is_stale = true);
+    }
+
+    /// Takes the schema lock of a descriptor that the commit writes (R4), and returns its level.
+    pub(super) async fn lock_for_commit(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Level> {
+        if let Some(entered) = self.entered.get(&id) {
+            return Ok(entered.level);
+        }
+        txn.write_through([]).await.or_sql()?;
+        let (options, level) = (self.wait_options(txn), Level::Privileges);
+        let lock = SchemaLockGuard::close(&self.leases, id, level, options, Vec::new()).await?;
+        // The transaction keeps its snapshot, so it cannot order itself by reading the lock.
+        txn.commit_after(self.leases.env().clock.now());
+        txn.commit_before(lock.deadline());
+        schema_lock::release_in(txn, id)?;
+        self.commit_locks.push(lock);
+        Ok(level)
     }
 
     /// Before the commit: merges the changes into the latest version and writes it (R4).
     pub(super) async fn write_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
         self.keep_named_roles(txn).await?;
         let Some(edit) = self.role_changes.edit.take() else { return Ok(()) };
-        let level = match self.entered.get(&ROLES) {
-            Some(entered) => entered.level,
-            None => {
-                txn.write_through([]).await.or_sql()?;
-                let (options, level) = (self.wait_options(txn), Level::Privileges);
-                let lock = SchemaLockGuard::close(&self.leases, ROLES, level, options, Vec::new());
-                let lock = lock.await?;
-                // The transaction keeps its snapshot, so it cannot order itself by reading the lock.
-                txn.commit_after(self.leases.env().clock.now());
-                txn.commit_before(lock.deadline());
-                schema_lock::release_in(txn, ROLES)?;
-                self.roles_lock = Some(lock);
-                level
-            }
-        };
+        let level = self.lock_for_commit(txn, ROLES).await?;
         let committed = self.read_committed_descriptor(txn, ROLES).await?;
         let mut table = self.rebased(&edit, committed.clone())?.own;
         match &committed {

@@ -1,16 +1,61 @@
-//! Descriptors for a statement whose snapshot is not at the transaction's read timestamp.
+//! Descriptors for a statement whose snapshot is not at the transaction's read timestamp, or is
+//! older than its privileges.
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::roles::ROLES;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::Timestamp;
-use txn::db::TxnOptions;
+use txn::db::{Txn, TxnOptions};
 
-use super::TxnCatalog;
-use super::acquire::decoded;
-use crate::level::reads_alike;
+use super::acquire::{Found, decoded};
+use super::{TxnCatalog, commit_mark};
+use crate::level::{Level, reads_alike};
 use crate::{keys, staging};
 
 impl TxnCatalog {
+    /// False if the roles and these objects are known to be unchanged since the snapshot.
+    pub fn may_have_later_grants(&self, txn: &Txn, mut ids: impl Iterator<Item = TableId>) -> bool {
+        let is_unchanged = |id: TableId| {
+            let Some(used) = self.used.get(&id) else { return true };
+            let version = used.table.version;
+            let lease = || self.leases.by_id(self.place(id), Level::Privileges);
+            used.snapshot_version == Some(version)
+                || lease()
+                    .is_some_and(|it| it.start <= txn.read_ts() && it.table.version == version)
+        };
+        self.has_old_snapshot(txn) && !(is_unchanged(ROLES) && ids.all(is_unchanged))
+    }
+
+    /// Reads a descriptor with the privileges that it had at the transaction's snapshot.
+    #[txn::boxed]
+    pub async fn descriptor_at_snapshot(&self, txn: &mut Txn, id: TableId) -> Found {
+        match self.cached_lease(id, Level::Privileges).filter(|it| it.start <= txn.read_ts()) {
+            Some(lease) => Ok(Some(lease.table)),
+            None => decoded(txn.peek(keys::descriptor(self.database, id)).await, txn.version()),
+        }
+    }
+
+    /// Reads whether another transaction has truncated, rewritten or restructured a relation since
+    /// the snapshot.
+    #[txn::boxed]
+    pub async fn is_replaced_since_snapshot(&self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
+        let Some(seen) = self.known_by_id(id).filter(|it| it.is_relation()) else {
+            return Ok(false);
+        };
+        // A read outside the transaction would wait for its own write.
+        if self.is_exclusive(id) || self.staged.marked.contains(&id) {
+            return Ok(false);
+        }
+        let current = self.committed_descriptor(txn, id).await?;
+        if current.is_none_or(|current| !Level::Structure.agrees(seen, &current)) {
+            return Ok(true);
+        }
+        let key = commit_mark::key(self.place(id));
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
+        Ok(beside.peek(key.clone()).await.or_sql()? != txn.peek(key).await.or_sql()?)
+    }
+
     /// True if the transaction's descriptor is known to describe the table's rows at `ts`.
     pub fn is_known_at(&self, id: TableId, ts: Timestamp) -> bool {
         let Some(used) = self.used.get(&id) else { return true };

@@ -277,6 +277,8 @@ pub(crate) struct StatementAdvisory<'a> {
     /// The savepoint depth.
     pub(crate) depth: usize,
     pub(crate) waits: SessionWaits,
+    /// False in a plain role's historical read, whose importer would evade H1 of `history`.
+    pub(crate) may_export: bool,
 }
 
 impl StatementAdvisory<'_> {
@@ -361,6 +363,10 @@ impl AdvisoryLocks for StatementAdvisory<'_> {
                     if wait { Datum::text("") } else { Datum::Bool(is_had) }
                 }
                 AdvisoryRequest::Unlock { key, shared } => Datum::Bool(self.unlock((key, shared))?),
+                AdvisoryRequest::ExportSnapshot if !self.may_export => {
+                    let text = "must be superuser to export a historical snapshot";
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+                }
                 AdvisoryRequest::ExportSnapshot => {
                     let (key, identifier) = crate::snapshot::export(txn, self.depth).await?;
                     self.lock(txn, (key, true), true, true).await?;

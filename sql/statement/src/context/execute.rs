@@ -92,6 +92,12 @@ impl StatementContext<'_> {
             Some(authorized) => (authorized, self.current_role().await?.bound),
             None => requirements::authorize(self, plan).await?,
         };
+        if self.session.settings.present().run_as_owner
+            && bound.is_none()
+            && let Some(owner) = Box::pin(restricted::owner_for(self, plan)).await?
+        {
+            return self.execute_as(owner, params, plan, mode).await;
+        }
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
         }
@@ -118,10 +124,31 @@ impl StatementContext<'_> {
         self.run_operators(params, plan, authorized, (bound, raised), mode).await
     }
 
+    /// Runs a superuser's plan as `owner`, who needs privileges only for the code that it calls.
+    fn execute_as<'f, 'm: 'f>(
+        &'f mut self,
+        owner: u32,
+        params: &'f [Datum],
+        plan: &'f Plan,
+        mode: RunMode<'m>,
+    ) -> BoxFuture<'f, SqlResult<RunResult>> {
+        Box::pin(async move {
+            let restriction = restricted::Restriction::begin(self, owner).await?;
+            let exemption = match self.exemption {
+                Exemption::NamedTables => Exemption::NamedTables,
+                _ => Exemption::Delegated,
+            };
+            let mut cx = StatementContext { exemption, ..self.as_role(Some(restriction.role())) };
+            let done = cx.execute_plan(params, plan, mode).await?;
+            restriction.end(self);
+            Ok(done)
+        })
+    }
+
     pub(super) fn snapshot_source(&self) -> SnapshotSource {
         match self.exemption {
             Exemption::NamedTables => SnapshotSource::Omitted,
-            Exemption::None | Exemption::Target(_) => self.calls.snapshot,
+            Exemption::None | Exemption::Target(_) | Exemption::Delegated => self.calls.snapshot,
         }
     }
 
@@ -164,7 +191,8 @@ impl StatementContext<'_> {
             _ if !open.is_read_committed() => Some(None),
             _ => snapshots::choose(open, source, plan).await?,
         };
-        let locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
+        let mut locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
+        locks.may_export |= tables.bound.is_none();
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
         let (txn, notes, outer) = open.lend();

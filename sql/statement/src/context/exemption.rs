@@ -17,6 +17,8 @@ pub enum Exemption {
     NamedTables,
     /// The table that a user's query fills.
     Target(TableId),
+    /// The tables that a superuser's statement names, when it runs as their owner.
+    Delegated,
 }
 
 impl Exemption {
@@ -24,7 +26,7 @@ impl Exemption {
         let is_direct = !need.is_inlined && need.view.is_none();
         match self {
             Exemption::None => false,
-            Exemption::NamedTables => is_direct,
+            Exemption::NamedTables | Exemption::Delegated => is_direct,
             Exemption::Target(table) => is_direct && need.table == table,
         }
     }

@@ -7,18 +7,21 @@
 //! - H3. A transaction that keeps a snapshot from before an object's last change of structure has
 //!   the privileges that both versions grant (`sql_schema::store`). It fails with 40001 if the
 //!   policies differ, or if it calls a function that H2 counts as dropped.
+//! - H4. A privilege that is newer than the snapshot reaches no relation that has been truncated or
+//!   restructured since. The statement fails with 40001.
 
 use std::collections::BTreeMap;
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
-use sql_catalog::descriptor::roles::{Authority, Roles};
+use sql_catalog::descriptor::roles::{Authority, ROLES, Roles};
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::system;
-use sql_plan::RequiredPrivilege;
+use sql_plan::{Plan, RequiredPrivilege};
 use sql_schema::store::concurrent_change;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::authority::denied_for;
 use super::sequences::all_states;
@@ -56,6 +59,14 @@ pub(super) async fn check(
             (None, Some(now)) => now.relation().zip(old.relation()).is_some_and(|(now, old)| {
                 restricts(now, role) && now.row_security != old.row_security
             }),
+            // The last privileges left with the relation, and those of the snapshot may be revoked.
+            (None, None)
+                if old.is_relation() && !need.rights.is_empty() && !role.owns(&old.rights.own) =>
+            {
+                let text = format!("relation \"{}\" does not exist", old.name);
+                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text)
+                    .detail("It was dropped after the transaction's snapshot was taken."));
+            }
             (None, None) => false,
         };
         // The caller reports a missing privilege.
@@ -82,6 +93,47 @@ pub(super) async fn check(
         None if role.owns(&rights) => Ok(None),
         None => Err(denied_for(old)),
     }
+}
+
+/// Checks H4 for a plan whose requirements `role` meets now.
+pub(super) async fn check_later_grants(
+    open: &mut OpenTxn,
+    plan: &Plan,
+    role: u32,
+    is_met: fn(&RequiredPrivilege, &Descriptor, &Authority) -> bool,
+) -> SqlResult<()> {
+    let OpenTxn { txn, catalog, .. } = open;
+    let roles = catalog.descriptor_at_snapshot(txn, ROLES).await?;
+    let roles = catalog.roles_of(roles.as_ref());
+    let mut was_allowed = true;
+    for need in plan.required_privileges() {
+        if need.table.0 < FIRST_USER_OID || need.rights.is_empty() {
+            continue;
+        }
+        let view = need.view.and_then(|view| catalog.known_by_id(view));
+        let then = roles.authority(view.map_or(role, |view| view.rights.own.owner));
+        let may_name = |old: &Descriptor| {
+            !need.is_named
+                || system::is_temporary_schema(&old.schema)
+                || then
+                    .privileges(&roles.schema(&old.schema), Securable::Schema)
+                    .has(Privileges::USAGE)
+        };
+        was_allowed &= match catalog.descriptor_at_snapshot(txn, need.table).await? {
+            Some(old) => may_name(&old) && is_met(need, &old, &then),
+            // A newer table has no rows in the snapshot, but a newer view may show some.
+            None => catalog.known_by_id(need.table).is_none_or(|it| it.view().is_none()),
+        };
+    }
+    if was_allowed {
+        return Ok(());
+    }
+    for (id, _) in &plan.tables {
+        if catalog.is_replaced_since_snapshot(txn, *id).await? {
+            return Err(concurrent_change());
+        }
+    }
+    Ok(())
 }
 
 /// An old SECURITY DEFINER body could act in the present, for example by ending sessions, so a

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor};
-use sql_catalog::system;
+use sql_catalog::{resolve, system};
 use sql_parse::Name;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -26,7 +26,10 @@ impl StatementContext<'_> {
                 }
             } else {
                 let OpenTxn { txn, catalog, .. } = &mut *self.open;
-                if let Some(table) = catalog.table(txn, &schema, &name.name).await? {
+                let path = &self.session.settings.present().search_path;
+                if let Some(table) = catalog.table(txn, &schema, &name.name).await?
+                    && (name.schema.is_some() || !resolve::is_hidden_relation(path, &table))
+                {
                     return Ok(Some(table));
                 }
             }

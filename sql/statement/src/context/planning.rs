@@ -225,10 +225,16 @@ impl StatementContext<'_> {
             plan.statistics = environment.catalog.statistics_used();
             Ok(plan)
         };
-        let mut attempts = 0;
+        let (mut attempts, needed) = (0, self.open.catalog.looked_up());
         loop {
             // The binder may have seen descriptors that were only browsed. Each round acquires one.
             let (mut bound, absent) = descriptors::bind(self, parameters, browses, &plan).await?;
+            // Naming a table, as in `pg_relation_size('t')`, needs no privilege and must block nobody.
+            let mut unused = &self.open.catalog.looked_up() - &needed;
+            for (id, _) in &bound.tables {
+                unused.remove(id);
+            }
+            unused.into_iter().for_each(|id| self.open.catalog.release_looked_up(id));
             if self.is_current(&bound).await? {
                 self.open.catalog.check_one_version(&self.open.txn).await?;
                 let is_cacheable = absent.is_some();

@@ -16,11 +16,28 @@ use sql_schema::store::concurrent_change;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::authority::denied_for;
+use super::exemption::Exemption;
 use super::{StatementContext, epoch, history, row_security, unattended};
 
 /// Checks a plan (Q1), failing with 42501. Also returns the current role's privileges, or `None`
 /// for a superuser.
 pub(super) async fn authorize<'p>(
+    cx: &mut StatementContext<'_>,
+    plan: &'p Plan,
+) -> SqlResult<(Authorized<'p>, Option<Arc<Authority>>)> {
+    let (authorized, bound) = check_current_grants(cx, plan).await?;
+    // This depends on the snapshot, which an epoch does not cover.
+    let needed = || plan.required_privileges().iter().map(|need| need.table);
+    if let Some(bound) = &bound
+        && cx.exemption != Exemption::NamedTables
+        && cx.open.catalog.may_have_later_grants(&cx.open.txn, needed())
+    {
+        Box::pin(history::check_later_grants(cx.open, plan, bound.role, is_met)).await?;
+    }
+    Ok((authorized, bound))
+}
+
+async fn check_current_grants<'p>(
     cx: &mut StatementContext<'_>,
     plan: &'p Plan,
 ) -> SqlResult<(Authorized<'p>, Option<Arc<Authority>>)> {

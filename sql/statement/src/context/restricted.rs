@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_parse::{Control, Parsed, Statement};
+use sql_plan::Plan;
 use sql_system::settings::{Assignment, Assignments};
 use sql_values::error::SqlResult;
 
@@ -129,6 +130,39 @@ pub(super) fn allows(statement: &Parsed) -> bool {
 pub(super) async fn trusts(cx: &mut StatementContext<'_>, owner: u32) -> SqlResult<bool> {
     let current = cx.current_role().await?.role;
     Ok(owner == current || cx.bounds_of(owner).await?.is_none_or(|it| it.may_become(current)))
+}
+
+/// Returns the role as which `run_as_owner` runs a superuser's plan: the first owner that is no
+/// superuser, among its relations and then its functions and types.
+pub(super) async fn owner_for(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+) -> SqlResult<Option<u32>> {
+    // A superuser's SECURITY DEFINER function keeps its owner's rights.
+    if role_of(&cx.session).is_some() {
+        return Ok(None);
+    }
+    let needed = plan.required_privileges().iter().map(|need| (need.table, need.routine));
+    let mut owners = Vec::new();
+    for (id, routine) in needed.chain(plan.tables.iter().map(|(id, _)| (*id, None))) {
+        // A sequence has no code.
+        let Some(object) = cx.open.catalog.known_by_id(id).filter(|it| it.sequence().is_none())
+        else {
+            continue;
+        };
+        match routine {
+            Some(oid) => owners.push((true, object.rights.of_routine(oid).owner)),
+            None if object.is_routine_group() => {}
+            None => owners.push((!object.is_relation(), object.rights.own.owner)),
+        }
+    }
+    owners.sort_by_key(|(is_later, _)| *is_later);
+    for (_, owner) in owners {
+        if cx.bounds_of(owner).await?.is_some() {
+            return Ok(Some(owner));
+        }
+    }
+    Ok(None)
 }
 
 /// Begins the restricted mode for a referential action, if it needs one. Whoever writes to a table

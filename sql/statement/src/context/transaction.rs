@@ -577,6 +577,7 @@ impl OpenTxn {
             lock_timeout,
             depth: self.depth(),
             waits: self.catalog.session_waits(),
+            may_export: self.past().is_none(),
         }
     }
 

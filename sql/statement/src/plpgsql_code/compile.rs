@@ -285,6 +285,14 @@ impl Compiler<'_> {
         Source { scope: None, ..source }
     }
 
+    /// Compiles the name of a relation, which no type hides.
+    fn row_type(&mut self, parts: &[String]) -> Source {
+        match parts {
+            [_] => self.type_named(&format!("{}.{}", sql_planner::bind::ROW_TYPE, joined(parts))),
+            _ => self.type_named(&joined(parts)),
+        }
+    }
+
     fn rows(&mut self, rows: &syntax::Rows) -> SqlResult<Rows> {
         Ok(match rows {
             syntax::Rows::Query(text) => Rows::Query(self.source(text, Purpose::Statement)),
@@ -306,7 +314,7 @@ impl Compiler<'_> {
         (variable.is_constant, variable.not_null) = (declared.is_constant, declared.not_null);
         let ty = match &declared.kind {
             DeclaredKind::Of(text) => DeclaredType::Named(self.type_named(text)),
-            DeclaredKind::RowOf(parts) => DeclaredType::Named(self.type_named(&joined(parts))),
+            DeclaredKind::RowOf(parts) => DeclaredType::Named(self.row_type(parts)),
             DeclaredKind::Record => {
                 variable.is_record = true;
                 DeclaredType::None
@@ -319,7 +327,7 @@ impl Compiler<'_> {
             DeclaredKind::Like(parts) => {
                 let column = match parts.split_last() {
                     Some((column, table)) if !table.is_empty() => {
-                        Ok((self.type_named(&joined(table)), column.clone()))
+                        Ok((self.row_type(table), column.clone()))
                     }
                     _ => Err(missing_variable(&joined(parts))),
                 };

@@ -15,7 +15,7 @@ pub const REPLICATION_ROLE: &str = "session_replication_role";
 
 /// True if only superusers may change the setting.
 pub fn is_for_superusers(name: &str) -> bool {
-    [REPLICATION_ROLE, "log_min_duration_statement", "pg_stat_statements.track"]
+    [REPLICATION_ROLE, "log_min_duration_statement", "pg_stat_statements.track", "run_as_owner"]
         .iter()
         .any(|known| name.eq_ignore_ascii_case(known))
 }

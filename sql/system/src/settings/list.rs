@@ -289,6 +289,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("recursive_worktable_factor", "10", Kind::Real(0.001, 1_000_000.0)),
     known("role", "none", Kind::Role),
     known("row_security", "on", Kind::Bool),
+    // Meridian-specific: a superuser's statements run as the owner of their table, restricted.
+    known("run_as_owner", "off", Kind::Bool),
     // Meridian-specific: `always` also pushes short scans down, in tiny chunks, for testing.
     known("scan_pushdown", "on", Kind::OneOf(&["on", "off", "always"])),
     known("search_path", "\"$user\", public", Kind::Text),

@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql_catalog::system::{PostgresVersion, search_order};
+use sql_catalog::resolve::search_order;
+use sql_catalog::system::PostgresVersion;
 use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
 use sql_planner::DisabledOptimization;
 use sql_values::encoding::Encoding;
@@ -151,6 +152,8 @@ pub struct ParsedSettings {
     pub session_role: Option<Arc<str>>,
     /// The role from SET ROLE.
     pub role: Option<Arc<str>>,
+    /// A superuser's plans run as the owner of their table, in the restricted mode.
+    pub run_as_owner: bool,
     /// A schema change commits the open transaction and runs in its own.
     pub autocommit_before_ddl: bool,
     /// Acknowledge a commit only once no later transaction can be ordered before it.
@@ -483,6 +486,7 @@ impl Settings {
                 .assigned_shared("role")
                 .or_else(|| self.default_role())
                 .filter(|role| **role != *"none"),
+            run_as_owner: self.is_on("run_as_owner"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
             is_replica: self.has_replica_role(),

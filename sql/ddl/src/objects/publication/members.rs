@@ -5,6 +5,7 @@ use sql_catalog::descriptor::publication::{Publication, PublicationEntry, Publis
 use sql_catalog::descriptor::{ColumnId, ObjectKind, Persistence, TableDescriptor};
 use sql_catalog::system;
 use sql_parse::{PublishedObjects, PublishedTableSpec};
+use sql_schema::store::PublicationLock;
 use sql_statement::context::{StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -40,6 +41,8 @@ pub(super) async fn add(
             let text = format!("schema \"{schema}\" is already member of publication \"{name}\"");
             return Err(duplicate_object(text));
         }
+        publications::locked(cx, PublicationLock::AddedSchema(&schema)).await?;
+        Catalog::of(cx).schema(&schema).await?.ok_or_else(|| no_schema(&schema))?;
         let oid = Catalog::of(cx).allocate(1).await?;
         publication.schemas.push(PublishedSchema { oid, name: schema });
     }

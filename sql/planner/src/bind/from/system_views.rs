@@ -11,7 +11,7 @@ use crate::bind::join::Source;
 use crate::bind::level::{Clause, Level};
 use crate::bind::scope::{Item, Scope};
 use crate::bind::table::scan;
-use crate::bind::udf::{Callee, user_functions};
+use crate::bind::udf::Callee;
 
 const NAME: &str = "pg_stat_statements";
 
@@ -28,7 +28,7 @@ const VIEWS: [(&str, &str, &str); 8] = [
 ];
 
 impl Binder<'_> {
-    /// Binds the call. Returns `None` for any other function, including a user's of this name.
+    /// Binds the call. Returns `None` for any other function, including a user's that hides it.
     pub(super) fn bind_system_view_call(
         &mut self,
         callee: &Callee,
@@ -40,7 +40,7 @@ impl Binder<'_> {
             (Some((_, view, omitted)), []) => (*view, *omitted),
             _ => return Ok(None),
         };
-        if callee.is_elsewhere() || !user_functions(&mut self.resolver, callee)?.is_empty() {
+        if callee.is_elsewhere() || self.has_leading_rival(callee) {
             return Ok(None);
         }
         // A stored definition does not record these columns, so it always has those of version 15.

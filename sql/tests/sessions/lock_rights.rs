@@ -1,0 +1,86 @@
+//! A role's open transaction delays only changes of what it may use.
+
+use sql::session::Session;
+
+use super::support::*;
+
+const NAMES: &str = "select string_agg(pubname, ' ' order by pubname) from pg_publication";
+
+/// Returns sessions of a superuser and of a plain role, on two nodes.
+async fn root_and_bob() -> (Session, Session) {
+    let (mut root, mut bob) = sessions_on_two_nodes();
+    let setup = "create role bob; grant create on database postgres to bob; create schema other; \
+        create schema own authorization bob; create table secret (a int primary key); \
+        create publication p; create publication b; alter publication b owner to bob";
+    ok(&mut root, setup).await;
+    ok(&mut bob, "set role bob").await;
+    (root, bob)
+}
+
+#[tokio::test(start_paused = true)]
+async fn naming_a_table_does_not_lock_it() {
+    for call in [
+        "pg_relation_size('secret')",
+        "pg_total_relation_size('public.secret')",
+        "pg_table_size('secret'::regclass)",
+        "pg_relation_size('secret_pkey')",
+        "pg_partition_root('secret')",
+        "has_table_privilege('secret', 'select')",
+        "pg_get_serial_sequence('secret', 'a')",
+    ] {
+        let (mut root, mut bob) = root_and_bob().await;
+        ok(&mut bob, &format!("begin; select {call}; select {call}")).await;
+        let change = "alter table secret alter a type bigint";
+        assert_eq!(outcome(&mut root, change, 5_000).await, "00000", "{call}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn naming_a_table_keeps_the_lock_of_an_earlier_read() {
+    let (mut root, mut reader) = root_and_bob().await;
+    ok(&mut reader, "reset role; begin; table secret; select pg_relation_size('secret')").await;
+    assert_eq!(outcome(&mut root, "drop table secret", 5_000).await, "waits");
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_of_different_publications_and_schemas_are_merged() {
+    for (change, names) in [
+        ("drop schema own", "b q"),
+        ("alter schema own rename to mine", "b q"),
+        ("create publication c", "b c q"),
+        ("alter publication b rename to c", "c q"),
+        ("drop publication b", "q"),
+        ("create publication c; savepoint s; drop publication b, c; rollback to s", "b c q"),
+    ] {
+        let (mut root, mut bob) = root_and_bob().await;
+        ok(&mut bob, &format!("begin; {change}")).await;
+        for other in [
+            "alter publication p add table secret, tables in schema other",
+            "drop schema other",
+            "alter publication p rename to q",
+        ] {
+            assert_eq!(outcome(&mut root, other, 5_000).await, "00000", "{change}: {other}");
+        }
+        ok(&mut bob, "commit").await;
+        assert_eq!(first(&mut root, NAMES).await, names, "{change}");
+        assert_eq!(first(&mut root, "select count(*) from pg_publication_namespace").await, "0");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_of_one_publication_or_name_take_turns() {
+    for (change, seen, other, expected) in [
+        ("create publication c", "b c p", "alter publication p rename to c", "42710"),
+        ("drop publication b", "p", "alter publication b add table secret", "42704"),
+        ("drop schema own", "b p", "alter publication p add tables in schema own", "3F000"),
+    ] {
+        let (mut root, mut bob) = root_and_bob().await;
+        ok(&mut bob, &format!("begin; {change}")).await;
+        assert_eq!(first(&mut bob, NAMES).await, seen);
+        let commit = async {
+            pause(1_000).await;
+            ok(&mut bob, "commit").await;
+        };
+        assert_eq!(tokio::join!(state(&mut root, other), commit).0, expected, "{change}");
+    }
+}
