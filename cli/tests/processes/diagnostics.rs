@@ -78,6 +78,22 @@ fn a_bundle_covers_all_nodes_and_holds_no_user_data() {
 }
 
 #[test]
+fn the_metrics_in_a_bundle_name_no_role_or_slot() {
+    let (directory, [sql, rpc]) = (tempfile::tempdir().unwrap(), free());
+    let node = Node::start_or_join(&directory.path().join("n"), &sql, &rpc, None, &[]);
+    node.sql(&format!("CREATE ROLE {SECRET}_role LOGIN"));
+    node.sql(&format!("SELECT pg_create_logical_replication_slot('{SECRET}_slot', 'pgoutput')"));
+    let url = format!("postgresql://{SECRET}_role@{}/defaultdb", node.sql);
+    let fail = "BEGIN; SELECT 1; DO $$ BEGIN RAISE serialization_failure; END $$";
+    assert!(text(&run(&["sql", "--url", &url, "-e", fail]).stderr).contains("40001"));
+    wait_until("both series", || {
+        let metrics = &bundle(&rpc, directory.path())["bundle/n1/metrics.txt"];
+        assert!(!metrics.contains(SECRET), "{metrics}");
+        metrics.contains("{role=\"[redacted") && metrics.contains("{slot=\"[redacted")
+    });
+}
+
+#[test]
 fn the_trace_level_logs_no_secrets_and_does_not_flood_bundles() {
     let (directory, [sql, rpc]) = (tempfile::tempdir().unwrap(), free());
     let node =

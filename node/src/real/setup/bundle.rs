@@ -1,4 +1,4 @@
-//! Collects a node's files for a debug bundle. Each is a report that the node has redacted.
+//! Collects a node's files for a debug bundle. The node redacts each report but the metrics.
 
 use std::time::Duration;
 
@@ -11,6 +11,9 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 pub(in crate::real) const NODE: &str = "bundle.node";
 pub(in crate::real) const LOG: &str = "bundle.log";
 pub(in crate::real) const SETTINGS: &str = "bundle.settings";
+
+/// The metric labels whose values users choose.
+const NAME_LABELS: [&str; 2] = ["role", "slot"];
 
 /// File names and their reports. The monitor registers the last two.
 const FILES: [(&str, &str); 5] = [
@@ -31,9 +34,28 @@ pub(super) async fn collect(
     if let Some(Err(error)) = answers.first().filter(|_| answers.iter().all(Result::is_err)) {
         return Err(error.clone());
     }
-    let files = FILES.iter().zip(answers).map(|((name, _), answer)| match answer {
+    let files = FILES.iter().zip(answers).map(|((name, report), answer)| match answer {
+        Ok(text) if *report == "metrics" => {
+            ((*name).to_owned(), without_names(&String::from_utf8_lossy(&text)))
+        }
         Ok(text) => ((*name).to_owned(), String::from_utf8_lossy(&text).into_owned()),
         Err(error) => (format!("{name}.error"), format!("{error}\n")),
     });
     Ok(files.collect())
+}
+
+/// Replaces the labels of each series that names a role or a slot with its line number, which keeps
+/// the series distinct. The collecting node does this, so that it covers nodes of earlier releases.
+fn without_names(metrics: &str) -> String {
+    let redacted = |line: &str, number: usize| {
+        let (metric, rest) = line.split_once('{').filter(|_| !line.starts_with('#'))?;
+        let (labels, value) = rest.rsplit_once('}')?;
+        let has_name = |label: &&str| {
+            labels.contains(&format!("{label}=\"")) && labels != format!("{label}=\"\"")
+        };
+        let label = NAME_LABELS.into_iter().find(has_name)?;
+        Some(format!("{metric}{{{label}=\"[redacted {number}]\"}}{value}"))
+    };
+    let lines = metrics.split_inclusive('\n').zip(1..);
+    lines.map(|(line, number)| redacted(line, number).unwrap_or_else(|| line.to_owned())).collect()
 }
