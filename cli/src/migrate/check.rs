@@ -54,8 +54,10 @@ pub(super) async fn run(
         dump::Schema::default()
     });
     target.run("BEGIN").await?;
-    roles::carry(source, target, &mut Carried::default(), &mut findings).await?;
-    for statement in schema.early.iter().chain(&schema.late).chain(&schema.last) {
+    let is_safe = roles::carry(source, target, &mut Carried::default(), &mut findings).await?;
+    // A refused namesake would lend its rights to the schema's code.
+    for statement in schema.early.iter().chain(&schema.late).chain(&schema.last).filter(|_| is_safe)
+    {
         check_statement(target, statement, &mut findings).await?;
     }
     target.run("ROLLBACK").await?;
@@ -150,15 +152,8 @@ async fn check_row_sizes(
         AND has_schema_privilege(relnamespace, 'USAGE') AND NOT row_security_active(oid)";
     let toasted = source.column(sql).await?;
     for table in tables.iter().filter(|table| toasted.contains(&table.oid.to_string())) {
-        let size = |column: &tables::Column| {
-            let cast = if column.type_name == "bytea" { "" } else { "::text" };
-            format!(" + coalesce(octet_length({}{cast}), 0)", quote(&column.name))
-        };
-        let size: String = table.all_columns().map(size).collect();
-        let condition = format!("0::bigint{size} > {MAX_ROW_BYTES}");
-        let sql = format!("SELECT count(*) FROM ONLY {} WHERE {condition}", table.name);
-        let count = source.value(&sql).await?;
-        if count != "0" {
+        let count = count_large_rows(source, table).await?;
+        if count > 0 {
             findings.refuse(
                 format!("{} has rows above Meridian's limit of 7 MiB: {count}.", table.name),
                 "Shorten them, or move their large values into large objects.",
@@ -166,4 +161,31 @@ async fn check_row_sizes(
         }
     }
     Ok(())
+}
+
+async fn count_large_rows(source: &mut Connection, table: &Table) -> anyhow::Result<u64> {
+    if table.has_planned_code {
+        source.open_stream(&table.copy_to_client()).await?;
+        let mut count = 0;
+        while let Some(line) = source.read_stream().await? {
+            let fields = line.split(|byte| *byte == b'\t').zip(&table.columns);
+            // COPY writes each byte of a `bytea` as two digits.
+            let sizes = fields.map(|(text, it)| text.len() >> u8::from(it.type_name == "bytea"));
+            count += u64::from(sizes.sum::<usize>() > MAX_ROW_BYTES);
+        }
+        return Ok(count);
+    }
+    let size = |column: &tables::Column| {
+        let value = match quote(&column.name) {
+            name if column.type_name == "bytea" => name,
+            name if column.is_built_in() => format!("{name}::text"),
+            // A cast could be the type owner's function. This calls the type's output function.
+            name => format!("concat({name})"),
+        };
+        format!(" + coalesce(octet_length({value}), 0)")
+    };
+    let size: String = table.all_columns().map(size).collect();
+    let sql =
+        format!("SELECT count(*) FROM ONLY {} WHERE 0::bigint{size} > {MAX_ROW_BYTES}", table.name);
+    Ok(source.value(&sql).await?.parse()?)
 }

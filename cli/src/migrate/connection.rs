@@ -24,12 +24,15 @@ const SETTINGS: &str = "SET search_path = ''; SET standard_conforming_strings = 
     SET row_security = off; SET check_function_bodies = off; SET client_min_messages = warning";
 
 /// Settings that only some versions have. Without a sender's timeout, a slow target cannot break
-/// the stream. TCP keepalives detect a dead client instead.
+/// the stream. TCP keepalives detect a dead client instead. Constraint exclusion would evaluate
+/// a table's checks, and an owner could replace a table with a view that calls its code.
 const OPTIONAL_SETTINGS: &str = "SELECT pg_catalog.set_config(name, wanted, false) \
     FROM pg_catalog.pg_settings JOIN (VALUES ('idle_session_timeout', '0'), \
     ('transaction_timeout', '0'), ('lc_monetary', 'C'), ('wal_sender_timeout', '0'), \
     ('tcp_keepalives_idle', '20'), ('tcp_keepalives_interval', '5'), ('array_nulls', 'on'), \
-    ('quote_all_identifiers', 'off'), ('synchronous_commit', 'local')) AS w (name, wanted) \
+    ('quote_all_identifiers', 'off'), ('synchronous_commit', 'local'), \
+    ('constraint_exclusion', 'partition'), ('restrict_nonsystem_relation_kind', 'view')) \
+    AS w (name, wanted) \
     USING (name) WHERE context = 'user' AND setting <> wanted";
 
 /// An error that a server returned.
@@ -138,6 +141,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    pub(super) fn is_source(&self) -> bool {
+        self.name == "source"
+    }
+
     pub(super) fn database(&self) -> &str {
         &self.client.database
     }

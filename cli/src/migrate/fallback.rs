@@ -47,10 +47,26 @@ pub(super) async fn check(
             format!("Run ALTER TABLE {table} ENABLE TRIGGER {trigger}, {without}."),
         );
     }
+    if !applies_as_owners(source).await? {
+        for table in tables.iter().filter(|table| table.is_logged && table.has_code) {
+            findings.refuse(
+                format!(
+                    "The source would write {} as a superuser, and so run another role's code in \
+                     its constraints, indexes, domains or generated columns.",
+                    table.name
+                ),
+                format!("Review that code and give it and the table to a superuser, {without}."),
+            );
+        }
+    }
     for table in tables.iter().filter(|table| table.is_logged && table.key.is_empty()) {
         // A subscriber finds such rows by comparing all their columns.
         let columns = names(table.all_columns());
-        let probe = format!("SELECT FROM {} GROUP BY ({columns}) LIMIT 0", table.name);
+        // Planning the query could run the owner's code.
+        let probe = format!(
+            "PREPARE probe AS SELECT FROM {} GROUP BY ({columns}); DEALLOCATE probe",
+            table.name
+        );
         let lacks_equality = match source.run(&probe).await {
             Err(error) if sqlstate(&error) == Some("42883") => true,
             outcome => outcome.map(|()| false)?,
@@ -67,6 +83,13 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+/// Returns whether a subscription can write each table as its owner, restricted. That needs
+/// PostgreSQL 16, and row security that applies to an owner would stop it.
+async fn applies_as_owners(source: &mut Connection) -> anyhow::Result<bool> {
+    let is_free = "NOT EXISTS (SELECT FROM pg_class WHERE relrowsecurity AND relforcerowsecurity)";
+    Ok(slot::version(source).await? >= 160_000 && source.holds(is_free).await?)
 }
 
 /// Returns the parameters with which the source reaches the target. Later ones override earlier ones.
@@ -118,9 +141,10 @@ pub(super) async fn prepare(
     let quiet = "SET log_statement = none; SET log_min_error_statement = panic; \
         SET log_min_duration_statement = -1; SET log_min_duration_sample = -1";
     source.run(quiet).await?;
-    // Row security could otherwise apply to a table's owner, and stop the subscription.
-    let as_owner =
-        if slot::version(source).await? >= 160_000 { ", run_as_owner = true" } else { "" };
+    // This option means the subscription's owner. `check` has found no other role's code.
+    let needs_option =
+        slot::version(source).await? >= 160_000 && !applies_as_owners(source).await?;
+    let as_owner = if needs_option { ", run_as_owner = true" } else { "" };
     let sql = format!(
         "CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {name} \
          WITH (enabled = false, create_slot = false, copy_data = false{as_owner})"

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 
 use super::connection::{Connection, Endpoint, Interruption};
 use super::definitions::{self, Definitions};
@@ -46,6 +46,13 @@ impl Job<'_> {
         let is_superuser = target.holds("current_setting('is_superuser') = 'on'").await?;
         ensure!(is_superuser, "--to must name a superuser");
         target.run("SET session_replication_role = replica; SET transaction_timeout = 0").await?;
+        // These commands touch none of the source's tables.
+        if !(self.options.status || self.options.abandon || self.options.finish) {
+            let outcome = target.run("SET run_as_owner = on").await;
+            outcome.context(
+                "cannot restrict the source's code: the target needs release 0.3 or later",
+            )?;
+        }
         Ok(target)
     }
 

@@ -4,6 +4,7 @@
 //! the stored phase. A kill, a lost connection, a conflict and an unknown commit outcome are all
 //! handled in that one way.
 
+mod as_owner;
 mod batch;
 mod check;
 mod connection;

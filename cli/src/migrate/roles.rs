@@ -1,7 +1,7 @@
 //! What `pg_dump` leaves out: roles, memberships, stored settings, and the database's owner and
 //! privileges. They are carried over again before the cutover, so passwords may change meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::connection::Connection;
 use super::findings::Findings;
@@ -22,20 +22,24 @@ pub(super) struct Carried {
     pub undo: Vec<String>,
 }
 
-/// Makes the target match the source, within the target's open transaction.
+/// Makes the target match the source, within the target's open transaction. Returns false if it
+/// has refused a namesake, and so has carried nothing over.
 pub(super) async fn carry(
     source: &mut Connection,
     target: &mut Connection,
     carried: &mut Carried,
     findings: &mut Findings,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     revert(target, carried).await?;
     let mut work = Work { database: quote(target.database()), source, target, carried, findings };
+    if !work.check_namesakes().await? {
+        return Ok(false);
+    }
     work.roles().await?;
     work.memberships().await?;
     work.database().await?;
     work.server_settings().await?;
-    work.stored_settings().await
+    work.stored_settings().await.map(|()| true)
 }
 
 /// Reverts all but the creation of roles. A statement fails if its object is already gone.
@@ -44,6 +48,27 @@ pub(super) async fn revert(target: &mut Connection, carried: &mut Carried) -> an
         target.attempt(&statement).await?;
     }
     Ok(())
+}
+
+/// Returns the attributes and memberships of each role.
+async fn rights(server: &mut Connection) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
+    const ATTRIBUTES: [&str; 5] =
+        ["SUPERUSER", "CREATEROLE", "CREATEDB", "REPLICATION", "BYPASSRLS"];
+    let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    let sql = "SELECT rolname, rolsuper, rolcreaterole, rolcreatedb, rolreplication, rolbypassrls \
+        FROM pg_roles WHERE rolname !~ '^pg_'";
+    for [name, flags @ ..] in server.rows::<6>(sql).await? {
+        let held = ATTRIBUTES.into_iter().zip(flags).filter(|(_, flag)| flag == "t");
+        all.insert(name, held.map(|(word, _)| word.to_owned()).collect());
+    }
+    let sql = "SELECT pg_get_userbyid(member), pg_get_userbyid(roleid), admin_option FROM pg_auth_members";
+    for [member, role, is_admin] in server.rows(sql).await? {
+        if let Some(held) = all.get_mut(&member) {
+            held.insert(format!("membership in {}", quote(&role)));
+            held.extend((is_admin == "t").then(|| format!("ADMIN OPTION for {}", quote(&role))));
+        }
+    }
+    Ok(all)
 }
 
 struct Work<'a> {
@@ -66,6 +91,28 @@ impl Work<'_> {
             ),
         }
         Ok(())
+    }
+
+    /// Refuses each role of the target that has more rights than the source's role of its name,
+    /// whose members and code would gain them. Returns whether there is none.
+    async fn check_namesakes(&mut self) -> anyhow::Result<bool> {
+        let (source, mut is_safe) = (rights(self.source).await?, true);
+        for (name, held) in rights(self.target).await? {
+            let Some(allowed) = source.get(&name) else { continue };
+            if self.carried.roles.contains(&name)
+                || allowed.contains("SUPERUSER")
+                || held.is_subset(allowed)
+            {
+                continue;
+            }
+            let (role, more) = (quote(&name), list(held.difference(allowed)));
+            self.findings.refuse(
+                format!("Role {role} has more rights in the target than in the source: {more}."),
+                "Rename one of the two roles, or revoke those rights. The schema has not been checked.",
+            );
+            is_safe = false;
+        }
+        Ok(is_safe)
     }
 
     async fn roles(&mut self) -> anyhow::Result<()> {
@@ -208,11 +255,15 @@ impl Work<'_> {
             }
             false => "NULL",
         };
+        // RESET ALL restores the database owner's search path, so this names no function or operator.
+        let sql = "BEGIN; RESET ALL; SELECT name, source FROM pg_catalog.pg_settings; ROLLBACK";
+        let mut hidden = self.source.rows::<2>(sql).await?;
+        hidden.retain(|[_, source]| ["user", "database user", "client"].contains(&source.as_str()));
+        let hidden = list(hidden.iter().map(|[name, _]| literal(name)));
         let sql = format!(
-            "BEGIN; RESET ALL; SELECT name, boot_val, \
-             CASE WHEN source IN ('user', 'database user', 'client') \
+            "SELECT name, boot_val, CASE WHEN name = ANY (ARRAY[{hidden}]::text[]) \
              THEN coalesce({from_file}, boot_val) ELSE reset_val END \
-             FROM pg_catalog.pg_settings s WHERE name IN ({SERVER_SETTINGS}); ROLLBACK"
+             FROM pg_settings s WHERE name IN ({SERVER_SETTINGS})"
         );
         for [name, default, value] in self.source.rows(&sql).await? {
             if name == "default_transaction_isolation" {

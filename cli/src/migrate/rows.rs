@@ -9,10 +9,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Context, ensure};
 
+use super::as_owner::{self, STAGE};
 use super::batch::{CHUNK_BYTES, KEYS_AT_ONCE};
 use super::connection::Connection;
 use super::progress::Progress;
-use super::tables::{Key, Numbers, Table, names};
+use super::tables::{Column, Key, Numbers, Table, names};
+use super::text::{list, quote};
 
 /// Copies all rows within the open transactions of both connections, and returns their number.
 pub(super) async fn copy(
@@ -20,10 +22,42 @@ pub(super) async fn copy(
     to: &mut Connection,
     table: &Table,
 ) -> anyhow::Result<u64> {
+    copy_into(from, to, table, &table.copy_from_client()).await
+}
+
+/// Replaces the rows of the source's table, as its owner, within the open transactions.
+pub(super) async fn copy_back(
+    target: &mut Connection,
+    source: &mut Connection,
+    table: &Table,
+) -> anyhow::Result<()> {
+    // Reading a value as its own type could already run a domain's checks.
+    let columns = list(table.columns.iter().map(|it| format!("{} text", quote(&it.name))));
+    as_owner::begin(source, &columns).await?;
+    copy_into(target, source, table, &format!("COPY {STAGE} FROM STDIN")).await?;
+    let values =
+        list(table.columns.iter().map(|it| format!("{}::{}", quote(&it.name), it.type_name)));
+    let columns =
+        if values.is_empty() { String::new() } else { format!("({})", names(&table.columns)) };
+    let sql = format!(
+        "DELETE FROM ONLY {0}; \
+         INSERT INTO {0} {columns} OVERRIDING SYSTEM VALUE SELECT {values} FROM {STAGE}",
+        table.name
+    );
+    let outcome = as_owner::run(source, table, &sql).await;
+    outcome.with_context(|| format!("cannot write {} as its owner", table.shown()))?;
+    as_owner::end(source).await
+}
+
+async fn copy_into(
+    from: &mut Connection,
+    to: &mut Connection,
+    table: &Table,
+    destination: &str,
+) -> anyhow::Result<u64> {
     let work = async {
-        let query = format!("SELECT {} FROM ONLY {}", names(&table.columns), table.name);
-        from.open_stream(&format!("COPY ({query}) TO STDOUT")).await?;
-        to.open_stream(&table.copy_from_client()).await?;
+        from.open_stream(&table.copy_to_client()).await?;
+        to.open_stream(destination).await?;
         let (mut progress, mut data, mut rows) = (Progress::new("Copying", table), Vec::new(), 0);
         while let Some(row) = from.read_stream().await? {
             data.extend_from_slice(&row);
@@ -91,42 +125,64 @@ fn hash_field(field: &[u8], numbers: Numbers, hasher: &mut DefaultHasher) {
 async fn checksum(
     server: &mut Connection,
     table: &Table,
-    conditions: &[String],
+    conditions: Option<&[String]>,
     mut progress: Option<Progress>,
 ) -> anyhow::Result<Checksum> {
-    let mut numbers: Vec<_> = table.all_columns().map(|column| column.numbers).collect();
+    // Only a query can read generated columns, and a read-only snapshot cannot run one as the owner.
+    let is_plain = conditions.is_none() && (table.has_planned_code || table.generated.is_empty());
+    let columns: Vec<&Column> =
+        if is_plain { table.columns.iter().collect() } else { table.all_columns().collect() };
+    let mut numbers: Vec<_> = columns.iter().map(|column| column.numbers).collect();
     if numbers.iter().all(|it| *it == Numbers::AsText) {
         numbers.clear();
     }
-    let (mut checksum, columns) = (Checksum::default(), names(table.all_columns()));
-    for condition in conditions {
-        let query = format!("SELECT {columns} FROM ONLY {} WHERE {condition}", table.name);
-        server.open_stream(&format!("COPY ({query}) TO STDOUT")).await?;
+    let all = format!("SELECT {} FROM ONLY {}", names(columns.iter().copied()), table.name);
+    let queries: Vec<_> = match conditions {
+        Some(conditions) => conditions.iter().map(|it| format!("{all} WHERE {it}")).collect(),
+        None => vec![all],
+    };
+    let is_staged = server.is_source() && !is_plain && table.has_planned_code;
+    let statements = if is_staged {
+        server.run("BEGIN").await?;
+        let typed = list(columns.iter().map(|it| format!("{} {}", quote(&it.name), it.type_name)));
+        as_owner::begin(server, &typed).await?;
+        let fill: Vec<_> = queries.iter().map(|it| format!("INSERT INTO {STAGE} {it}")).collect();
+        as_owner::run(server, table, &fill.join("; ")).await?;
+        vec![format!("COPY {STAGE} TO STDOUT")]
+    } else if server.is_source() && is_plain {
+        vec![table.copy_to_client()]
+    } else {
+        queries.iter().map(|query| format!("COPY ({query}) TO STDOUT")).collect()
+    };
+    let mut checksum = Checksum::default();
+    for statement in &statements {
+        server.open_stream(statement).await?;
         while let Some(line) = server.read_stream().await? {
             checksum.add(&line, &numbers);
             progress.iter_mut().for_each(|progress| progress.update(checksum.rows));
         }
     }
+    if is_staged {
+        server.run("ROLLBACK").await?;
+    }
     Ok(checksum)
 }
 
-/// Returns both servers' checksums of all rows, or of those with the given keys.
+/// Returns both servers' checksums of all rows, or of those with the given keys. With keys, the
+/// source must have no open transaction.
 pub(super) async fn checksums(
     source: &mut Connection,
     target: &mut Connection,
     table: &Table,
     keys: Option<&BTreeSet<Key>>,
 ) -> anyhow::Result<(Checksum, Checksum)> {
-    let conditions = match keys.map(Vec::from_iter) {
-        Some(keys) => {
-            keys.chunks(KEYS_AT_ONCE).map(|it| table.has_key(it.iter().copied())).collect()
-        }
-        None => vec!["true".to_owned()],
-    };
+    let conditions: Option<Vec<_>> = keys.map(Vec::from_iter).map(|keys| {
+        keys.chunks(KEYS_AT_ONCE).map(|it| table.has_key(it.iter().copied())).collect()
+    });
     let progress = keys.is_none().then(|| Progress::new("Verifying", table));
     let both = tokio::try_join!(
-        checksum(source, table, &conditions, None),
-        checksum(target, table, &conditions, progress)
+        checksum(source, table, conditions.as_deref(), None),
+        checksum(target, table, conditions.as_deref(), progress)
     );
     both.with_context(|| format!("cannot verify {}", table.shown()))
 }

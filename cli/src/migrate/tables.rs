@@ -53,6 +53,10 @@ pub(super) struct Table {
     pub is_logged: bool,
     pub estimated_rows: u64,
     pub is_referenced: bool,
+    /// Writing it runs code that another role has chosen.
+    pub has_code: bool,
+    /// So does planning a query of it in PostgreSQL, which folds the constants of index expressions.
+    pub has_planned_code: bool,
     /// Its replica identity, if that does not identify rows.
     pub weak_identity: Option<String>,
     /// The columns that can be written.
@@ -75,6 +79,14 @@ impl Table {
         match self.columns.is_empty() {
             true => format!("COPY {} FROM STDIN", self.name),
             false => format!("COPY {} ({}) FROM STDIN", self.name, names(&self.columns)),
+        }
+    }
+
+    /// Returns a statement that reads the writable columns without the planner.
+    pub(super) fn copy_to_client(&self) -> String {
+        match self.columns.is_empty() {
+            true => format!("COPY {} TO STDOUT", self.name),
+            false => format!("COPY {} ({}) TO STDOUT", self.name, names(&self.columns)),
         }
     }
 
@@ -128,6 +140,12 @@ pub(super) async fn read(source: &mut Connection) -> anyhow::Result<Vec<Table>> 
                 .push(column);
         }
         tables.push(table);
+    }
+    for [oid, is_planned] in source.rows(include_str!("code.sql")).await? {
+        let oid: u32 = oid.parse()?;
+        if let Some(table) = tables.iter_mut().find(|table| table.oid == oid) {
+            (table.has_code, table.has_planned_code) = (true, is_planned == "t");
+        }
     }
     Ok(tables)
 }

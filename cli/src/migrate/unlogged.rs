@@ -51,12 +51,14 @@ pub(super) async fn copy_tables(
         from.run(&format!("{begin}; LOCK TABLE ONLY {} IN ACCESS SHARE MODE", table.name)).await?;
         let (expected, found) = rows::checksums(from, to, table, None).await?;
         if expected != found {
-            match state {
-                Some(state) => state.begin(to).await?,
-                None => to.run("BEGIN; SET LOCAL session_replication_role = replica").await?,
+            if let Some(state) = state {
+                state.begin(to).await?;
+                to.run(&clear(table)).await?;
+                rows::copy(from, to, table).await?;
+            } else {
+                to.run("BEGIN; SET LOCAL session_replication_role = replica").await?;
+                rows::copy_back(from, to, table).await?;
             }
-            to.run(&clear(table)).await?;
-            rows::copy(from, to, table).await?;
             to.run("COMMIT").await?;
             eprintln!("Copied {}: {}", table.shown(), rows::verify(from, to, table, None).await?);
         }
@@ -81,9 +83,12 @@ pub(super) async fn materialized_views(source: &mut Connection) -> anyhow::Resul
 /// No statement can write rows into a materialized view, so the server computes them.
 pub(super) async fn refresh(server: &mut Connection, views: &[String]) -> anyhow::Result<()> {
     for view in views {
+        // Both servers refresh a view as its owner, restricted, so it may read other views.
         // The view's functions may expect the settings that applications have.
         let sql = format!(
-            "SET LOCAL search_path TO DEFAULT; SET LOCAL TimeZone TO DEFAULT; \
+            "SELECT set_config(name, '', true) FROM pg_settings \
+             WHERE name = 'restrict_nonsystem_relation_kind'; \
+             SET LOCAL search_path TO DEFAULT; SET LOCAL TimeZone TO DEFAULT; \
              SET LOCAL row_security = on; REFRESH MATERIALIZED VIEW {view}"
         );
         server.run(&sql).await.with_context(|| format!("cannot refresh {}", shown(view)))?;

@@ -1,6 +1,6 @@
 //! `meridian migrate` from a real PostgreSQL.
 
-mod postgres;
+pub(crate) mod postgres;
 mod proxy;
 
 use std::fs::File;
@@ -57,12 +57,12 @@ impl Run {
 }
 
 impl Servers {
-    fn start() -> Option<Servers> {
-        let (node, source) = (Node::temporary(), Postgres::start()?);
+    fn start() -> Servers {
+        let (node, source) = (Node::temporary(), Postgres::start());
         node.sql("CREATE DATABASE copy");
         let (target, proxy) =
             (format!("postgresql://root@{}/copy", node.sql), Proxy::start(&node.sql));
-        Some(Servers { source, target, proxy, node })
+        Servers { source, target, proxy, node }
     }
 
     fn migrate(&self, flags: &[&str]) -> Run {
@@ -120,8 +120,39 @@ impl Servers {
 }
 
 #[test]
+fn the_code_of_a_plain_role_gains_no_rights_in_either_server() {
+    let servers = Servers::start();
+    servers.in_source(include_str!("migrate/owners.sql"));
+    psql(&servers.target, "CREATE ROLE staff SUPERUSER; CREATE ROLE bob IN ROLE pg_read_all_data");
+    let output = servers.migrate(&["--check", "--fallback"]).exits_with(1);
+    for expected in [
+        "\"staff\" has more rights in the target than in the source: SUPERUSER",
+        "in the source: membership in \"pg_read_all_data\"",
+        "would write public.keyed as a superuser",
+        "would write public.bare as a superuser",
+    ] {
+        assert!(output.contains(expected), "{output}");
+    }
+    psql(&servers.target, "DROP ROLE staff, bob");
+
+    // These changes arrive by the stream, and the pause verifies them by key.
+    let changes = "INSERT INTO keyed VALUES (2); UPDATE keyed SET id = 0 WHERE id = 1; \
+        UPDATE bare SET n = 3 WHERE n = 2; DELETE FROM parted";
+    let changes = vec![(servers.source.url.clone(), changes)];
+    servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(changes));
+    let output = servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(0);
+    assert!(output.contains("Tables that had any: 3."), "{output}");
+    servers.assert_equal();
+
+    psql(&servers.target, "INSERT INTO cache (m) VALUES (2)");
+    servers.migrate(&["--switch-back"]).exits_with(0);
+    servers.assert_equal();
+    assert_eq!(servers.in_source("SELECT count(*) FROM pg_class WHERE relforcerowsecurity"), "2");
+}
+
+#[test]
 fn a_database_under_writes_arrives_whole_despite_a_fault_in_each_phase() {
-    let Some(servers) = Servers::start() else { return };
+    let servers = Servers::start();
     servers.in_source(SCHEMA);
     servers.in_source("ALTER TABLE entry ENABLE ALWAYS TRIGGER note");
     let write = || servers.source.pgbench(&["-n", "-f", WRITES, "-R", "20", "-T", "600"]);
@@ -171,7 +202,7 @@ fn a_database_under_writes_arrives_whole_despite_a_fault_in_each_phase() {
 #[test]
 #[ignore = "the guards of the test above, at about the same cost"]
 fn refusals_schema_changes_and_differences_stop_a_migration_that_can_then_be_abandoned() {
-    let servers = Servers::start().unwrap();
+    let servers = Servers::start();
     servers.in_source(SCHEMA);
     servers.in_source(
         "CREATE TABLE \"wide\n\" AS SELECT repeat('x', 8000000); CREATE TABLE drawing (a path)",
@@ -241,7 +272,7 @@ fn refusals_schema_changes_and_differences_stop_a_migration_that_can_then_be_aba
 #[test]
 #[ignore = "takes minutes; MIGRATE_SCALE sets the size, in units of 100,000 rows"]
 fn a_million_rows_under_pgbench_migrate_with_a_kill_in_each_phase() {
-    let servers = Servers::start().unwrap();
+    let servers = Servers::start();
     let scale = std::env::var("MIGRATE_SCALE").unwrap_or("10".to_owned());
     let mut load = Command::new(program("pgbench"));
     load.args(["-i", "-q", "--foreign-keys", "-s", &scale, &servers.source.url]);
@@ -268,7 +299,7 @@ fn a_million_rows_under_pgbench_migrate_with_a_kill_in_each_phase() {
 #[test]
 #[ignore = "the subscription makes it too slow for CI"]
 fn switching_back_loses_nothing() {
-    let servers = Servers::start().unwrap();
+    let servers = Servers::start();
     servers.in_source(SCHEMA);
     let writer = servers.source.pgbench(&["-n", "-f", WRITES, "-R", "20", "-T", "600"]);
     servers.kill(&["--cutover", "--fallback"], &["phase = 'cleanup'"], Fault::HangBefore, "pause");

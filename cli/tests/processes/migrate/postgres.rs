@@ -26,7 +26,7 @@ pub(super) fn try_psql(url: &str, sql: &str) -> Output {
     command.stdin(Stdio::null()).output().unwrap()
 }
 
-pub(super) fn psql(url: &str, sql: &str) -> String {
+pub(crate) fn psql(url: &str, sql: &str) -> String {
     let output = try_psql(url, sql);
     assert!(output.status.success(), "{sql}: {}", text(&output.stderr));
     text(&output.stdout).trim_end().to_owned()
@@ -48,7 +48,7 @@ impl Drop for Process {
     }
 }
 
-pub(super) struct Postgres {
+pub(crate) struct Postgres {
     server: Child,
     /// The URL of the database `shop`.
     pub url: String,
@@ -56,12 +56,8 @@ pub(super) struct Postgres {
 }
 
 impl Postgres {
-    /// Returns `None` if PostgreSQL is not installed. CI sets `PG_BINDIR`, which makes that an error.
-    pub(super) fn start() -> Option<Postgres> {
-        if std::env::var_os("PG_BINDIR").is_none() && !program("initdb").exists() {
-            eprintln!("skipped: install PostgreSQL 15, or set PG_BINDIR");
-            return None;
-        }
+    pub(crate) fn start() -> Postgres {
+        assert!(program("initdb").exists(), "install PostgreSQL 15, or set PG_BINDIR");
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let is_root = path.metadata().unwrap().uid() == 0;
@@ -91,7 +87,7 @@ impl Postgres {
         let create =
             || try_psql(&format!("{url}/postgres"), "CREATE DATABASE shop").status.success();
         wait_until("PostgreSQL starts", create);
-        Some(postgres)
+        postgres
     }
 
     /// Starts pgbench, which exits at the first statement that fails.

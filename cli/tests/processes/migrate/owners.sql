@@ -1,0 +1,44 @@
+-- A plain role's code, wherever a migration could run it. Once armed, it fails with other rights.
+CREATE ROLE bob LOGIN;
+CREATE ROLE staff ROLE bob;
+ALTER DATABASE shop OWNER TO bob;
+ALTER DATABASE shop SET search_path = public, pg_catalog;
+ALTER DATABASE shop SET constraint_exclusion = on;
+SET ROLE bob;
+CREATE FUNCTION probe() RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN true; END';
+CREATE DOMAIN checked AS int CHECK (probe());
+CREATE TYPE mood AS ENUM ('calm');
+CREATE FUNCTION label(mood) RETURNS text LANGUAGE sql AS 'SELECT public.probe()::text';
+CREATE CAST (mood AS text) WITH FUNCTION label;
+CREATE FUNCTION lower(text) RETURNS text LANGUAGE sql AS 'SELECT public.probe()::text';
+
+CREATE TABLE keyed (
+    id int PRIMARY KEY CHECK (probe()),
+    story text,
+    is_probed boolean GENERATED ALWAYS AS (probe()) STORED
+);
+CREATE INDEX ON keyed (id) WHERE probe();
+CREATE TABLE bare (n checked, mood mood, story text);
+CREATE TABLE parted (n checked PRIMARY KEY) PARTITION BY LIST (n);
+CREATE TABLE part PARTITION OF parted FOR VALUES IN (1);
+CREATE UNLOGGED TABLE cache (n int GENERATED ALWAYS AS IDENTITY CHECK (probe()), m checked);
+INSERT INTO keyed VALUES (1, repeat('x', 1000000));
+INSERT INTO bare VALUES (1, 'calm', repeat('x', 1000000)), (2, 'calm', '');
+INSERT INTO parted VALUES (1);
+INSERT INTO cache (m) VALUES (1);
+ALTER TABLE keyed ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+CREATE POLICY later ON keyed USING (id > 1);
+ALTER TABLE cache ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+REVOKE ALL ON part FROM bob;
+
+CREATE OR REPLACE FUNCTION probe() RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF current_setting('application_name') = 'meridian migrate' THEN
+        BEGIN
+            PERFORM set_config('role', 'none', true);
+        EXCEPTION WHEN insufficient_privilege THEN
+        END;
+        ASSERT current_user = 'bob', 'the code of bob ran as ' || current_user;
+    END IF;
+    RETURN true;
+END $$;
