@@ -6,7 +6,8 @@ ALTER DATABASE shop SET search_path = public, pg_catalog;
 ALTER DATABASE shop SET constraint_exclusion = on;
 SET ROLE bob;
 CREATE FUNCTION probe() RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN true; END';
-CREATE DOMAIN checked AS int CHECK (probe());
+CREATE FUNCTION is_positive(n int) RETURNS boolean IMMUTABLE RETURN n > 0;
+CREATE DOMAIN checked AS int CHECK (is_positive(VALUE));
 CREATE TYPE mood AS ENUM ('calm');
 CREATE FUNCTION label(mood) RETURNS text LANGUAGE sql AS 'SELECT public.probe()::text';
 CREATE CAST (mood AS text) WITH FUNCTION label;
@@ -19,7 +20,7 @@ CREATE TABLE keyed (
 );
 CREATE INDEX ON keyed (id) WHERE probe();
 CREATE TABLE bare (n checked, mood mood, story text);
-CREATE TABLE parted (n checked PRIMARY KEY) PARTITION BY LIST (n);
+CREATE TABLE parted (n checked PRIMARY KEY CHECK (probe())) PARTITION BY LIST (n);
 CREATE TABLE part PARTITION OF parted FOR VALUES IN (1);
 CREATE UNLOGGED TABLE cache (n int GENERATED ALWAYS AS IDENTITY CHECK (probe()), m checked);
 INSERT INTO keyed VALUES (1, repeat('x', 1000000));
