@@ -13,6 +13,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use crate::bounds::Cancel;
 use operators::Kind;
 
 /// The dialect of one parser.
@@ -25,11 +26,47 @@ pub(crate) struct Postgres {
     is_asked: Cell<bool>,
     /// Accepts only what releases before cluster version 3 accept.
     is_earlier: bool,
+    cancel: Cancel,
 }
 
 impl Postgres {
-    pub(crate) fn new(is_earlier: bool) -> Self {
-        Postgres { is_earlier, ..Postgres::default() }
+    pub(crate) fn new(is_earlier: bool, cancel: Cancel) -> Self {
+        Postgres { is_earlier, cancel, ..Postgres::default() }
+    }
+
+    /// Parses an operand with sqlparser, which calls `parse_prefix` of this dialect first.
+    fn primary(&self, parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+        // After any other error, sqlparser would try another reading.
+        self.cancel.check().map_err(|_| ParserError::RecursionLimitExceeded)?;
+        self.is_asked.set(true);
+        let result = parser.parse_prefix();
+        self.is_asked.set(false);
+        result.map(tight)
+    }
+
+    /// Parses the operators after an expression's first operand. `parse_infix` only borrows that
+    /// operand, and copying it at each level of nesting would take quadratic time.
+    fn with_operators(
+        &self,
+        parser: &mut Parser<'_>,
+        first: Expr,
+        is_enclosed: bool,
+    ) -> Result<Expr, ParserError> {
+        let first = parser.parse_compound_expr(first, Vec::new())?;
+        // Only sqlparser knows whether a COLLATE outside parentheses belongs to a column.
+        if operators::precedence(parser, Kind::Any) == self.prec_unknown()
+            || !is_enclosed && subquery::is_word(&parser.peek_token_ref().token, Keyword::COLLATE)
+        {
+            return Ok(first);
+        }
+        let whole = operators::rest(self, parser, first)?;
+        match parser.peek_token_ref().token {
+            // The caller would apply these to the whole expression.
+            Token::Period | Token::LBracket => {
+                parser.expected_ref("an operator", parser.peek_token_ref())
+            }
+            _ => Ok(whole),
+        }
     }
 }
 
@@ -65,12 +102,19 @@ impl Dialect for Postgres {
         if self.is_asked.take() {
             return None;
         }
-        operators::prefix(self, parser, Kind::Any).or_else(|| {
-            // Delegate to sqlparser, which calls back into this method first.
-            self.is_asked.set(true);
-            let result = parser.parse_prefix();
-            self.is_asked.set(false);
-            Some(result.map(tight))
+        let before = &parser.get_current_token().token;
+        // After these tokens, the caller may want an operand without the operators that follow it.
+        let is_operand = *before == Token::Period
+            || [Keyword::INTERVAL, Keyword::ANY, Keyword::SOME, Keyword::ALL]
+                .into_iter()
+                .any(|word| subquery::is_word(before, word));
+        let is_enclosed = matches!(before, Token::LParen | Token::LBracket | Token::Comma);
+        let first =
+            operators::prefix(self, parser, Kind::Any).unwrap_or_else(|| self.primary(parser));
+        Some(if is_operand {
+            first
+        } else {
+            first.and_then(|first| self.with_operators(parser, first, is_enclosed))
         })
     }
 

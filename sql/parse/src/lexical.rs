@@ -126,12 +126,16 @@ impl<'a> Pieces<'a> {
             _ => Keyword::NoKeyword,
         };
         match word(Some(token)) {
-            Keyword::ATOMIC if self.blocks == 0 => {
+            Keyword::ATOMIC => {
                 let creates = word(self.current.first()) == Keyword::CREATE;
                 let begins = word(self.current.last()) == Keyword::BEGIN;
-                self.blocks = usize::from(creates && begins);
+                self.blocks += usize::from(creates && begins);
             }
-            Keyword::CASE | Keyword::BEGIN if self.blocks > 0 => self.blocks += 1,
+            _ if self.blocks == 0 => {}
+            // Any keyword can name a column here.
+            _ if word(self.current.last()) == Keyword::AS
+                || self.current.last().is_some_and(|last| last.token == Token::Period) => {}
+            Keyword::CASE => self.blocks += 1,
             Keyword::END => self.blocks = self.blocks.saturating_sub(1),
             _ => {}
         }

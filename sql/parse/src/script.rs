@@ -10,10 +10,12 @@
 use std::collections::VecDeque;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::bounds::Cancel;
 use super::dialect::subquery::is_word;
 use super::lexical::StatementTokens;
 use super::source::Text;
@@ -74,19 +76,25 @@ impl Script {
     /// The first syntax error, 54000 or 54001 for an oversized statement, or 53200 if memory runs
     /// out.
     pub fn read(text: &str, pool: &Pool) -> SqlResult<Script> {
-        Script::read_with(text, pool, no_empty_identifier)
+        Script::read_with(text, pool, Cancel::default(), no_empty_identifier)
+    }
+
+    /// Like [`Script::read`], but fails as soon as `interrupt` is raised.
+    pub fn read_until(text: &str, pool: &Pool, interrupt: &Interrupt) -> SqlResult<Script> {
+        Script::read_with(text, pool, Cancel(Some(interrupt.clone())), no_empty_identifier)
     }
 
     /// Like [`Script::read`], with the check that is applied to each statement's tokens.
     pub(crate) fn read_with(
         text: &str,
         pool: &Pool,
+        cancel: Cancel,
         check: fn(&[TokenWithSpan], &SourceMap) -> SqlResult<()>,
     ) -> SqlResult<Script> {
         let mut script = Script::empty();
         let mut kept = 0;
         let mut held = pool.reserve();
-        let mut read = Text::read(text, 0, &mut held)?;
+        let mut read = Text::read_until(text, 0, &mut held, cancel)?;
         for piece in std::mem::take(&mut read.pieces) {
             let (Some(first), Some(last)) = (piece.0.first(), piece.1.as_ref().or(piece.0.last()))
             else {
@@ -132,6 +140,7 @@ impl Script {
                 .unwrap_or_default()
         };
         let statement = super::statement(&source, tokens, end.as_ref());
+        source.cancel.check()?;
         let statement = statement.map_err(|error| super::unsupported::explained(error, again))?;
         let as_of = source.source_map.as_of();
         Ok(Parsed {

@@ -12,7 +12,7 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::as_of;
-use super::bounds::{self, MAX_RECURSION, too_complex};
+use super::bounds::{self, Cancel, MAX_RECURSION, too_complex};
 use super::conflict;
 use super::current_of;
 use super::dialect::{Postgres, json_clauses};
@@ -50,12 +50,23 @@ pub(crate) struct Text<'a> {
     is_stored: bool,
     /// Leaves sqlparser the keywords of all dialects, as earlier releases did.
     has_all_keywords: bool,
+    cancel: Cancel,
 }
 
 impl<'a> Text<'a> {
     /// Tokenizes a text that starts `before` characters into the client's query string. Charges the
     /// tokens to `held`.
     pub(crate) fn read(text: &'a str, before: u32, held: &mut Reservation) -> SqlResult<Self> {
+        Text::read_until(text, before, held, Cancel::default())
+    }
+
+    /// Like [`Text::read`]. `cancel` also applies to parsing the statements.
+    pub(crate) fn read_until(
+        text: &'a str,
+        before: u32,
+        held: &mut Reservation,
+        cancel: Cancel,
+    ) -> SqlResult<Self> {
         if text.len() > MAX_TEXT {
             return Err(SqlError::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -67,6 +78,7 @@ impl<'a> Text<'a> {
         let mut tokens = Vec::new();
         let (mut from, mut start) = (0, Location::new(1, 1));
         while from < text.len() {
+            cancel.check()?;
             let number = leading_number(&text.as_bytes()[from..]);
             if number.is_some() || escapes::begins(&text.as_bytes()[from..]) {
                 held.grow(size_of::<TokenWithSpan>())?;
@@ -98,7 +110,7 @@ impl<'a> Text<'a> {
             from = part.end;
         }
         let pieces = pieces.end();
-        Ok(Text { text, source_map, pieces, is_stored: false, has_all_keywords: false })
+        Ok(Text { text, source_map, pieces, is_stored: false, has_all_keywords: false, cancel })
     }
 
     /// Parses the text of a definition. If that fails, tries the keywords of earlier releases, which
@@ -119,6 +131,7 @@ impl<'a> Text<'a> {
 
     /// Checks the limits for one statement's tokens and applies all rewrites.
     pub(crate) fn source(&self, tokens: &mut Vec<TokenWithSpan>) -> SqlResult<Source<'a>> {
+        self.cancel.check()?;
         let mut source_map = self.source_map.clone();
         if !self.has_all_keywords {
             keywords::hide(tokens);
@@ -134,6 +147,7 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map),
                 is_stored: false,
                 is_earlier: false,
+                cancel: self.cancel.clone(),
             });
         }
         super::xml::patch(tokens)?;
@@ -163,6 +177,7 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
                 is_earlier: false,
+                cancel: self.cancel.clone(),
             };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
             if let ast::TableFactor::Table { alias: Some(alias), .. } = &*table {
@@ -187,6 +202,7 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
                 is_earlier: false,
+                cancel: self.cancel.clone(),
             };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
             if let Some(first) = first {
@@ -200,6 +216,7 @@ impl<'a> Text<'a> {
             source_map: Arc::new(source_map),
             is_stored: self.is_stored,
             is_earlier: false,
+            cancel: self.cancel.clone(),
         })
     }
 }
@@ -212,6 +229,7 @@ pub(crate) struct Source<'a> {
     pub(crate) is_stored: bool,
     /// Parses as the releases before cluster version 3 do ([`super::earlier`]).
     pub(crate) is_earlier: bool,
+    pub(crate) cancel: Cancel,
 }
 
 impl<'a> Source<'a> {
@@ -243,12 +261,13 @@ impl<'a> Source<'a> {
         end: Option<&TokenWithSpan>,
         run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> SqlResult<Tree<T>> {
-        let dialect = Postgres::new(self.is_earlier);
+        let dialect = Postgres::new(self.is_earlier, self.cancel.clone());
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(MAX_RECURSION)
             .with_tokens_with_locations(tokens.into());
         configure_parser_stack();
         let result = grow_stack(|| run(&mut parser).map(Tree::new));
+        self.cancel.check()?;
         let result = result.map_err(|error| self.error(error, end, &parser))?;
         let next = parser.peek_token();
         if next.token != Token::EOF {

@@ -82,12 +82,12 @@ impl Session {
         if text.contains("\\'") && self.settings.get("backslash_quote").as_deref() == Some("off") {
             sql_parse::forbid_backslash_quote(text)?;
         }
-        Script::read(text, &self.engine.memory.statement(usize::MAX))
+        Script::read_until(text, &self.engine.memory.statement(usize::MAX), &self.interrupt)
             .map_err(|error| redact::error(error, text))
     }
 
-    /// Accounts for parsing and binding in advance. They cannot be interrupted, but other sessions
-    /// keep running.
+    /// Accounts for parsing and binding in advance. They cannot yield, but other sessions keep
+    /// running.
     fn charge_parsing(&self, text: &str) -> SqlResult<()> {
         self.interrupt.spend_bytes(text.len().saturating_mul(TEXT_WORK))
     }

@@ -282,7 +282,9 @@ pub(super) fn name(cursor: &mut Cursor<'_>) -> SqlResult<RoutineName> {
 }
 
 /// Keywords that start an option and therefore end the return type.
-const OPTIONS: [&str; 20] = [
+const OPTIONS: [&str; 22] = [
+    "begin",
+    "reset",
     "language",
     "transform",
     "window",
@@ -321,11 +323,10 @@ fn returns(
     }
     let is_set = cursor.eat("setof");
     let start = cursor.index;
-    while !cursor.at_end()
-        && !OPTIONS.iter().any(|word| cursor.is(word))
-        && !cursor.is("begin")
-        && !cursor.is("reset")
-    {
+    // The keywords are not reserved, so each part of the type's name may be one.
+    let mut expects_name = !cursor.is("as");
+    while !cursor.at_end() && (expects_name || !OPTIONS.iter().any(|word| cursor.is(word))) {
+        expects_name = cursor.peek() == Some(&Token::Period);
         cursor.index += 1;
     }
     let ty = type_of(cursor, &cursor.tokens[start..cursor.index])?;
@@ -443,7 +444,7 @@ impl CreateRoutine {
         let name = cursor.name()?;
         let mut parameters = parameters(cursor)?;
         let mut returned = None;
-        if !is_procedure && cursor.eat("returns") {
+        if !is_procedure && !cursor.is_at(1, "null") && cursor.eat("returns") {
             returned = returns(cursor, &mut parameters)?;
         }
         let (mut language, mut body) = (None, None);

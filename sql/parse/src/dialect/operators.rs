@@ -159,7 +159,7 @@ fn operand(
         let mut expr = match prefix(dialect, parser, kind) {
             Some(expr) => expr?,
             None => {
-                let expr = parser.parse_prefix()?;
+                let expr = dialect.primary(parser)?;
                 parser.parse_compound_expr(expr, vec![])?
             }
         };

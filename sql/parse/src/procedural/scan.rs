@@ -233,23 +233,28 @@ impl<'t> Reader<'t> {
         Some(value + &self.deeper(|reader| Ok(reader.string())).ok()?.unwrap_or_default())
     }
 
-    /// Consumes and returns the text before the next semicolon or stop word outside parentheses and
-    /// CASE.
+    /// Consumes and returns the text before the next semicolon or stop word outside parentheses,
+    /// CASE and BEGIN ATOMIC.
     pub(super) fn until(&mut self, stops: &[&str]) -> String {
-        let (first, mut depth, mut cases) = (self.at, 0usize, 0usize);
+        let (first, mut depth, mut blocks) = (self.at, 0usize, 0usize);
+        let (creates, mut is_label) = (self.is("create"), false);
         while let Some(piece) = self.peek() {
-            let is_free = depth == 0 && cases == 0;
+            let is_free = depth == 0 && blocks == 0;
             if piece.kind == Kind::Plain {
                 let word = self.text[piece.from..piece.to].to_ascii_lowercase();
                 match word.as_str() {
                     _ if is_free && (word == ";" || stops.contains(&word.as_str())) => break,
                     "(" | "[" => depth += 1,
                     ")" | "]" => depth = depth.saturating_sub(1),
-                    "case" => cases += 1,
-                    "end" => cases = cases.saturating_sub(1),
+                    _ if is_label => {}
+                    "case" => blocks += 1,
+                    "begin" if creates && depth == 0 && self.is_at(1, "atomic") => blocks += 1,
+                    "end" => blocks = blocks.saturating_sub(1),
                     _ => {}
                 }
             }
+            // Any keyword can name a column after these.
+            is_label = !is_label && (self.is(".") || self.is("as"));
             self.at += 1;
         }
         self.slice(first, self.at)
