@@ -288,13 +288,34 @@ async fn create_routine(cx: &mut StatementContext<'_>, create: &CreateRoutine) -
     for (name, value) in routine.settings.iter().filter(|(name, _)| !Settings::is_role(name)) {
         settings.set(name, Some(value), true)?;
     }
-    check_body(&mut cx.with_settings(&settings), name, &mut routine).await?;
+    let mut replace = create.replace;
+    let checked = check_body(&mut cx.with_settings(&settings), name, &mut routine).await;
+    match checked {
+        // The body may call the function itself, so check it again once that exists. Its other
+        // statements then decide whether it writes.
+        Err(error) if may_lack_itself(&error, name, &routine) => {
+            let declared = RoutineDescriptor { writes: false, ..routine.clone() };
+            Box::pin(add_routine(cx, &schema, name, replace, declared)).await?;
+            replace = true;
+            Box::pin(check_body(&mut cx.with_settings(&settings), name, &mut routine)).await?;
+        }
+        checked => checked?,
+    }
     if form != BodyForm::Text {
         definition::body(&mut cx.with_settings(&settings), name, &mut routine).await?;
     }
     // Only now is it known whether the body is stored bound or as written.
     sql_statement::plpgsql::check_body_gate(cx, &routine)?;
-    add_routine(cx, &schema, name, create.replace, routine).await
+    add_routine(cx, &schema, name, replace, routine).await
+}
+
+/// True if a string body in SQL may have failed to bind because its own function does not exist.
+/// A call that resolves to another overload instead can cause any error of types or literals.
+fn may_lack_itself(error: &SqlError, name: &str, routine: &RoutineDescriptor) -> bool {
+    routine.language == Language::Sql
+        && routine.form == BodyForm::Text
+        && ["42", "22"].iter().any(|class| error.state.as_str().starts_with(class))
+        && routine.text.to_ascii_lowercase().contains(&name.to_ascii_lowercase())
 }
 
 /// Adds a function to the overloads of its name.
@@ -464,7 +485,9 @@ async fn check_body(
         for statement in statements.iter().filter(|statement| !is_utility(statement)) {
             let query = query_of(statement)?;
             let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
-            writes |= cx.bind_with(&types, plain).await.is_ok_and(|plan| plan.writes);
+            // A statement that does not bind now, such as a recursive call, may still write.
+            let may_write = routine.volatility == Volatility::Volatile;
+            writes |= cx.bind_with(&types, plain).await.map_or(may_write, |plan| plan.writes);
         }
         cx.arguments = before;
         routine.writes = writes;
