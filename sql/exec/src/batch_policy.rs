@@ -115,3 +115,35 @@ fn observes_session(write: &Node) -> bool {
     write.exprs(&mut |expr| found = found || expr.has_effects() || expr.any(&mut observes));
     found
 }
+
+/// True if the WITH query at `index` must write each row only when a reader requests it, because
+/// that reader can tell how far the write has come.
+pub(crate) fn writes_on_demand(plan: &Plan, index: usize) -> bool {
+    let write = &plan.ctes[index];
+    let observes = |part: &Expr| {
+        let Expr::Call { function, .. } = part else { return false };
+        match function.body {
+            // An UPDATE or DELETE would fail if the function changed a row that it has yet to reach.
+            Body::UserFunction(_) => {
+                function.volatility == Volatility::Volatile && matches!(write, Node::Insert(_))
+            }
+            _ => matches!(&*function.name, "currval" | "lastval"),
+        }
+    };
+    let is_observer = |node: &Node| {
+        let mut found = false;
+        node.exprs(&mut |expr| found = found || expr.any(&mut |part| observes(part)));
+        found
+    };
+    let is_reader = |node: &Node| matches!(node, Node::CteScan(scan) if scan.index == index);
+    for later in plan.ctes[index + 1..].iter().chain([&plan.root]) {
+        if later.contains(&|node| is_observer(node) && node.contains(&is_reader)) {
+            return true;
+        }
+        // The writes of a statement start in their written order, and this one would overtake.
+        if later.is_modification() {
+            break;
+        }
+    }
+    false
+}

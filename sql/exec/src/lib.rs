@@ -539,6 +539,7 @@ impl Execution {
                     self.state = State::Operators(op);
                     return Ok(Output::Batch(batch));
                 }
+                op::finish_writes(&mut run).await?;
                 self.written = op.affected().or(self.written);
                 Vec::new()
             }
@@ -566,18 +567,25 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
         let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
         let is_lazy = !is_call
             && (may_stop
+                || node.effects() > Effects::None
                 || run.shared.pace.reads_singly(node)
                 || node.contains(&|node| {
                     lineage::locks_rows(node) || matches!(node, Node::RecursiveUnion(_))
                 }))
             && !node.contains(&Node::is_modification);
-        if is_lazy {
+        let writes_on_demand = run.shared.pace.has_effects()
+            && node.is_modification()
+            && batch_policy::writes_on_demand(plan, index);
+        if is_lazy || writes_on_demand {
             let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
             if let Some(profile) = &mut run.shared.profile {
                 profile.note_copy(&node, &plan.ctes[index]);
             }
             run.trace_locks(&node);
-            let op = Some(open_subplan(&node));
+            let op = Some(match writes_on_demand {
+                true => Box::pin(op::start_on_demand(&node, run)).await?,
+                false => open_subplan(&node),
+            });
             run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
         } else {
             run.trace_locks(node);
@@ -588,6 +596,10 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
             rows.flush()?;
         }
         run.shared.ctes.push(rows);
+        if writes_on_demand {
+            // Released programs may call `currval` before they read the query's first row.
+            Box::pin(op::advance_cte(index, run)).await?;
+        }
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::batch::Batch;
-use crate::context::Run;
+use crate::context::{LazyCte, Run};
 
 /// A cursor over the rows of a WITH query.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl CteScan {
 }
 
 /// Appends the next rows of a WITH query that runs on demand.
-async fn advance(index: usize, run: &mut Run<'_>) -> SqlResult<()> {
+pub(crate) async fn advance(index: usize, run: &mut Run<'_>) -> SqlResult<()> {
     let Some(mut cte) = run.shared.lazy_ctes.remove(&index) else { return Ok(()) };
     if let Some(mut op) = cte.op.take()
         && let Some(batch) = op.next(&cte.node, run).await?
@@ -43,5 +43,16 @@ async fn advance(index: usize, run: &mut Run<'_>) -> SqlResult<()> {
         cte.op = Some(op);
     }
     run.shared.lazy_ctes.insert(index, cte);
+    Ok(())
+}
+
+/// Completes the WITH queries that write on demand, whose readers may have stopped early.
+pub(crate) async fn finish_writes(run: &mut Run<'_>) -> SqlResult<()> {
+    let is_unfinished = |cte: &LazyCte| cte.op.is_some() && cte.node.is_modification();
+    for index in 0..run.shared.ctes.len() {
+        while run.shared.lazy_ctes.get(&index).is_some_and(is_unfinished) {
+            Box::pin(advance(index, run)).await?;
+        }
+    }
     Ok(())
 }

@@ -55,7 +55,9 @@ use sql_plan::{Expr, JoinKind, Node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::stack::{GrowStack, grow_stack};
 
+pub(crate) use self::cte_scan::{advance as advance_cte, finish_writes};
 use self::write::Write;
+pub(crate) use self::write::start_on_demand;
 use crate::batch::Batch;
 use crate::context::{Run, Subplan};
 use crate::pushdown::{JoinFilter, Reduction};

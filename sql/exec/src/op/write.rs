@@ -5,11 +5,12 @@ use sql_plan::{Node, node};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
+use sql_values::stack::GrowStack;
 
 use super::{Input, bulk_change};
 use crate::batch::Batch;
 use crate::bulk::{Load, SortedWriter};
-use crate::context::Run;
+use crate::context::{Run, Subplan};
 use crate::write::{WriteResult, input_of, try_delete_range};
 
 /// Row and byte limits of a write batch. The last row may exceed the byte limit.
@@ -128,6 +129,36 @@ impl Write {
         }
         written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
         end
+    }
+}
+
+/// A running write that writes the next row only when its RETURNING values are requested.
+struct OnDemand(Write);
+
+/// Starts a WITH query that writes on demand. The caller must read it to its end.
+pub(crate) async fn start_on_demand(node: &Node, run: &mut Run<'_>) -> SqlResult<Box<dyn Subplan>> {
+    run.begin_write(node).await?;
+    Ok(Box::new(OnDemand(Write::open(node))))
+}
+
+impl Subplan for OnDemand {
+    fn next<'f>(
+        &'f mut self,
+        node: &'f Node,
+        run: &'f mut Run<'_>,
+    ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
+        GrowStack::new(async move {
+            let mut written = WriteResult::new(run);
+            while self.0.write_batch(node, 1, &mut written, run).await? {
+                let shared = &mut *run.shared;
+                shared.pending.write_through(&shared.pool, run.txn).await?;
+                if let Some(row) = written.next_returned(node, &shared.pool)? {
+                    return Ok(Some(row));
+                }
+            }
+            run.end_write(node).await?;
+            Ok(None)
+        })
     }
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) catalog: &'a dyn CatalogView,
     /// True if reading a CTE may lock rows or call a volatile function.
     pub(super) has_volatile_cte: bool,
+    /// True if reading a CTE may call a function with side effects.
+    pub(super) has_cte_effects: bool,
     /// True if the statement writes.
     pub(super) writes: bool,
     /// True if policies or a security barrier hide rows from the role. Estimates show in EXPLAIN,
@@ -99,6 +101,7 @@ impl<'a> Facts<'a> {
             functions,
             catalog,
             has_volatile_cte: false,
+            has_cte_effects: false,
             writes: false,
             hides_rows: hides_rows(plan, catalog),
             cte_rows: RefCell::default(),

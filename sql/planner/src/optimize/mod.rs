@@ -53,7 +53,7 @@ mod subquery;
 mod unmapped;
 mod with;
 
-use sql_plan::{Expr, Node, Plan, node};
+use sql_plan::{Effects, Expr, Node, Plan, node};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 
@@ -82,6 +82,8 @@ pub(crate) fn optimize_with(
     facts.writes = plan.writes;
     facts.has_volatile_cte =
         plan.ctes.iter().any(|cte| !cte.is_modification() && !with::is_free(cte));
+    facts.has_cte_effects =
+        plan.ctes.iter().any(|cte| !cte.is_modification() && cte.effects() > Effects::None);
     for cte in &mut plan.ctes {
         simplify::constants(cte, &facts)?;
     }
@@ -132,7 +134,7 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
         merge_join::choose(&mut node, facts);
     }
     let node = merge_projections::projections(one_time::filters(node));
-    merge_projections::projections(prune::columns(node))
+    merge_projections::projections(prune::columns(node, &|units| facts.may_continue(units)))
 }
 
 /// Optimizes the subqueries in expressions.

@@ -10,16 +10,22 @@ use super::unmapped;
 /// Maps a node's old slot numbers to new ones.
 type SlotMap = Vec<Option<usize>>;
 
-/// Prunes a plan, keeping all its output columns.
-pub fn columns(node: Node) -> Node {
+/// Counts work units. Returns false once the statement is cancelled.
+type Meter<'m> = &'m dyn Fn(usize) -> bool;
+
+/// The slots of one node that make a work unit.
+const UNIT_SLOTS: usize = 16;
+
+/// Prunes a plan, keeping all its output columns. It stops early if `meter` returns false.
+pub fn columns(node: Node, meter: Meter<'_>) -> Node {
     let width = node.types().len();
-    exactly(node, &(0..width).collect())
+    exactly(node, &(0..width).collect(), meter)
 }
 
 /// The node with exactly these slots, in order.
-fn exactly(node: Node, wanted: &BTreeSet<usize>) -> Node {
+fn exactly(node: Node, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> Node {
     let types = node.types();
-    let (node, moved) = prune(node, wanted);
+    let (node, moved) = prune(node, wanted, meter);
     let slots: SlotMap = wanted.iter().map(|slot| moved.get(*slot).copied().flatten()).collect();
     let same = slots == identity(node.types().len());
     if same {
@@ -56,27 +62,31 @@ fn renumber(expr: &mut Expr, moved: &SlotMap) {
 
 /// Returns whether the expression may write, and so must run even if its result is unused.
 fn has_effects(expr: &Expr) -> bool {
-    expr.asks_sequence() && expr.is_volatile()
+    expr.has_effects() || expr.asks_sequence() && expr.is_volatile()
 }
 
 /// Prunes a node to a superset of `wanted`.
-fn prune(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
-    sql_values::stack::grow_stack(|| prune_here(node, wanted))
+fn prune(node: Node, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> (Node, SlotMap) {
+    if !meter(wanted.len() / UNIT_SLOTS) {
+        let moved = identity(node.types().len());
+        return (node, moved);
+    }
+    sql_values::stack::grow_stack(|| prune_here(node, wanted, meter))
 }
 
 /// Prunes a node that yields the slots of its only input.
-fn passing_through(mut node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
+fn passing_through(mut node: Node, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> (Node, SlotMap) {
     let mut needed = wanted.clone();
     node.exprs(&mut |expr| add(expr, &mut needed));
     let mut moved = SlotMap::new();
     for (input, _) in node.inputs_mut() {
-        (*input, moved) = prune(super::take(input), &needed);
+        (*input, moved) = prune(super::take(input), &needed, meter);
     }
     node.exprs_mut().into_iter().for_each(|expr| renumber(expr, &moved));
     (node, moved)
 }
 
-fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
+fn prune_here(node: Node, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> (Node, SlotMap) {
     match node {
         Node::Scan(mut scan) => {
             let mut needed = wanted.clone();
@@ -91,7 +101,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             }
             (Node::Scan(node::Scan { columns, ..scan }), moved)
         }
-        node @ Node::LockSources(_) => passing_through(node, wanted),
+        node @ Node::LockSources(_) => passing_through(node, wanted, meter),
         Node::LockRows(mut rows) => {
             let mut needed = wanted.clone();
             rows.filter.iter().for_each(|filter| add(filter, &mut needed));
@@ -101,7 +111,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             // Only the key is needed; other columns are reread under the lock.
             let mut found = BTreeSet::new();
             rows.key.iter().for_each(|part| add(part, &mut found));
-            let (input, below) = prune(*rows.input, &found);
+            let (input, below) = prune(*rows.input, &found, meter);
             rows.input = Box::new(input);
             rows.key.iter_mut().for_each(|part| renumber(part, &below));
             (Node::LockRows(rows), moved)
@@ -129,7 +139,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
         Node::Filter(node::Filter { input, mut predicate }) => {
             let mut needed = wanted.clone();
             add(&predicate, &mut needed);
-            let (input, moved) = prune(*input, &needed);
+            let (input, moved) = prune(*input, &needed, meter);
             renumber(&mut predicate, &moved);
             (Node::Filter(node::Filter { input: Box::new(input), predicate }), moved)
         }
@@ -139,13 +149,13 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             let (mut exprs, moved) = keep(exprs, &wanted);
             let mut needed = BTreeSet::new();
             exprs.iter().for_each(|expr| add(expr, &mut needed));
-            let (input, inner) = prune(*input, &needed);
+            let (input, inner) = prune(*input, &needed, meter);
             exprs.iter_mut().for_each(|expr| renumber(expr, &inner));
             (Node::Project(node::Project { input: Box::new(input), exprs }), moved)
         }
-        Node::Join(node) => join(node, wanted),
+        Node::Join(node) => join(node, wanted, meter),
         Node::Apply(node::Apply { kind, input, inner, condition }) => {
-            apply(kind, *input, *inner, condition, wanted)
+            apply(kind, *input, *inner, condition, wanted, meter)
         }
         Node::Aggregate(node::Aggregate { input, keys, sets, mut aggregates }) => {
             let has_sets = !sets.is_empty();
@@ -164,7 +174,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
                 aggregates,
             });
             node.exprs_mut().into_iter().for_each(|expr| add(expr, &mut needed));
-            let (below, moved) = prune(*input, &needed);
+            let (below, moved) = prune(*input, &needed, meter);
             node.exprs_mut().into_iter().for_each(|expr| renumber(expr, &moved));
             if let Node::Aggregate(node::Aggregate { input, .. }) = &mut node {
                 **input = below;
@@ -182,7 +192,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             let (mut needed, calls) = halves(wanted, width);
             let (calls, moved_calls) = keep(std::mem::take(&mut window.calls), &calls);
             if calls.is_empty() {
-                let (input, mut moved) = prune(*window.input, &needed);
+                let (input, mut moved) = prune(*window.input, &needed, meter);
                 moved.extend(moved_calls);
                 return (input, moved);
             }
@@ -190,7 +200,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             let below = super::take(&mut window.input);
             let mut node = Node::Window(window);
             node.exprs_mut().into_iter().for_each(|expr| add(expr, &mut needed));
-            let (below, moved) = prune(below, &needed);
+            let (below, moved) = prune(below, &needed, meter);
             node.exprs_mut().into_iter().for_each(|expr| renumber(expr, &moved));
             let out = beside(&moved, below.types().len(), &moved_calls);
             if let Node::Window(node::Window { input, .. }) = &mut node {
@@ -201,32 +211,32 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
         Node::Sort(node::Sort { input, mut keys, limit }) => {
             let mut needed = wanted.clone();
             keys.iter().for_each(|key| add(&key.expr, &mut needed));
-            let (input, moved) = prune(*input, &needed);
+            let (input, moved) = prune(*input, &needed, meter);
             keys.iter_mut().for_each(|key| renumber(&mut key.expr, &moved));
             (Node::Sort(node::Sort { input: Box::new(input), keys, limit }), moved)
         }
         Node::Sample(mut sample) => {
-            let (input, moved) = prune(super::take(&mut sample.input), wanted);
+            let (input, moved) = prune(super::take(&mut sample.input), wanted, meter);
             *sample.input = input;
             (Node::Sample(sample), moved)
         }
         Node::Limit(node::Limit { input, limit, offset, mut ties }) => {
             let mut needed = wanted.clone();
             ties.iter().for_each(|key| add(&key.expr, &mut needed));
-            let (input, moved) = prune(*input, &needed);
+            let (input, moved) = prune(*input, &needed, meter);
             ties.iter_mut().for_each(|key| renumber(&mut key.expr, &moved));
             (Node::Limit(node::Limit { input: Box::new(input), limit, offset, ties }), moved)
         }
         Node::Distinct(node::Distinct { input, mut on }) if !on.is_empty() => {
             let mut needed = wanted.clone();
             on.iter().for_each(|key| add(key, &mut needed));
-            let (input, moved) = prune(*input, &needed);
+            let (input, moved) = prune(*input, &needed, meter);
             on.iter_mut().for_each(|key| renumber(key, &moved));
             (Node::Distinct(node::Distinct { input: Box::new(input), on }), moved)
         }
         Node::Append(node::Append { inputs, choice }) => {
             let width = inputs.first().map_or(0, |input| input.types().len());
-            let inputs = inputs.into_iter().map(|input| exactly(input, wanted)).collect();
+            let inputs = inputs.into_iter().map(|input| exactly(input, wanted, meter)).collect();
             let mut moved = vec![None; width];
             for (new, old) in wanted.iter().enumerate() {
                 if let Some(place) = moved.get_mut(*old) {
@@ -237,14 +247,14 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
         }
         node => {
             let width = node.types().len();
-            (whole(node), identity(width))
+            (whole(node, meter), identity(width))
         }
     }
 }
 
 /// Prunes below a node that keeps its output. UPDATE, DELETE and MERGE can drop input slots after
 /// the table's columns; other nodes need all.
-fn whole(node: Node) -> Node {
+fn whole(node: Node, meter: Meter<'_>) -> Node {
     let table_width = match &node {
         Node::Update(node::Update { table, leaves, .. })
         | Node::Delete(node::Delete { table, leaves, .. })
@@ -254,7 +264,7 @@ fn whole(node: Node) -> Node {
         _ => None,
     };
     let Some(table_width) = table_width else {
-        return super::over_inputs(node, &mut columns);
+        return super::over_inputs(node, &mut |input| columns(input, meter));
     };
     let mut node = node;
     let mut needed = all(table_width);
@@ -265,7 +275,7 @@ fn whole(node: Node) -> Node {
         // The executor appends slots for RETURNING to the input's row.
         let appended = input.types().len()..width;
         needed.retain(|slot| *slot < appended.start);
-        let pruned = exactly(super::take(input), &needed);
+        let pruned = exactly(super::take(input), &needed, meter);
         needed.extend(appended);
         moved = vec![None; width];
         for (new, old) in needed.iter().enumerate() {
@@ -301,7 +311,7 @@ fn beside(left: &SlotMap, left_width: usize, right: &SlotMap) -> SlotMap {
     moved
 }
 
-fn join(node: node::Join, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
+fn join(node: node::Join, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> (Node, SlotMap) {
     let node::Join { kind, left, right, mut equal, mut condition, method } = node;
     let width = left.types().len();
     let (mut of_left, mut of_right) = halves(wanted, width);
@@ -314,8 +324,8 @@ fn join(node: node::Join, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
     let (more_left, more_right) = halves(&both, width);
     of_left.extend(more_left);
     of_right.extend(more_right);
-    let (left, left_moved) = prune(*left, &of_left);
-    let (right, right_moved) = prune(*right, &of_right);
+    let (left, left_moved) = prune(*left, &of_left, meter);
+    let (right, right_moved) = prune(*right, &of_right, meter);
     for (one, other) in &mut equal {
         renumber(one, &left_moved);
         renumber(other, &right_moved);
@@ -336,12 +346,13 @@ fn apply(
     inner: Node,
     mut condition: Option<Expr>,
     wanted: &BTreeSet<usize>,
+    meter: Meter<'_>,
 ) -> (Node, SlotMap) {
     let width = input.types().len();
     let mut needed = wanted.clone();
     condition.iter().for_each(|condition| add(condition, &mut needed));
     let (mut of_left, of_right) = halves(&needed, width);
-    let (mut inner, inner_moved) = prune(inner, &of_right);
+    let (mut inner, inner_moved) = prune(inner, &of_right, meter);
     // Keep the outer slots that the inner plan reads.
     inner.change(1, &mut |expr, depth| {
         if let Some((slot, _)) = own_slot(expr, depth) {
@@ -349,7 +360,7 @@ fn apply(
         }
         true
     });
-    let (input, moved) = prune(input, &of_left);
+    let (input, moved) = prune(input, &of_left, meter);
     inner.change(1, &mut |expr, depth| {
         if let Some((slot, ty)) = own_slot(expr, depth) {
             *expr = unmapped::slot(moved.get(slot).copied().flatten(), ty);

@@ -89,7 +89,11 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(super::partition::tidy(append, types), up)
         }
         Node::SetOp(node::SetOp { left, right, except, all }) => {
-            let (down, up) = steady(parts);
+            // EXCEPT may remove the very rows on which a condition would fail.
+            let is_safe =
+                |part: &Expr| !except || is_leakproof(part, facts.functions, facts.catalog);
+            let (down, up) =
+                parts.into_iter().partition(|part| !part.is_volatile() && is_safe(part));
             // Push only to the left. A condition may distinguish equal values, such as 1.0 and
             // 1.00, that must still match.
             let left = Box::new(push(*left, down, facts));

@@ -2,7 +2,7 @@
 //! Applies only to filter conjuncts, where NULL and false are equivalent. NOT IN also requires that
 //! neither side can be NULL.
 
-use sql_plan::{Expr, JoinKind, Node, SubqueryKind, node};
+use sql_plan::{Effects, Expr, JoinKind, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
@@ -59,9 +59,10 @@ fn compute_once(input: Node, parts: &mut [Expr], facts: &Facts<'_>) -> Node {
         if facts.comparison(function).is_none() {
             continue;
         }
+        let slots: Vec<usize> = args.iter().flat_map(Expr::slots).collect();
         for arg in args {
             let Expr::Subquery { kind: SubqueryKind::Scalar, plan, ty } = arg else { continue };
-            if plan.is_correlated() {
+            if plan.is_correlated() || must_wait_for_row(plan, &slots, &input, facts) {
                 continue;
             }
             let slot = Expr::Slot(types.len() + values.len(), *ty);
@@ -79,6 +80,49 @@ fn compute_once(input: Node, parts: &mut [Expr], facts: &Facts<'_>) -> Node {
         Vec::new(),
         None,
     ))
+}
+
+/// True if a subquery that is compared with these slots of `input` must not become a join input,
+/// which would have its side effects even if no row reaches the comparison. As in PostgreSQL, an
+/// index lookup needs the value before it can tell whether there is a row.
+fn must_wait_for_row(plan: &Node, slots: &[usize], input: &Node, facts: &Facts<'_>) -> bool {
+    let has_effects = plan.effects() > Effects::None
+        || facts.has_cte_effects && plan.contains(&|node| matches!(node, Node::CteScan(_)));
+    has_effects && !slots.iter().any(|slot| may_be_key(*slot, input))
+}
+
+/// False if no index or partition key can find rows by the value in this slot.
+fn may_be_key(slot: usize, node: &Node) -> bool {
+    grow_stack(|| match node {
+        Node::Scan(node::Scan { table, columns, .. }) => {
+            let mut keys = table.indexes.iter().flat_map(|index| index.declared());
+            table.family.is_partition
+                || keys.any(|(id, _)| {
+                    columns.get(slot) == Some(id) || table.index_computing(*id).is_some()
+                })
+        }
+        Node::Project(node::Project { input, exprs })
+        | Node::Aggregate(node::Aggregate { input, keys: exprs, .. }) => {
+            // Following several slots at each level could take exponential time.
+            match exprs.get(slot).map(Expr::slots).as_deref() {
+                None | Some([]) => false,
+                Some([only]) => may_be_key(*only, input),
+                Some(_) => true,
+            }
+        }
+        Node::Join(node::Join { left, right, .. })
+        | Node::Apply(node::Apply { input: left, inner: right, .. }) => {
+            match slot.checked_sub(left.types().len()) {
+                Some(slot) => may_be_key(slot, right),
+                None => may_be_key(slot, left),
+            }
+        }
+        _ => {
+            let mut found = false;
+            node.inputs(&mut |input, _| found = found || may_be_key(slot, input));
+            found
+        }
+    })
 }
 
 /// A node with only its first slots.
@@ -101,7 +145,7 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
     let join = if negated { JoinKind::Anti } else { JoinKind::Semi };
     match kind {
         // A join would evaluate the calls for all rows, not only up to the first match.
-        SubqueryKind::Exists if rows_only(plan).effects() > sql_plan::Effects::None => None,
+        SubqueryKind::Exists if rows_only(plan).effects() > Effects::None => None,
         SubqueryKind::Exists => {
             let (right, outer) = free(rows_only(plan))?;
             let condition =
@@ -112,6 +156,9 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
             // The left operand would be evaluated for every pair, so it must be non-volatile and
             // free of subqueries.
             if input.has_subquery() || input.is_volatile() {
+                return None;
+            }
+            if must_wait_for_row(plan, &input.slots(), left, facts) {
                 return None;
             }
             let (right, outer, value) = only_column(plan)?;
@@ -136,6 +183,10 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
             Some((join, right, super::facts::conjunction(parts)))
         }
         SubqueryKind::Hashed { keys, .. } => {
+            let slots: Vec<usize> = keys.iter().flat_map(Expr::slots).collect();
+            if must_wait_for_row(plan, &slots, left, facts) {
+                return None;
+            }
             let equal = |((slot, ty), key): ((usize, SqlType), &Expr)| {
                 let has_no_null =
                     || facts.never_null(key, left) && facts.never_null(&Expr::Slot(slot, ty), plan);

@@ -29,6 +29,6 @@ fn pruning_reports_a_slot_that_the_input_lacks() {
         let input = Node::Values(node::Values { rows: Vec::new(), types: vec![SqlType::Bool] });
         let predicate = Expr::Slot(slot, SqlType::Bool);
         let plan = Node::Filter(node::Filter { input: Box::new(input), predicate });
-        assert_eq!(check_slots(&mut prune_columns(plan)).is_ok(), is_valid);
+        assert_eq!(check_slots(&mut prune_columns(plan, &|_| true)).is_ok(), is_valid);
     }
 }

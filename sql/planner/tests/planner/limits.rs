@@ -117,6 +117,8 @@ fn joins_subqueries_and_calls_notice_cancellation() {
     for text in [
         joins(2).as_str(),
         joins(20).as_str(),
+        // Only column pruning reports work for this one.
+        "values (1)",
         "select (select k from u)",
         "select sum(k) from u",
         "select sum(k) over () from u",
