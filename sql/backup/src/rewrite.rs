@@ -310,6 +310,7 @@ impl Rewriter {
             other_nulls: _,
             partial: _,
             predicate_buckets: _,
+            canonical_keys: _,
             include: _,
             nulls_equal: _,
             buckets: _,

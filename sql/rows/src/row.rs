@@ -41,7 +41,7 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, canonical};
 pub use value::{
     Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing,
     decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
@@ -174,6 +174,21 @@ pub fn key_column(
     Ok((table.columns[position].ty, descending))
 }
 
+/// Appends one key column. `is_canonical` is [`IndexDescriptor::canonical_keys`].
+#[inline]
+fn encode_column(
+    out: &mut Vec<u8>,
+    ty: SqlType,
+    value: &Datum,
+    descending: bool,
+    is_canonical: bool,
+) -> SqlResult<()> {
+    match is_canonical {
+        true => encode_key_datum(out, ty, &canonical(value), descending),
+        false => encode_key_datum(out, ty, value, descending),
+    }
+}
+
 /// Appends a row's index columns. Returns true if a NULL exempts the key from uniqueness.
 fn append_columns(
     out: &mut Vec<u8>,
@@ -187,7 +202,7 @@ fn append_columns(
         let value = table.position(*id).and_then(|position| row.get(position));
         let value = value.ok_or_else(|| SqlError::internal("a row lacks a key column"))?;
         has_null |= value.is_null() && index.sets_apart(at);
-        encode_key_datum(out, ty, value, descending)?;
+        encode_column(out, ty, value, descending, index.canonical_keys)?;
     }
     if out.len() > MAX_KEY_LEN {
         return Err(SqlError::new(
@@ -345,7 +360,7 @@ fn append_values(
     let mut out = index_prefix(table.place(), index.id);
     for (at, value) in values.iter().enumerate() {
         let (ty, descending) = key_column(table, index, at)?;
-        encode_key_datum(&mut out, ty, value, descending)?;
+        encode_column(&mut out, ty, value, descending, index.canonical_keys)?;
     }
     Ok(out)
 }
@@ -375,7 +390,7 @@ pub fn bounded_span(
     let (ty, descending) = key_column(table, index, equal.len())?;
     let with = |value: &Datum| -> SqlResult<Vec<u8>> {
         let mut key = prefix.clone();
-        encode_key_datum(&mut key, ty, value, descending)?;
+        encode_column(&mut key, ty, value, descending, index.canonical_keys)?;
         Ok(key)
     };
     // Convert to key order. NULLs sort last when ascending and first when descending.

@@ -33,6 +33,8 @@ pub struct IndexDescriptor {
     /// True for a partial index with two buckets: one for the rows that satisfy its predicate, and
     /// one for all others. Such an index is not hash-sharded.
     pub predicate_buckets: bool,
+    /// True if keys omit the weights and prefix marks of a `tsquery`, which equality ignores.
+    pub canonical_keys: bool,
     /// INCLUDE columns. Recorded only; entries do not store them.
     pub include: Vec<ColumnId>,
     /// NULLS NOT DISTINCT: the uniqueness check treats NULLs as equal.
@@ -79,6 +81,7 @@ impl IndexDescriptor {
             other_nulls: Vec::new(),
             partial: false,
             predicate_buckets: false,
+            canonical_keys: false,
             include: Vec::new(),
             nulls_equal: false,
             buckets: 0,

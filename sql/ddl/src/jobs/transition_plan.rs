@@ -214,6 +214,7 @@ impl Planner<'_> {
             unique,
             partial: index.partial,
             predicate_buckets: index.predicate_buckets,
+            canonical_keys: index.canonical_keys,
             nulls_equal: index.nulls_equal,
             buckets: index.buckets,
             method: index.method,

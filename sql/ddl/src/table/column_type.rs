@@ -262,6 +262,13 @@ async fn convert_table(
         check_no_index_build(old)?;
         online::check_no_validation(cx, old.id).await?;
         renew_expressions(cx, &mut table, &rewritten, &mut values).await?;
+        for at in 0..table.indexes.len() {
+            let index = &table.indexes[at];
+            if index.key.iter().any(|(id, _)| rewritten.contains(id)) {
+                let is_wanted = super::key::wants_canonical_keys(&cx.open.txn, &table, index);
+                table.indexes[at].canonical_keys = is_wanted;
+            }
+        }
         table.indexes.iter().try_for_each(|index| index_method::check(&table, index))?;
         ingestion::rewrite(cx, old, &mut table, values).await?;
     }

@@ -11,9 +11,10 @@ use sql_planner::bind::Usage;
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
+use txn::db::Txn;
 
 use super::foreign_key::deferral_of;
-use super::key::{global_key, key_columns};
+use super::key::{global_key, key_columns, wants_canonical_keys};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
@@ -81,8 +82,12 @@ pub(super) async fn add_primary(
             names::free_name(catalog, table, &[], "pkey", std::slice::from_ref(&table.name)).await?
         }
     };
-    let mut index =
-        key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
+    let mut index = key_constraint(
+        catalog.txn,
+        table,
+        constraint,
+        IndexDescriptor::new(FIRST_INDEX, oid, name, key),
+    )?;
     global_key::check_new(catalog, table, &index, constraint.only).await?;
     if !index.unique {
         // The storage key must be unique at all times.
@@ -140,7 +145,7 @@ pub(super) async fn add_constraint(
                 let text = "a DEFERRABLE constraint with NULLS NOT DISTINCT";
                 return Err(SqlError::unsupported(text));
             }
-            let index = key_constraint(table, constraint, index)?;
+            let index = key_constraint(&cx.open.txn, table, constraint, index)?;
             global_key::check_new(&mut Catalog::of(cx), table, &index, constraint.only).await?;
             table.indexes.push(index);
         }
@@ -179,13 +184,14 @@ pub(super) async fn add_constraint(
 
 /// Configures an index for a PRIMARY KEY or UNIQUE constraint.
 pub(super) fn key_constraint(
+    txn: &Txn,
     table: &TableDescriptor,
     constraint: &ConstraintSpec,
     index: IndexDescriptor,
 ) -> SqlResult<IndexDescriptor> {
     let include = constraint.include.iter().map(|name| Ok(columns::column(table, name)?.id));
     let deferral = deferral_of(constraint.deferrable);
-    Ok(IndexDescriptor {
+    let index = IndexDescriptor {
         unique: deferral == Deferral::Never,
         constraint: true,
         primary: matches!(constraint.kind, ConstraintKind::PrimaryKey(_)),
@@ -195,7 +201,8 @@ pub(super) fn key_constraint(
         include: include.collect::<SqlResult<_>>()?,
         options: constraint.options.clone(),
         ..index
-    })
+    };
+    Ok(IndexDescriptor { canonical_keys: wants_canonical_keys(txn, table, &index), ..index })
 }
 
 /// Returns the error for multiple primary keys (42P16).

@@ -3,12 +3,14 @@
 pub(super) mod global_key;
 
 use sql_catalog::descriptor::family::KeySource;
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, IndexDescriptor, TableDescriptor};
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
+use txn::db::Txn;
+use txn::version::Gate;
 
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
@@ -125,4 +127,16 @@ pub(super) fn without_duplicates(constraints: &[ConstraintSpec]) -> Vec<Constrai
         }
     }
     kept
+}
+
+/// True if a unique index whose entries are yet to be written should have canonical keys.
+pub(super) fn wants_canonical_keys(
+    txn: &Txn,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> bool {
+    let mut columns = index.key.iter().filter_map(|(id, _)| table.position(*id));
+    index.demands_unique()
+        && columns.any(|at| !table.columns[at].ty.has_canonical_keys())
+        && txn.version().is_active(Gate::Definitions4)
 }

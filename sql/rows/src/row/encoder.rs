@@ -5,7 +5,7 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::{buckets, encode_key_datum, index_prefix, key_column};
+use super::{buckets, encode_column, index_prefix, key_column};
 
 /// Room for each column of a key, which is enough for a uuid.
 const COLUMN_BYTES: usize = 18;
@@ -15,6 +15,7 @@ pub struct KeyEncoder {
     prefix: Vec<u8>,
     types: Vec<SqlType>,
     descending: Vec<bool>,
+    is_canonical: bool,
 }
 
 impl KeyEncoder {
@@ -22,7 +23,12 @@ impl KeyEncoder {
     pub fn new(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<Self> {
         let columns = (0..index.key.len()).map(|at| key_column(table, index, at));
         let (types, descending) = columns.collect::<SqlResult<_>>()?;
-        Ok(KeyEncoder { prefix: index_prefix(table.place(), index.id), types, descending })
+        Ok(KeyEncoder {
+            prefix: index_prefix(table.place(), index.id),
+            types,
+            descending,
+            is_canonical: index.canonical_keys,
+        })
     }
 
     /// Returns the types of the key columns.
@@ -39,7 +45,7 @@ impl KeyEncoder {
 
     /// Appends the value of the key column at position `at`.
     pub fn push(&self, key: &mut Vec<u8>, at: usize, value: &Datum) -> SqlResult<()> {
-        encode_key_datum(key, self.types[at], value, self.descending[at])
+        encode_column(key, self.types[at], value, self.descending[at], self.is_canonical)
     }
 
     /// Completes a key that has all its columns.

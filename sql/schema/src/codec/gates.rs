@@ -27,6 +27,11 @@ struct GatedVersion {
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
+        byte: 23,
+        gate: Gate::Definitions4,
+        is_needed: |table| maintained(table).any(|index| index.canonical_keys),
+    },
+    GatedVersion {
         byte: 22,
         gate: Gate::LogicalReplication,
         is_needed: super::publication::is_used,

@@ -51,6 +51,9 @@ pub(super) struct Index {
     /// Gated.
     #[prost(bool, tag = "104")]
     predicate_buckets: bool,
+    /// Gated.
+    #[prost(bool, tag = "110")]
+    canonical_keys: bool,
     /// Since version 17.
     #[prost(message, repeated, tag = "102")]
     options: Vec<StorageOption>,
@@ -87,6 +90,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         primary: index.primary && index.id != FIRST_INDEX,
         partial: index.partial,
         predicate_buckets: index.predicate_buckets,
+        canonical_keys: index.canonical_keys,
         include: numbers(&index.include),
         buckets: index.buckets.into(),
         method: number_of(&IndexMethod::ALL, &index.method),
@@ -117,6 +121,7 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
         partial: index.partial,
         predicate_buckets: index.predicate_buckets,
+        canonical_keys: index.canonical_keys,
         include: column_ids(&index.include)?,
         method: numbered(&IndexMethod::ALL, index.method)?,
         exclusion: exclusion.collect::<SqlResult<_>>()?,

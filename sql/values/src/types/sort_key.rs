@@ -2,6 +2,7 @@
 //!
 //! Index keys hold the stored bytes, as they do in the stores of earlier releases. An index on such
 //! a type therefore provides no order and no ranges, and one on `tsquery` no equality either.
+//! Only unique indexes since cluster version 4 store [`canonical`] keys.
 //! Partition bounds also keep the order of the bytes, by which those releases placed rows.
 
 use std::cmp::Ordering;
@@ -106,15 +107,26 @@ fn put_node(query: TsQuery<'_>, key: &mut Vec<u8>) {
 
 /// Returns a value that compares as the key of `value` does. It serves only for comparison.
 pub fn as_key(value: &Datum) -> Datum {
+    map_packed(value, |id, bytes| {
+        UNORDERED.contains(&id).then(|| Datum::Bytea(Bytes::from_owner(Arc::clone(bytes))))
+    })
+}
+
+/// Returns a value that equals `value` and has the same key for all equal values.
+pub fn canonical(value: &Datum) -> Datum {
+    map_packed(value, |id, bytes| (id == TypeId::TsQuery).then(|| TsQuery::of(bytes).unmarked()))
+}
+
+/// Replaces the packed values at any depth for which `replace` returns another.
+fn map_packed(value: &Datum, replace: fn(TypeId, &Arc<[u8]>) -> Option<Datum>) -> Datum {
+    let part = |value: &Datum| map_packed(value, replace);
     match value {
-        Datum::Packed(id, bytes) if UNORDERED.contains(id) => {
-            Datum::Bytea(Bytes::from_owner(Arc::clone(bytes)))
-        }
+        Datum::Packed(id, bytes) if let Some(other) = replace(*id, bytes) => other,
         Datum::Array(values) => {
-            values.map(|value| Ok(as_key(value))).map_or(Datum::Null, Datum::Array)
+            values.map(|value| Ok(part(value))).map_or(Datum::Null, Datum::Array)
         }
         Datum::Record(fields) => {
-            let keys = Record::named(fields.iter().map(as_key).collect(), None);
+            let keys = Record::named(fields.iter().map(part).collect(), None);
             Datum::Record(Arc::new(match fields.pattern() {
                 Some(pattern) => keys.with_pattern(pattern.clone()),
                 None => keys,
@@ -123,7 +135,7 @@ pub fn as_key(value: &Datum) -> Datum {
         Datum::Range(range) => {
             let mut range = Range::clone(range);
             for bound in range.bounds.iter_mut().flat_map(|(lower, upper)| [lower, upper]) {
-                bound.value = bound.value.as_ref().map(as_key);
+                bound.value = bound.value.as_ref().map(part);
             }
             Datum::Range(Arc::new(range))
         }

@@ -154,6 +154,16 @@ impl<'a> TsQuery<'a> {
         })
     }
 
+    /// Returns the equal query that has no weights and no prefix marks.
+    pub fn unmarked(self) -> Datum {
+        let mut bytes = self.0.to_vec();
+        for term in self.terms() {
+            let marks = term.word.as_ptr_range().end.addr() - self.0.as_ptr().addr();
+            bytes[marks..marks + 2].fill(0);
+        }
+        Datum::Packed(TypeId::TsQuery, bytes.into())
+    }
+
     /// Returns the terms from right to left.
     pub fn terms(self) -> impl Iterator<Item = Term<'a>> {
         self.nodes().filter_map(|node| if let Node::Term(term) = node { Some(term) } else { None })
