@@ -37,6 +37,7 @@ fn session_reading(cx: &StatementContext<'_>) -> ConstantMode {
 /// Fails with 55000 during an upgrade if a node of the previous release could not bind a definition.
 fn check_gate(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
     const FUNCTIONS: [&str; 2] = ["pg_get_wal_replay_pause_state", "pg_is_wal_replay_paused"];
+    check_argument_names(txn, bound)?;
     let Err(closed) = txn.version().require(txn::version::Gate::NewerSql) else {
         return Ok(());
     };
@@ -47,6 +48,14 @@ fn check_gate(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
     });
     let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
     if is_newer { Err(SqlError::new(state, closed.to_string())) } else { Ok(()) }
+}
+
+fn check_argument_names(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
+    let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    match txn.version().require(txn::version::Gate::Definitions4) {
+        Err(closed) if bound.has_added_names => Err(SqlError::new(state, closed.to_string())),
+        _ => Ok(()),
+    }
 }
 
 /// Binds a definition that a user has written.
@@ -153,6 +162,7 @@ pub(crate) async fn body(
         Err(error) if is_permanent(&error) => return Ok(()),
         bound => bound?,
     };
+    check_argument_names(&cx.open.txn, &bound)?;
     if bound.has_newer_writes {
         let gate = cx.open.txn.version().require(txn::version::Gate::NewerSql);
         let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;

@@ -74,3 +74,28 @@ async fn the_tag_of_alter_repeats_its_keyword() {
         assert_eq!(ok(&mut root, text).await.pop().unwrap(), tag);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn argument_names_and_canonical_keys_wait_for_the_upgrade() {
+    let (mut root, version) = unfinalized_session(ClusterVersion(3));
+    let gated = [
+        "create view die as select random(min => 1, max => 6)",
+        "create function roll() returns int return random(min => 1, max => 6)",
+    ];
+    for text in gated {
+        assert!(run(&mut root, text).await.unwrap_err().message.contains("finalize-upgrade"));
+    }
+    ok(&mut root, "create table t (q tsquery unique); insert into t values ('a:A'), ('a:B')").await;
+    version.activate(ClusterVersion::NEWEST);
+    for text in gated {
+        ok(&mut root, text).await;
+    }
+    // The earlier index still finds and removes its entries.
+    for text in ["insert into t values ('a:A')", "create unique index on t (q)"] {
+        assert_eq!(run(&mut root, text).await.unwrap_err().state.as_str(), "23505");
+    }
+    ok(&mut root, "delete from t; insert into t values ('a:A'); create unique index on t (q)")
+        .await;
+    let error = run(&mut root, "insert into t values ('a:B')").await.unwrap_err();
+    assert_eq!(error.state.as_str(), "23505");
+}

@@ -7,6 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, MAX_ARRAY_DIMENSIONS, SqlType, TypeId, too_many_dimensions};
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
+use super::domain::without_domain;
 use super::function_columns::set_types;
 use super::level::{Levels, SETS, WINDOWS};
 use super::scope::Field;
@@ -37,7 +38,7 @@ impl Binder<'_> {
         let (idents, mut chain) = leading_name(root, chain);
         let mut expr = match chain.first() {
             _ if idents.len() > 1 => self.compound(&idents)?,
-            Some(AccessExpr::Dot(_)) => self.row_operand(root)?,
+            Some(AccessExpr::Dot(_)) => self.field_operand(root)?,
             _ => self.expr(root)?,
         };
         while let Some(first) = chain.first() {
@@ -88,6 +89,10 @@ impl Binder<'_> {
                 if is_slice && matches!(array.ty(), SqlType::Int2Vector | SqlType::OidVector) =>
             {
                 Expr::Cast { input: Box::new(array), ty, explicit: false }
+            }
+            _ if is_slice && matches!(array.ty().uncollated(), SqlType::Domain(_)) => {
+                let ty = without_domain(array.ty())?;
+                Expr::Checked { input: Box::new(array), rule: None, ty }
             }
             _ => array,
         });

@@ -158,6 +158,7 @@ pub fn bind_body(
             text.replace_range(stale, &quoted_identifier(rename.to));
         };
         body.has_newer_writes |= bound.has_newer_writes;
+        body.has_added_names |= bound.has_added_names;
         body.columns.extend(bound.columns);
         body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {

@@ -292,8 +292,9 @@ impl Binder<'_> {
                 }
             }
         }
+        let has_added_names = !named.is_empty() && self.resolver.functions.has_added_names(name);
         // These names are newer than the functions, so a user's function keeps such a call.
-        let has_newer_names = !named.is_empty() && name.starts_with("regexp_");
+        let has_newer_names = has_added_names || !named.is_empty() && name.starts_with("regexp_");
         let has_order = super::extension::has_built_in_arguments(&self.resolver, callee)
             && !(has_newer_names && self.has_rivals(callee))
             && (self.resolver.functions.argument_names(name).is_some() && !named.is_empty()
@@ -313,7 +314,10 @@ impl Binder<'_> {
         let types = arranged.as_ref().ok().map(CallArguments::types);
         match self.rival_takes(callee, call, types.as_deref())? {
             true => Ok(given),
-            false => arranged.map_err(|error| error.at_if(position)),
+            false => {
+                self.origin.record_added_names(has_added_names);
+                arranged.map_err(|error| error.at_if(position))
+            }
         }
     }
 
@@ -963,6 +967,9 @@ pub(crate) fn in_order(
     // One overload of `regexp_replace` has flags, but neither a start nor a count.
     if function == "regexp_replace" && matches!(places[..], [_, _, _, None, None, Some(_)]) {
         places.drain(3..5);
+    }
+    if function == "ts_debug" && matches!(places[..], [None, Some(_)]) {
+        places.remove(0);
     }
     let defaults = functions.defaults(function).unwrap_or_default();
     let known = functions.functions(function);

@@ -3,7 +3,7 @@
 use sql_catalog::function::Function;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 
 use super::access::{field_at, row_fields};
 use super::operand::SharedOperand;
@@ -28,6 +28,16 @@ fn written_parts(expr: &Expr) -> Option<&[Expr]> {
         Expr::Checked { input, ty: SqlType::Composite(_), rule: None } => written_parts(input),
         _ => None,
     }
+}
+
+/// True if `=` compares values of these types as it does after a cast to their common type.
+fn compares_in_common_type(one: SqlType, other: SqlType) -> bool {
+    let class = |ty: SqlType| match ty.base() {
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => SqlType::Numeric(None),
+        SqlType::Varchar(_) => SqlType::Text,
+        ty => ty,
+    };
+    class(one) == class(other)
 }
 
 impl Binder<'_> {
@@ -214,8 +224,42 @@ impl Binder<'_> {
         })
     }
 
-    /// IN (list).
+    /// IN (list). As in PostgreSQL, only several items that read no column share a type with the
+    /// input. Each other item is compared by `=`, which may choose another type.
     pub(super) fn bind_in_list(
+        &mut self,
+        input: LocatedExpr,
+        list: Vec<LocatedExpr>,
+        negated: bool,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let types = list.iter().map(|(expr, _)| expr.ty()).chain(Some(input.0.ty()));
+        let mut known = types.filter(|ty| *ty != SqlType::Unknown);
+        let is_uniform = known.next().is_none_or(|first| {
+            first.form() == Form::Record || known.all(|ty| compares_in_common_type(first, ty))
+        });
+        if is_uniform {
+            return self.bind_whole_list(input, list, negated, position);
+        }
+        let reads = |item: &Expr| self.levels.last().is_some_and(|level| level.is_read_by(item));
+        let has_list = list.iter().filter(|(item, _)| !reads(item)).count() > 1;
+        let (fixed, single): (Vec<_>, Vec<_>) =
+            list.into_iter().partition(|(item, _)| has_list && !reads(item));
+        let mut tests = Vec::new();
+        if has_list {
+            let input = self.budget.copy_located(&input)?;
+            tests.push(self.bind_whole_list(input, fixed, false, position)?);
+        }
+        for item in single {
+            let input = self.budget.copy_located(&input)?;
+            tests.push(self.compare_or_call("=", input, item, position)?);
+        }
+        let any = if tests.len() == 1 { tests.remove(0) } else { Expr::Or(tests) };
+        Ok(if negated { Expr::Not(Box::new(any)) } else { any })
+    }
+
+    /// Binds IN with all items in their common type, if they have one.
+    fn bind_whole_list(
         &mut self,
         input: LocatedExpr,
         list: Vec<LocatedExpr>,

@@ -74,6 +74,8 @@ pub struct BoundDefinition {
     /// True if the text has a form of MERGE or RETURNING, or names an object, that needs cluster
     /// version 3.
     pub has_newer_writes: bool,
+    /// True if a call names arguments of a built-in function, and needs cluster version 4 for that.
+    pub has_added_names: bool,
     /// The columns that the definition names.
     pub columns: BTreeSet<(TableId, ColumnId)>,
     /// The tables whose primary key a GROUP BY relies on.
@@ -363,6 +365,13 @@ impl Origin {
         self.recorder
             .as_deref_mut()
             .filter(|recorder| Arc::ptr_eq(&recorder.source_map, &self.source_map))
+    }
+
+    /// See [`BoundDefinition::has_added_names`].
+    pub(crate) fn record_added_names(&mut self, are_used: bool) {
+        if let Some(recorder) = self.recorder() {
+            recorder.result.has_added_names |= are_used;
+        }
     }
 
     /// See [`BoundDefinition::has_newer_writes`].

@@ -12,6 +12,15 @@ use super::Binder;
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 
+/// Returns the type of a value that is computed from a value of `ty`. No constraint has checked it,
+/// so it has a domain's collation but is not of the domain.
+pub(super) fn without_domain(ty: SqlType) -> SqlResult<SqlType> {
+    match ty.uncollated() {
+        SqlType::Domain(_) => ty.underlying().collated(ty.derivation()),
+        _ => Ok(ty),
+    }
+}
+
 impl Binder<'_> {
     /// Wraps a value, already in the representation of `ty`, in that type's domain checks.
     pub(super) fn with_domain_checks(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {

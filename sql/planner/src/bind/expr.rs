@@ -7,6 +7,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::domain::without_domain;
 use super::operand::SharedOperand;
 use super::resolve::operator_name;
 
@@ -255,7 +256,9 @@ impl Binder<'_> {
             Err(error) => return Err(error.at_if(position)),
         };
         if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
-            return self.array(array, Some((element, ty)));
+            // A domain's constraints apply to the whole array, not to each of its dimensions.
+            let array = self.array(array, Some((element, ty.underlying())))?;
+            return self.explicit_cast(array, ty, position, position);
         }
         let (expr, place) = self.located(input)?;
         if let (Expr::Param(index, SqlType::Unknown), SqlType::Domain(_)) = (&expr, ty) {
@@ -340,7 +343,7 @@ impl Binder<'_> {
         }
         let (exprs, ty) = self.unify(exprs, &places, "ARRAY")?;
         if is_nested {
-            return Ok(Expr::Array(exprs, ty));
+            return Ok(Expr::Array(exprs, without_domain(ty)?));
         }
         let array = ty.array().ok_or_else(|| {
             SqlError::new(
@@ -362,7 +365,7 @@ fn cast_to_any_array(expr: Expr) -> SqlResult<Expr> {
 }
 
 /// Strips enclosing parentheses.
-fn bare(mut expr: &ast::Expr) -> &ast::Expr {
+pub(super) fn bare(mut expr: &ast::Expr) -> &ast::Expr {
     while let ast::Expr::Nested(inner) = expr {
         expr = inner;
     }

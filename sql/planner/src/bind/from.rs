@@ -544,6 +544,9 @@ impl Binder<'_> {
         let mut scope = Scope::default();
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
         scope.add(Item { is_scalar, ..Item::derived(first) }, columns);
+        if !ordinality && matches!(rows[..], [(SqlType::Composite(_), _)]) {
+            scope.keep_field_names();
+        }
         rename(&mut scope, alias)?;
         let place = alias.map_or(position, |alias| self.origin.source_map.of_ident(&alias.name));
         if let (Some(position), Some(item), true) =
@@ -735,6 +738,9 @@ pub(crate) fn rename(scope: &mut Scope, alias: Option<&ast::TableAlias>) -> SqlR
                 alias.columns.len()
             ),
         ));
+    }
+    if !alias.columns.is_empty() && scope.items.iter().all(|item| item.table.is_some()) {
+        scope.keep_field_names();
     }
     for (index, column) in scope.star.clone().into_iter().zip(&alias.columns) {
         if let Some(entry) = scope.entries.get_mut(index) {

@@ -123,7 +123,7 @@ impl Binder<'_> {
             {
                 let position = self.pos(root);
                 match chain {
-                    [] => (self.row_operand(root)?, position),
+                    [] => (self.field_operand(root)?, position),
                     chain => (self.bind_access(root, chain)?, position),
                 }
             }

@@ -101,7 +101,7 @@ use sql_values::types::{SqlType, UserType};
 use sqlparser::ast;
 
 use level::{Clause, Level, Levels};
-use scope::{Item, PresenceMarkers, Scope, WholeRows};
+use scope::{AliasedRows, Item, PresenceMarkers, Scope, WholeRows};
 
 pub(crate) use arbiter::indexed;
 pub use body::{Rename, bind_body};
@@ -331,6 +331,7 @@ pub(crate) struct Budget {
 pub(crate) struct HiddenColumns {
     presence_markers: PresenceMarkers,
     whole_rows: WholeRows,
+    aliased_rows: AliasedRows,
     /// True once a reference to `xmin` has been bound.
     needs_xmin: bool,
     /// True if tables include their stored `xmin`.
@@ -393,6 +394,14 @@ impl<'a> Binder<'a> {
     fn with_hidden_columns<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let mut before = self.clone();
         let mut bound = bind(self);
+        // Queries and views of earlier releases may select a field of a row value by its alias.
+        if self.hidden_columns.aliased_rows == AliasedRows::Declared
+            && bound.as_ref().is_err_and(|error| error.state == SqlState::UNDEFINED_COLUMN)
+        {
+            before.hidden_columns.aliased_rows = AliasedRows::Aliases;
+            self.clone_from(&before);
+            bound = bind(self);
+        }
         let is_invalid = bound.as_ref().is_err_and(|error| error.state.as_str().starts_with("42"));
         if self.hidden_columns.whole_rows == WholeRows::TypeWanted
             || self.hidden_columns.whole_rows == WholeRows::Anonymous && is_invalid

@@ -6,13 +6,14 @@ use sql_catalog::system;
 use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Names, SqlType};
 use sqlparser::ast;
 
 use super::Binder;
+use super::expr::bare;
 use super::level::Levels;
 use super::qualify::qualify_column;
-use super::scope::{PresenceMarkers, Scope, WholeRows};
+use super::scope::{AliasedRows, PresenceMarkers, Scope, WholeRows};
 use super::suggest::{Missing, similar_column};
 use super::system_column::is_system_column;
 use super::view::current_row;
@@ -159,6 +160,18 @@ impl Binder<'_> {
         }
     }
 
+    /// Binds the `row` of `(row).field` or `(row).*`. For a table, these mean `row.field` and
+    /// `row.*`, so they use its column aliases.
+    pub(crate) fn field_operand(&mut self, row: &ast::Expr) -> SqlResult<Expr> {
+        if !matches!(bare(row), ast::Expr::Identifier(_) | ast::Expr::QualifiedWildcard(..)) {
+            return self.row_operand(row);
+        }
+        let before = std::mem::replace(&mut self.hidden_columns.aliased_rows, AliasedRows::Aliases);
+        let bound = self.row_operand(row);
+        self.hidden_columns.aliased_rows = before;
+        bound
+    }
+
     /// Binds an operand that must be a row. The alias of a scalar function in FROM stands for the
     /// function's value, but queries and views of earlier releases use it as a one-column row.
     pub(crate) fn row_operand(&mut self, mut operand: &ast::Expr) -> SqlResult<Expr> {
@@ -190,7 +203,12 @@ impl Binder<'_> {
         else {
             return Err(SqlError::internal("whole-row reference has no FROM item"));
         };
-        let (mut row, name) = (whole_row(scope, item), called.name.clone());
+        let aliased_rows = &mut self.hidden_columns.aliased_rows;
+        let names = called.field_names.clone().filter(|_| *aliased_rows != AliasedRows::Aliases);
+        if names.is_some() {
+            *aliased_rows = AliasedRows::Declared;
+        }
+        let (mut row, name) = (whole_row(scope, item, names), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
@@ -432,12 +450,14 @@ fn oid_of(scope: &Scope, item: usize) -> Expr {
 }
 
 /// All columns of an item as a row; NULL where an outer join has none.
-fn whole_row(scope: &Scope, item: usize) -> Expr {
+fn whole_row(scope: &Scope, item: usize, names: Option<Names>) -> Expr {
     let entries = || scope.entries.iter().filter(|e| e.table == Some(item));
     if let (true, Some(only)) = (scope.items[item].is_scalar, entries().next()) {
         return only.expr.clone();
     }
-    let names = entries().map(|e| e.name.as_str().into()).collect();
+    // A stored view does not see the columns that were added after it.
+    let names = names.filter(|names| names.len() == entries().count());
+    let names = names.unwrap_or_else(|| entries().map(|e| e.name.as_str().into()).collect());
     unless_absent(scope, item, Expr::Row(entries().map(|e| e.expr.clone()).collect(), Some(names)))
 }
 

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::system::is_unlisted_column;
 use sql_plan::{Expr, MORE_SLOTS};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
+use sql_values::types::{Names, SqlType};
 
 /// A field of a row: its name and its type.
 pub(crate) type Field = (String, SqlType);
@@ -46,6 +46,8 @@ pub(crate) struct Item {
     pub(crate) oid: Option<usize>,
     /// It is a function with a scalar result: its name means that value, not a row.
     pub(crate) is_scalar: bool,
+    /// The field names of its row type, if column aliases may hide them.
+    pub(crate) field_names: Option<Names>,
 }
 
 /// Whether outer joins add a marker slot for absent rows. Markers hinder optimization, and only a
@@ -100,6 +102,14 @@ impl Scope {
             {
                 self.shadow_columns.push(entry);
             }
+        }
+    }
+
+    /// Keeps the only item's column names for its whole row, which column aliases do not change.
+    pub(crate) fn keep_field_names(&mut self) {
+        if let [item] = self.items.as_mut_slice() {
+            item.field_names =
+                Some(self.entries.iter().map(|entry| entry.name.as_str().into()).collect());
         }
     }
 
@@ -226,4 +236,16 @@ pub(crate) enum WholeRows {
     TypeWanted,
     /// References have their table's row type.
     Typed,
+}
+
+/// How the fields of a table's whole row are named if the table has column aliases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum AliasedRows {
+    /// No such row has been bound.
+    #[default]
+    None,
+    /// By the table's columns.
+    Declared,
+    /// By the aliases.
+    Aliases,
 }

@@ -1,5 +1,6 @@
 //! Expressions with special syntax, such as IS tests, LIKE and EXTRACT.
 
+use sql_catalog::function::ParamType;
 use sql_parse::{name, syntax};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -247,17 +248,31 @@ impl Binder<'_> {
         let (array, place) = self.as_collated_array(right, array, wanted)?;
         let array = match (array.ty(), &array) {
             (SqlType::Unknown, _) => {
-                // Infer an array of the left operand's type.
-                let element = match input.0.ty() {
-                    SqlType::Unknown => SqlType::Text,
-                    ty => ty.base(),
-                };
-                let ty = element.array().unwrap_or(sql_values::types::TypeId::Text.array());
+                let ty = self.untyped_array_type(&name, input.0.ty(), &array);
                 self.common(array, ty, "ANY", place)?
             }
             _ => array,
         };
         self.quantified_array(&name, input, (array, place), all, position)
+    }
+
+    /// Returns the type of an untyped `array` in `left op ANY (array)`. Its elements have the type
+    /// that a single untyped operand would have.
+    pub(super) fn untyped_array_type(&self, name: &str, left: SqlType, array: &Expr) -> SqlType {
+        let own = if left == SqlType::Unknown { SqlType::Text } else { left.base() };
+        let right_of =
+            |right| Some(self.resolver.find_operator(name, &[own, right], None).ok()?.right);
+        // Released programs list objects by name, although their operators take OIDs, and send
+        // `varchar[]` parameters.
+        let prefers_own = own.holds_names()
+            || own.ignores_case()
+            || matches!((own, array), (SqlType::Varchar(_), Expr::Param(..)));
+        let element = match right_of(SqlType::Unknown) {
+            _ if prefers_own && right_of(own).is_some() => own,
+            Some(ParamType::Exact(ty)) if ty != SqlType::Record => ty,
+            _ => own,
+        };
+        element.array().unwrap_or(sql_values::types::TypeId::Text.array())
     }
 
     /// `x op ANY (array)`, `x op ALL (array)`, for an array of known type.
@@ -284,15 +299,15 @@ impl Binder<'_> {
             .at_if(position));
         };
         let operator = self.written_operator(&name, &[input.0.ty(), element], position)?;
-        if operator.result != sql_catalog::function::ParamType::Exact(SqlType::Bool) {
+        if operator.result != ParamType::Exact(SqlType::Bool) {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "op ANY/ALL (array) requires operator to yield boolean",
             )
             .at_if(position));
         }
-        let param = |param: Option<sql_catalog::function::ParamType>, own: SqlType| match param {
-            Some(sql_catalog::function::ParamType::Exact(ty)) => ty,
+        let param = |param: Option<ParamType>, own: SqlType| match param {
+            Some(ParamType::Exact(ty)) => ty,
             _ => own,
         };
         let left_ty = param(

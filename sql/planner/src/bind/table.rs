@@ -45,6 +45,7 @@ impl Item {
             witness: None,
             oid: None,
             is_scalar: false,
+            field_names: None,
         }
     }
 }

@@ -96,7 +96,7 @@ impl Interpreter<'_, '_> {
             }
         };
         if declaration.is_array && ty.element().is_none() {
-            ty = ty.array().ok_or_else(|| {
+            ty = ty.array_of().ok_or_else(|| {
                 let text = format!("could not find array type for data type {}", ty.name());
                 SqlError::new(SqlState::UNDEFINED_OBJECT, text)
             })?;

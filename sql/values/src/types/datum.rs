@@ -9,7 +9,7 @@ use super::{Array, EnumValue, Numeric, Range, Record, SqlType, TextFormat, TypeI
 use crate::error::SqlResult;
 
 /// An SQL value. A datum identifies only its representation; the type comes from context.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub enum Datum {
     /// NULL of any type.
     Null,
@@ -63,6 +63,41 @@ pub enum Datum {
     Record(Arc<Record>),
     /// A range.
     Range(Arc<Range>),
+}
+
+/// Identity, which lets one value stand for the other. It tells 1.0 from 1.00 and -0 from 0, unlike
+/// [`Datum::compare`].
+impl PartialEq for Datum {
+    #[inline]
+    fn eq(&self, other: &Datum) -> bool {
+        match self {
+            Datum::Null => other.is_null(),
+            Datum::Bool(a) => matches!(other, Datum::Bool(b) if a == b),
+            Datum::Int2(a) => matches!(other, Datum::Int2(b) if a == b),
+            Datum::Int4(a) => matches!(other, Datum::Int4(b) if a == b),
+            Datum::Int8(a) => matches!(other, Datum::Int8(b) if a == b),
+            Datum::Float4(a) => matches!(other, Datum::Float4(b) if a.to_bits() == b.to_bits()),
+            Datum::Float8(a) => matches!(other, Datum::Float8(b) if a.to_bits() == b.to_bits()),
+            Datum::Numeric(a) => matches!(other, Datum::Numeric(b) if a == b),
+            Datum::Text(a) => matches!(other, Datum::Text(b) if a == b),
+            Datum::Bytea(a) => matches!(other, Datum::Bytea(b) if a == b),
+            Datum::Date(a) => matches!(other, Datum::Date(b) if a == b),
+            Datum::Time(a) => matches!(other, Datum::Time(b) if a == b),
+            Datum::Timestamp(a) => matches!(other, Datum::Timestamp(b) if a == b),
+            Datum::TimestampTz(a) => matches!(other, Datum::TimestampTz(b) if a == b),
+            Datum::Uuid(a) => matches!(other, Datum::Uuid(b) if a == b),
+            Datum::Oid(a) => matches!(other, Datum::Oid(b) if a == b),
+            Datum::Enum(a) => matches!(other, Datum::Enum(b) if a == b),
+            Datum::Array(a) => matches!(other, Datum::Array(b) if a == b),
+            Datum::Record(a) => matches!(other, Datum::Record(b) if a == b),
+            Datum::Range(a) => matches!(other, Datum::Range(b) if a == b),
+            Datum::Packed(ty, a) => matches!(other, Datum::Packed(of, b) if ty == of && a == b),
+            Datum::Interval { months, days, micros } => {
+                matches!(other, Datum::Interval { months: m, days: d, micros: us }
+                    if (months, days, micros) == (m, d, us))
+            }
+        }
+    }
 }
 
 impl Datum {

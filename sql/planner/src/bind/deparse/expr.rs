@@ -694,7 +694,7 @@ impl Printer<'_, '_> {
         let wanted = if value.is_open() { SqlType::Text } else { value.ty.base() };
         let mut array = self.as_collated_array(right, array, wanted.array().unwrap_or(wanted))?;
         if array.is_open() {
-            let ty = wanted.array().ok_or_else(|| unknown("this array"))?;
+            let ty = self.binder.untyped_array_type(&name, value.ty, &array.stand);
             let stand = self.binder.common(array.stand.clone(), ty, "ANY", None)?;
             array = self.fitted(array, &stand)?;
         }
@@ -818,7 +818,8 @@ impl Printer<'_, '_> {
         };
         let inner = bare(input);
         if let (ast::Expr::Array(array), Some(element)) = (inner, ty.element()) {
-            return self.typed_array(array, element, ty);
+            let array = self.typed_array(array, element, ty.underlying())?;
+            return if matches!(ty, SqlType::Domain(_)) { self.cast(array, ty) } else { Ok(array) };
         }
         let piece = self.expr(input)?;
         if let Some(row) = self.typed_row(&piece, ty)? {
