@@ -26,7 +26,7 @@ pub use crate::coordinator::{
     RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, StatementSnapshot,
     Suspended, Txn, TxnError, WriteView,
 };
-pub use crate::coordinator::{RowCall, TakenKey, WrittenRow};
+pub use crate::coordinator::{RowCall, TakenKey, TentativeLocks, WrittenRow};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};

@@ -226,8 +226,13 @@ pub struct ExecContext<'a> {
     /// Records changes for the constraint checks at the end of the statement.
     pub changes: &'a ChangeLog,
     /// True on the first attempt of a single-statement transaction that will be retried after a
-    /// serialization failure.
+    /// serialization failure. Its constraint checks and referential actions inherit this.
     pub may_repeat: bool,
+    /// The plan is the client's own statement, which the session restarts after a serialization
+    /// failure.
+    pub may_restart: bool,
+    /// The role may update the tables into which the statement inserts with ON CONFLICT.
+    pub may_lock_conflicts: bool,
 }
 
 impl<'a> ExecContext<'a> {
@@ -242,6 +247,8 @@ impl<'a> ExecContext<'a> {
             routines: &Unavailable,
             changes,
             may_repeat: false,
+            may_restart: false,
+            may_lock_conflicts: false,
         }
     }
 }
@@ -325,8 +332,24 @@ pub(crate) struct Shared {
     pub(crate) selections: Vec<Selection>,
     /// The last unique key that a write found taken, unless the statement had written it itself.
     pub(crate) found_key: Option<bytes::Bytes>,
-    /// The scans that were searched for moved rows, each with the read timestamp at that time.
-    pub(crate) searched: Vec<(usize, txn::Timestamp)>,
+    /// The tables in which a locking scan could miss a moved row (M3 of `moves`).
+    pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
+    /// The timestamp at which the first of those scans began.
+    pub(crate) watched_since: Option<txn::Timestamp>,
+    /// The statement has returned rows.
+    pub(crate) has_output: bool,
+    /// Row security policies apply to the statement.
+    pub(crate) hides_rows: bool,
+    /// See [`sql_plan::Plan::rereads_ctid`].
+    pub(crate) rereads_ctid: bool,
+    /// Rows that lose a key, and are not yet locked FOR UPDATE (L1 of `write::lock`).
+    pub(crate) rekeyed: Vec<bytes::Bytes>,
+    /// The input of the running write locks its rows FOR UPDATE.
+    pub(crate) locks_for_removal: bool,
+    /// The savepoint before the first lock of a statement that may change keys, and may restart.
+    pub(crate) start: Option<txn::db::Savepoint>,
+    /// During a recheck: the addresses of nodes, each with the only row that it yields.
+    pub(crate) kept_rows: Vec<(usize, Row)>,
     /// During a recheck: the addresses of scans, each with the only stored row that it reads.
     pub(crate) replaced: Vec<(usize, Option<bytes::Bytes>)>,
     /// Set for EXPLAIN ANALYZE.
@@ -362,13 +385,32 @@ impl Shared {
             scans_lock: None,
             selections: Vec::new(),
             found_key: None,
-            searched: Vec::new(),
+            watched: Vec::new(),
+            watched_since: None,
+            has_output: false,
+            hides_rows: false,
+            rereads_ctid: false,
+            rekeyed: Vec::new(),
+            locks_for_removal: false,
+            start: None,
+            kept_rows: Vec::new(),
             replaced: Vec::new(),
             profile: None,
             pending: Pending::new(&pool),
             held,
             pool,
         }
+    }
+
+    /// True if the client may have seen rows, after which a restart would reach it as 40001.
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.has_output || self.is_paused
+    }
+
+    /// Returns the row that a recheck has put in the place of a node.
+    pub(crate) fn kept_row(&self, node: &Node) -> Option<&Row> {
+        let address = std::ptr::from_ref(node).addr();
+        self.kept_rows.iter().find(|(at, _)| *at == address).map(|(_, row)| row)
     }
 }
 

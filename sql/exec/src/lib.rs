@@ -60,6 +60,7 @@ mod authorized;
 pub mod changes;
 mod context;
 mod eval;
+mod moves;
 pub mod scalar;
 mod spans;
 
@@ -90,6 +91,7 @@ pub use context::{
 use context::{Run, Shared};
 use direct::Program;
 pub use direct::{Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
+pub use moves::MAX_WATCHED_ATTEMPTS;
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
@@ -309,6 +311,8 @@ impl Execution {
         shared.has_ctes = !plan.ctes.is_empty();
         shared.in_batches = plan.in_batches;
         shared.writes = plan.writes;
+        shared.hides_rows = plan.row_security.iter().any(|applied| applied.positions.is_some());
+        shared.rereads_ctid = plan.rereads_ctid;
         shared.pace = Program::of(plan).pace;
         Execution {
             state: State::New,
@@ -510,6 +514,9 @@ impl Execution {
         let program = Program::of(plan);
         program.reference_tables.declare(txn);
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
+        if matches!(self.state, State::New) && program.assigns_keys && ctx.may_restart {
+            self.shared.start = Some(txn.savepoint().or_sql()?);
+        }
         let state = match std::mem::replace(&mut self.state, State::Ended) {
             State::New if !is_direct => State::Operators(Op::open(&plan.root)),
             state => state,
@@ -535,6 +542,8 @@ impl Execution {
                 if self.wanted != Some(0)
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
+                    moves::check_watched(&mut run).await?;
+                    run.shared.has_output = true;
                     self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(batch.len()));
                     self.state = State::Operators(op);
                     return Ok(Output::Batch(batch));
@@ -544,7 +553,11 @@ impl Execution {
             }
             State::Ended => return Ok(Output::Rows(Vec::new())),
         };
+        moves::check_watched(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
+        if let Some(start) = run.shared.start.take() {
+            run.txn.release(start).or_sql()?;
+        }
         Ok(Output::Rows(rows))
     }
 }

@@ -198,25 +198,77 @@ pub(crate) fn origins(node: &Node, slot: usize) -> Vec<Origin<'_>> {
     })
 }
 
-/// True if a volatile function computes a slot, whose value may then differ in each run.
-pub(crate) fn is_volatile(node: &Node, slot: usize) -> bool {
+/// True if a slot's value may differ in a recheck although its row is the same: it is volatile, or
+/// computed from the outer row of a lateral join.
+pub(crate) fn is_recomputed(node: &Node, slot: usize) -> bool {
+    varies(node, slot, &|expr| {
+        let mut is_lateral = false;
+        expr.look(&mut |part, depth| {
+            is_lateral |= matches!(part, Expr::Outer { level, .. } if *level >= depth);
+        });
+        is_lateral || expr.is_volatile()
+    })
+}
+
+/// True if a slot comes from an expression that satisfies `test`, or from a volatile query.
+fn varies(node: &Node, slot: usize, test: &dyn Fn(&Expr) -> bool) -> bool {
     grow_stack(|| match node {
+        Node::Scan(_) => false,
         Node::Project(node::Project { input, exprs }) => exprs.get(slot).is_some_and(|expr| {
-            expr.is_volatile() || expr.slots().into_iter().any(|slot| is_volatile(input, slot))
+            test(expr) || expr.slots().into_iter().any(|slot| varies(input, slot, test))
         }),
-        Node::Filter(node::Filter { input, .. }) | Node::Sort(node::Sort { input, .. }) => {
-            is_volatile(input, slot)
+        Node::Values(values) if values.rows.len() == 1 => {
+            values.rows[0].get(slot).is_some_and(test)
         }
-        Node::Append(append) => append.inputs.iter().any(|input| is_volatile(input, slot)),
+        Node::Values(values) => values.rows.iter().any(|row| row[slot].is_volatile()),
+        Node::Filter(node::Filter { input, .. })
+        | Node::Sort(node::Sort { input, .. })
+        | Node::Materialize(node::Materialize { input, .. }) => varies(input, slot, test),
+        Node::Append(append) => append.inputs.iter().any(|input| varies(input, slot, test)),
         Node::Join(node::Join { left, right, .. })
         | Node::Apply(node::Apply { input: left, inner: right, .. }) => {
             match slot.checked_sub(left.types().len()) {
-                None => is_volatile(left, slot),
-                Some(slot) => is_volatile(right, slot),
+                None => varies(left, slot, test),
+                Some(slot) => varies(right, slot, test),
             }
         }
-        _ => false,
+        node => node.is_volatile(),
     })
+}
+
+/// Returns the unlocked inputs of a join that have volatile values, each with the slots in which
+/// `node` shows its row.
+pub(crate) fn volatile_partners(node: &Node) -> Vec<(&Node, Vec<Option<usize>>)> {
+    fn below<'n>(
+        input: &'n Node,
+        to: &dyn Fn(usize) -> Option<usize>,
+    ) -> Vec<(&'n Node, Vec<Option<usize>>)> {
+        let mut found = grow_stack(|| volatile_partners(input));
+        found.iter_mut().flat_map(|it| &mut it.1).for_each(|slot| *slot = slot.and_then(to));
+        found
+    }
+    if !node.contains(&|it| matches!(it, Node::Scan(scan) if scan.is_locking())) {
+        let slots = 0..node.types().len();
+        let is_volatile = slots.clone().any(|slot| varies(node, slot, &Expr::is_volatile));
+        return if is_volatile { vec![(node, slots.map(Some).collect())] } else { Vec::new() };
+    }
+    match node {
+        Node::Project(node::Project { input, exprs }) => {
+            below(input, &|slot| exprs.iter().position(|it| copied_slot(it) == Some(slot)))
+        }
+        Node::Filter(node::Filter { input, .. }) | Node::Sort(node::Sort { input, .. }) => {
+            below(input, &Some)
+        }
+        Node::Join(node::Join { kind, left, right, .. })
+        | Node::Apply(node::Apply { kind, input: left, inner: right, .. }) => {
+            let (width, is_shown) =
+                (left.types().len(), !matches!(kind, JoinKind::Semi | JoinKind::Anti));
+            let mut found = below(left, &Some);
+            found.extend(below(right, &|slot| is_shown.then_some(slot + width)));
+            found
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Adds the scans that a node joins, each with whether it lies within an anti join, as `is_absent`

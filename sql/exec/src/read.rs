@@ -34,7 +34,7 @@ pub(crate) use self::searches::run_search;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
 pub(crate) use crate::spans::{Keys, inputs, keys};
-use crate::store;
+use crate::{moves, store};
 
 /// After this many failed attempts, a statement locks all that it scans, so that it makes progress.
 const MAX_OPTIMISTIC_ATTEMPTS: u32 = 3;
@@ -46,10 +46,12 @@ fn cannot_retry(run: &Run<'_>) -> bool {
 
 /// Whether a scan takes a lock itself that the plan leaves to [`node::LockSources`].
 pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
-    run.shared.scans_lock.unwrap_or_else(|| {
-        lock.policy == WaitPolicy::Block
-            && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
-    })
+    // A policy may be a filter or a join above the scan, and the rows that it hides must stay free.
+    !run.shared.hides_rows
+        && run.shared.scans_lock.unwrap_or_else(|| {
+            lock.policy == WaitPolicy::Block
+                && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+        })
 }
 
 /// True if the column types keep a long page of a table's rows small.
@@ -102,6 +104,11 @@ async fn point(
     let is_weak = |lock: RowLock| lock.strength != sql_plan::LockStrength::Update;
     let is_free = matches!(how, ReadMode::Locked(lock) if is_weak(lock)) && run.ctx.may_repeat;
     if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
+        // A row that is not written may justify another write, as the parent of a new child does.
+        let is_shared = matches!(how, ReadMode::Locked(lock) if lock.strength > sql_plan::LockStrength::NoKeyUpdate);
+        if is_shared || run.shared.has_ctes {
+            run.txn.keep_unlocked(key.clone());
+        }
         return Ok(value.map(|value| (key, value)));
     }
     let value = match how {
@@ -126,7 +133,10 @@ pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -
 
 async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
-        ReadMode::Locked(lock) => locking::keys(keys, lock, run).await,
+        ReadMode::Locked(lock) => {
+            let values = locking::keys(keys, lock, run).await.or_sql()?;
+            moves::check_keys(keys, &values, lock, run).await.map(|()| values)
+        }
         // A single key can take the local fast path.
         ReadMode::Plain if matches!(keys, [key] if key.len() <= row::MAX_KEY_LEN) => {
             run.txn.get(keys[0].clone()).await.map(|value| vec![value])
@@ -230,6 +240,15 @@ pub(crate) async fn point_row(
         },
     };
     let named = |error| of_table(error, &table.name);
+    let mut movable = None;
+    if let ReadMode::Locked(lock) = how
+        && !run.shared.is_single_read
+        && table.holds_rows(index)
+        && moves::may_match(node)
+    {
+        moves::watch(node, lock, run);
+        movable = Some(([key.clone()], lock));
+    }
     if let Some(matcher) = Matcher::of(node, run) {
         let mut keys = vec![key];
         if !table.holds_rows(index) {
@@ -244,6 +263,10 @@ pub(crate) async fn point_row(
     }
     let entry = point(key, how.of_entries(table, index), update, run).await.map_err(named)?;
     run.ctx.changes.count_reads(node, 1, entry.is_some().into());
+    if let Some((keys, lock)) = movable {
+        let values = [entry.as_ref().map(|(_, value)| value.clone())];
+        moves::check_keys(&keys, &values, lock, run).await.or_sql()?;
+    }
     let Some(entry) = entry else {
         return Ok(None);
     };
@@ -258,9 +281,7 @@ pub(crate) async fn point_row(
     } else {
         let entries = [entry].into_iter().collect();
         let mut rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
-        if is_locked && rows.is_empty() {
-            Box::pin(recheck::after_missing_entry(node, run)).await?;
-        } else if is_locked {
+        if is_locked {
             rows = Box::pin(recheck::page(node, rows, run)).await?;
             rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
         }

@@ -138,7 +138,7 @@ impl DeferredRow {
             insert_program(insert, &proposed, &xmin, &Evaluator::new(run.ctx, &[]))?;
         // Only the written row shows whether the call has inserted or updated it.
         let may_update = insert.on_conflict.as_ref().is_some_and(|it| it.update.is_some());
-        let call = RowCall::new(key, program, LockStrength::Update, may_update);
+        let call = RowCall::new(key, program, LockStrength::NoKeyUpdate, may_update);
         let inserted = written.returned().next();
         let kind = match may_update {
             true => Kind::Upsert { proposed, inserted, returning },

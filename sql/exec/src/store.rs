@@ -2,10 +2,10 @@
 //! indexes alike.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_rows::row;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 /// Converts a plan's row lock to the transaction layer's type.
@@ -74,6 +74,31 @@ pub(crate) fn keeps_key(
     table.primary_for(index).is_some_and(|primary| {
         index.key.iter().chain(&primary.key).all(|(id, _)| table.position(*id).is_some_and(is_same))
     })
+}
+
+/// Returns the columns that FOR KEY SHARE protects: those that a foreign key could reference.
+pub(crate) fn key_columns(table: &TableDescriptor) -> impl Iterator<Item = usize> {
+    let is_visible = |id: ColumnId| table.position(id).is_some_and(|at| !table.columns[at].hidden);
+    // Hidden columns stand for the expressions and the predicate of an index.
+    let keys = table.indexes.iter().filter(move |index| {
+        index.id == table.primary_id()
+            || index.unique && index.key.iter().all(|it| is_visible(it.0))
+    });
+    let referenced = table.references.iter().flat_map(|key| key.columns.iter().copied());
+    let ids = keys.flat_map(|index| &index.key).map(|(id, _)| *id).chain(referenced);
+    ids.filter_map(|id| table.position(id))
+}
+
+/// True if two versions of a row differ in one of the [`key_columns`].
+pub(crate) fn changes_key(table: &TableDescriptor, old: &[Datum], new: &[Datum]) -> bool {
+    key_columns(table).any(|at| old.get(at) != new.get(at))
+}
+
+/// The error that makes the session run a statement again.
+pub(crate) fn restart_error() -> SqlError {
+    let text = "could not serialize access due to concurrent update";
+    let object = ErrorObject { retry_reason: Some(RetryReason::Conflict), ..Default::default() };
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, text).about(object)
 }
 
 pub(crate) fn is_exclusive(

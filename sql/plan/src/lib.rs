@@ -86,6 +86,8 @@ pub struct Plan {
     pub types: Held,
     /// Forces batch execution, even for a single-row plan.
     pub in_batches: bool,
+    /// The statement may find a row by a `ctid` that it has read itself.
+    pub rereads_ctid: bool,
     /// The statistics that the planner consulted. A cached plan is rebuilt when they change.
     pub statistics: Vec<StatisticsStamp>,
     /// Schemas and names that the binder searched in vain. A cached plan is rebuilt if one exists.
@@ -184,6 +186,7 @@ impl Plan {
             looks_up: CatalogPreload::Nothing,
             types: Held::default(),
             in_batches: false,
+            rereads_ctid: false,
             row_security: Vec::new(),
             refused_writes: Vec::new(),
             statistics: Vec::new(),

@@ -37,4 +37,7 @@ impl RowLock {
     /// SELECT FOR UPDATE.
     pub const UPDATE: RowLock =
         RowLock { strength: LockStrength::Update, policy: WaitPolicy::Block };
+    /// The lock of an update. The executor strengthens it if the value of a key changes.
+    pub const NO_KEY_UPDATE: RowLock =
+        RowLock { strength: LockStrength::NoKeyUpdate, policy: WaitPolicy::Block };
 }

@@ -42,6 +42,7 @@ mod lock_matrix;
 mod locks;
 mod logins;
 mod monitoring;
+mod moved_rows;
 mod newer_writes;
 mod object_changes;
 mod parameters;

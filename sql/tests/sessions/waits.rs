@@ -5,7 +5,7 @@ use std::sync::Arc;
 use txn::api::RequestKind;
 use txn_testing::LocalCluster;
 
-use super::{Session, db, engine, engine_over, new_session, ok, session, state};
+use super::{Session, db, engine, engine_over, new_session, ok, pause, session, state};
 
 const BEGIN: &str = "begin isolation level read committed";
 
@@ -56,7 +56,7 @@ async fn a_single_node_excludes_writers_without_replicating_locks() {
 #[tokio::test(start_paused = true)]
 async fn an_autocommit_statement_removes_no_key_that_a_block_has_begun_to_reference() {
     for removal in [
-        "update p set u = 2 + length(pg_sleep(1)::text) where id = 1",
+        "update p set u = 2 where id = 1 returning pg_sleep(1)",
         "delete from p where id = 1 returning pg_sleep(1)",
     ] {
         let cluster = LocalCluster::new();
@@ -72,6 +72,39 @@ async fn an_autocommit_statement_removes_no_key_that_a_block_has_begun_to_refere
         let (_, referred) = tokio::join!(ok(remover, removal), refer);
         assert_eq!(referred, "23503", "{removal}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_is_referenced_while_its_new_value_is_computed_stays() {
+    let cluster = LocalCluster::new();
+    let [remover, referrer] = &mut *single_node(&cluster).await;
+    ok(remover, "create table c (t int references t)").await;
+    let refer = async {
+        pause(500).await;
+        ok(referrer, &format!("{BEGIN}; insert into c values (1)")).await;
+        pause(1_000).await;
+        ok(referrer, "commit").await;
+    };
+    let removal = "update t set id = 3 + length(pg_sleep(1)::text) where id = 1";
+    assert_eq!(tokio::join!(state(remover, removal), refer).0, "23503");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_autocommit_statement_keeps_a_parent_that_it_has_checked_without_a_lock() {
+    let cluster = LocalCluster::new();
+    let [remover, referrer] = &mut *single_node(&cluster).await;
+    let holder = &mut session(&engine(&cluster));
+    ok(remover, "create table c (a int references t, b int references t)").await;
+    ok(holder, "begin; select from t where id = 2 for update").await;
+    let remove = async {
+        pause(200).await;
+        ok(remover, &format!("{BEGIN}; set lock_timeout = '5s'; delete from t where id = 1")).await;
+        pause(200).await;
+        ok(holder, "commit").await;
+        pause(500).await;
+        ok(remover, "commit").await;
+    };
+    assert_eq!(tokio::join!(state(referrer, "insert into c values (1, 2)"), remove).0, "23503");
 }
 
 /// The statements have the shapes of TPC-C's new order and delivery.

@@ -187,7 +187,7 @@ impl Txn {
         Ok(self.since_pin(keys, own))
     }
 
-    fn since_pin(&self, keys: &[Bytes], mut own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
+    pub(super) fn since_pin(&self, keys: &[Bytes], mut own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
         let buffered = |key: &Bytes| self.buffer.sequence_of(key).map(|at| (key.clone(), at));
         own.extend(keys.iter().filter_map(buffered));
         let is_later = |sequence| self.pinned.is_some_and(|pinned| sequence > pinned);

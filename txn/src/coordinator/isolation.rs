@@ -113,6 +113,11 @@ impl Txn {
         self.locks.are_optional = true;
     }
 
+    /// Treats a key from [`Txn::get_unlocked`] as kept, with a lock that is already lost (V5).
+    pub fn keep_unlocked(&mut self, key: Bytes) {
+        self.locks.kept.insert(key);
+    }
+
     /// Sets whether subsequent reads are validated at commit at every isolation level. Returns the
     /// previous setting.
     pub fn rely(&mut self, rely: bool) -> bool {
@@ -239,6 +244,9 @@ impl Txn {
         lock: Option<(RowLock, Replication)>,
         found: impl Iterator<Item = Bytes>,
     ) {
+        if self.is_tentative {
+            return;
+        }
         // An asynchronous lock replaces the refresh of its row (V2).
         if let Some((lock, Replication::Async)) = lock {
             return self.note_grants(lock.strength, found);

@@ -34,7 +34,7 @@
 //!   response or error arrives. All buffered keys count as held from the first intent on. Locks of
 //!   an unanswered scan are not tracked. They guard no write, and waiters detect them as orphaned,
 //!   because a transaction that may hold locks always reports its end to the anchor.
-//! - G3. Every read is recorded before the next request is sent.
+//! - G3. Every read is recorded before the next request is sent, except a `tentative` one.
 //! - G4. After [`TxnError::Retry`] the transaction has failed and its locks are being released.
 //! - G5. Heartbeats begin before the first lock or intent can exist, and end with the `Txn`.
 //! - G6. The writes do not change once a commit has begun.
@@ -85,6 +85,7 @@ mod sorted;
 mod spans;
 pub(crate) mod spill;
 mod state;
+mod tentative;
 mod wait;
 mod write_time;
 
@@ -114,6 +115,7 @@ pub(crate) use session::list_locks;
 pub use snapshot::{SnapshotScope, StatementSnapshot};
 pub use sorted::TakenKey;
 pub(crate) use state::new_id;
+pub use tentative::TentativeLocks;
 pub use wait::LockWaitObserver;
 pub(crate) use wait::report_wait;
 
@@ -168,6 +170,8 @@ pub struct Txn {
     repeats: u32,
     /// New reads are added to `firm`.
     relies: bool,
+    /// The read in progress is not recorded (T1 of `tentative`).
+    is_tentative: bool,
     /// See [`Txn::await_writers`].
     awaits_writers: bool,
     requests: RequestTimes,
@@ -228,6 +232,7 @@ impl Txn {
             firm_before: SpanSet::default(),
             repeats: 0,
             relies: false,
+            is_tentative: false,
             awaits_writers: false,
             requests: RequestTimes::default(),
             replicates: false,
@@ -758,6 +763,7 @@ impl Txn {
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         self.deselect_snapshot();
         self.provisional.is_accepted = false;
+        self.is_tentative = false;
         let survives = std::mem::take(&mut self.survives);
         if let Err(error) = &result
             && error.is_retry()

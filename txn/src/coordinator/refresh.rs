@@ -13,6 +13,14 @@ use super::error::TxnError;
 use super::sender::{FanOutDeadline, request};
 use crate::api::{BatchRequest, Refresh, RequestKind, Span, TxnMeta};
 
+/// The spans that a refresh checks, in ascending order.
+#[derive(Default)]
+pub(super) struct Reads {
+    pub(super) spans: Vec<Span>,
+    /// The keys that are locked FOR KEY SHARE (V5 of `isolation`).
+    pub(super) kept: Vec<Span>,
+}
+
 impl Txn {
     /// Advances the read timestamp to `to` after checking that the read set is unchanged.
     /// Leaseholders record the reads at `to`, which prevents later writes below it.
@@ -42,7 +50,33 @@ impl Txn {
         to: Timestamp,
         deadline: Duration,
     ) -> Result<(), TxnError> {
+        let reads = self.reads_to_refresh();
+        self.refresh_part(reads, from, to, deadline).await
+    }
+
+    pub(super) fn reads_to_refresh(&mut self) -> Reads {
         self.state.reads.sort_keys(&self.sender.config);
+        let left_out = usize::from(self.sender.env.mutation(Mutant::FirstReadNotMoved));
+        let spans = self.state.reads.iter().skip(left_out).collect();
+        let kept = self
+            .locks
+            .kept
+            .iter()
+            // Locks belong to the transaction's own timestamp (N1 of `snapshot`).
+            .filter(|_| !self.snapshots.is_selected)
+            .map(|key| Span { start: key.clone(), end: successor(key) })
+            .collect();
+        Reads { spans, kept }
+    }
+
+    /// As [`Txn::refresh`], for some of the reads.
+    pub(super) async fn refresh_part(
+        &mut self,
+        reads: Reads,
+        from: Timestamp,
+        to: Timestamp,
+        deadline: Duration,
+    ) -> Result<(), TxnError> {
         let at_goal = BatchRequest {
             txn: Some(TxnMeta {
                 read_ts: to.raw(),
@@ -67,19 +101,9 @@ impl Txn {
         // A large refresh takes many batches, each with its own timeout.
         let each = deadline.saturating_sub(self.sender.env.clock.monotonic());
         let bound = FanOutDeadline { each, end: self.deadline.unwrap_or(Duration::MAX) };
-        let left_out = usize::from(self.sender.env.mutation(Mutant::FirstReadNotMoved));
-        let reads = self.state.reads.iter().skip(left_out).collect();
-        let kept = self
-            .locks
-            .kept
-            .iter()
-            // Locks belong to the transaction's own timestamp (N1 of `snapshot`).
-            .filter(|_| !self.snapshots.is_selected)
-            .map(|key| Span { start: key.clone(), end: successor(key) })
-            .collect();
         let sent = future::try_join(
-            self.sender.fan_out(reads, bound, |spans| batch(spans, false)),
-            self.sender.fan_out(kept, bound, |keys| batch(keys, true)),
+            self.sender.fan_out(reads.spans, bound, |spans| batch(spans, false)),
+            self.sender.fan_out(reads.kept, bound, |keys| batch(keys, true)),
         );
         let (of_reads, of_kept) = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
         for (_, answer) in of_reads.into_iter().chain(of_kept) {

@@ -155,6 +155,9 @@ async fn chain_under(
     let mut source = node;
     let mut measurement = run.begin_measuring();
     let mut row = loop {
+        if let Some(row) = run.shared.kept_row(source) {
+            break Some(row.clone());
+        }
         let input = match source {
             Node::Filter(node::Filter { input, .. })
             | Node::Project(node::Project { input, .. }) => &**input,

@@ -5,8 +5,7 @@
 
 mod remote;
 
-use sql_plan::{WaitPolicy, node};
-use sql_rows::OrSql;
+use sql_plan::node;
 use sql_values::error::SqlResult;
 
 use self::remote::Remote;
@@ -72,29 +71,6 @@ impl Append {
                 return Ok(Some(batch));
             }
         }
-        if self.missing > Some(0) && run.txn.is_snapshot_behind() && !run.shared.is_paused {
-            Box::pin(follow_moved_rows(node, run)).await?;
-        }
         Ok(None)
     }
-}
-
-/// Restarts a READ COMMITTED statement that has not found a row to lock, if a partition has gained
-/// one of its keys since the snapshot. A row that moves looks deleted in its old partition, and too
-/// new in the other.
-async fn follow_moved_rows(node: &node::Append, run: &mut Run<'_>) -> SqlResult<()> {
-    let mut keys = Vec::new();
-    for at in read::inputs(node, run).await? {
-        let waits = |scan: &&node::Scan| scan.lock.is_some_and(|it| it.policy != WaitPolicy::Skip);
-        let Some(scan) = node.scan(at).filter(waits) else { return Ok(()) };
-        let own = read::keys(scan, read::index_of(scan)?, run).await?;
-        keys.extend(own.iter().filter_map(Keys::span).map(|span| span.start));
-    }
-    let before = run.txn.get_many(&keys).await.or_sql()?;
-    let was_used = run.txn.use_snapshot(false);
-    let now = run.txn.look_at_many(&keys, txn::db::RowLock::UPDATE).await;
-    run.txn.use_snapshot(was_used);
-    let has_gained =
-        before.iter().zip(now.or_sql()?).any(|(old, new)| old.is_none() && new.is_some());
-    if has_gained { run.txn.advance_snapshot().await.or_sql() } else { Ok(()) }
 }

@@ -12,7 +12,7 @@
 //!   for FOR KEY SHARE.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, LockStrength, Node, node};
+use sql_plan::{Expr, Node, node};
 use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -40,6 +40,7 @@ fn repeatable_scan<'n>(
 ) -> Option<&'n node::Scan> {
     let Node::Scan(scan @ node::Scan { limit: None, .. }) = input else { return None };
     let is_alone = run.ctx.may_repeat
+        && !run.txn.has_writes()
         && !run.shared.has_ctes
         && run.shared.profile.is_none()
         && !run.shared.pending.has_written_through();
@@ -63,8 +64,7 @@ pub(super) fn unlocked_update(node: &Node, run: &Run<'_>) -> Option<node::Update
         index.unique || index.is_checked_late() || index.is_exclusion() || table.holds_rows(index)
     };
     let mut keys = table.indexes.iter().filter(is_checked).flat_map(|index| &index.key);
-    let keeps_keys = !keys.any(|(id, _)| is_set(*id))
-        && scan.lock.is_some_and(|lock| lock.strength == LockStrength::NoKeyUpdate);
+    let keeps_keys = !keys.any(|(id, _)| is_set(*id)) && scan.lock.is_some();
     (keeps_keys && is_pure(node)).then(|| {
         let input = Node::Scan(node::Scan { lock: None, looks: None, ..scan.clone() });
         node::Update { input: Box::new(input), ..update.clone() }

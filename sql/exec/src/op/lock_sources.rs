@@ -18,7 +18,7 @@ use super::recheck::{self, Locked, is_same};
 use super::{Op, lock_rows};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
-use crate::{read, store};
+use crate::{moves, read, store};
 
 /// Maximum number of reruns of the input when other transactions lock all of its first rows.
 const MAX_PASSES: u32 = 16;
@@ -166,6 +166,7 @@ async fn lock(
 ) -> SqlResult<Vec<Locked>> {
     let table = &source.table;
     let (places, keys) = keys_of(node, source, rows, run).await?;
+    let read_ts = run.txn.read_ts();
     let locked = run.txn.get_many_locked(&keys, store::txn_lock(source.lock)).await;
     let mut locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
     if run.shared.is_paused {
@@ -176,10 +177,14 @@ async fn lock(
     let skips = source.lock.policy == WaitPolicy::Skip;
     let mut seen = Vec::new();
     if !skips && run.txn.is_snapshot_behind() && !run.txn.mutation(Mutant::RecheckSkipped) {
-        if locked.iter().any(Option::is_none) {
-            Box::pin(recheck::after_deletion(node, source, run)).await?;
-        }
         seen = read::recheck::seen(&keys, run).await?;
+        if (seen != locked || run.txn.read_ts() != read_ts) && recheck::may_follow(node, source) {
+            moves::check_keys(&keys, &locked, source.lock, run).await.or_sql()?;
+        }
+        // The source row of a MERGE now has no match, which only `merge_on` can express.
+        if node.is_merge && node.merge_on.is_none() && locked.iter().any(Option::is_none) {
+            run.txn.advance_snapshot().await.or_sql()?;
+        }
     }
     // Without a snapshot, a row can differ from what the input saw only after a refresh.
     let compares = skips && (run.txn.has_snapshot() || run.txn.read_ts() != began);
@@ -203,6 +208,11 @@ async fn lock(
         } else if let Some(Some(seen)) = seen.get(number)
             && *seen != stored
         {
+            if read::recheck::keeps_old(table, source.lock, (seen, &stored), run)? {
+                parts[at].stored = Some(seen.clone());
+                continue;
+            }
+            read::recheck::accept_newer(Some(source.lock), run)?;
             let ids = table.columns.iter().map(|column| column.id);
             old.extend(ids.zip(row::decode_row(table, seen)?));
         }

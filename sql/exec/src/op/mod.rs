@@ -56,7 +56,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::stack::{GrowStack, grow_stack};
 
 use self::write::Write;
-use crate::batch::Batch;
+use crate::batch::{Batch, BatchBuilder};
 use crate::context::{Run, Subplan};
 use crate::pushdown::{JoinFilter, Reduction};
 pub(crate) use input::Input;
@@ -250,6 +250,13 @@ impl Op {
     ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
         GrowStack::new(async move {
             run.step().await?;
+            if let Some(row) = run.shared.kept_row(node) {
+                let mut builder = BatchBuilder::new(&node.types(), &run.shared.pool);
+                if !std::mem::replace(&mut self.is_started, true) {
+                    builder.push(row)?;
+                }
+                return Ok(builder.finish());
+            }
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
             let measurement = run.begin_measuring();

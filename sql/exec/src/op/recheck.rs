@@ -6,6 +6,9 @@
 //! the locked rows and their old partners in place of their tables. An anti join then sees no row, as
 //! in PostgreSQL. A MERGE evaluates its join condition on the row instead, and treats the source row
 //! as unmatched if that fails or the target row is gone.
+//!
+//! A partner with volatile values is not computed again, but taken from the row. If the row does not
+//! show all of it, or a lateral query now yields other rows, the statement restarts.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor};
@@ -18,6 +21,7 @@ use super::Input;
 use crate::context::Run;
 use crate::keys::compare;
 use crate::lineage::{self, Origin};
+use crate::moves;
 use crate::read::recheck;
 
 /// After this many runs of its join, a write restarts instead, which runs the join only once more.
@@ -117,14 +121,23 @@ pub(super) async fn row(
     if may_repeat && !run.shared.is_paused {
         return restart(run).await;
     }
+    let mut kept_rows = Vec::new();
+    for (partner, slots) in lineage::volatile_partners(input) {
+        match slots.into_iter().map(|slot| Some(row[slot?].clone())).collect::<Option<Row>>() {
+            Some(values) => kept_rows.push((std::ptr::from_ref(partner).addr(), values)),
+            None if run.shared.is_streaming() => {}
+            None => return restart(run).await,
+        }
+    }
     let last_write = run.txn.last_write();
     let is_fixed = |slot: &usize| {
-        !origins[*slot].iter().any(|it| is_source(it.scan)) && !lineage::is_volatile(input, *slot)
+        !origins[*slot].iter().any(|it| is_source(it.scan)) && !lineage::is_recomputed(input, *slot)
     };
     let fixed: Vec<usize> = (0..row.len()).filter(is_fixed).collect();
     let outer = std::mem::replace(&mut run.shared.replaced, replaced);
+    let outer_rows = std::mem::replace(&mut run.shared.kept_rows, kept_rows);
     let found = rerun(input, &row, &fixed, &origins, run).await;
-    run.shared.replaced = outer;
+    (run.shared.replaced, run.shared.kept_rows) = (outer, outer_rows);
     if may_repeat && found.is_ok() && run.txn.last_write() != last_write {
         return restart(run).await;
     }
@@ -227,32 +240,23 @@ fn key_in(row: &Row, scan: &node::Scan, origins: &[Vec<Origin<'_>>]) -> Option<V
     Some(key)
 }
 
-/// Call when a row of a source that waits for locks was deleted (C3 of `read::recheck`).
-pub(super) async fn after_deletion(
-    node: &node::LockSources,
-    source: &node::LockSource,
-    run: &mut Run<'_>,
-) -> SqlResult<()> {
-    // To MERGE, the source row now has no match, unless the row is back under another key.
-    if node.is_key_fixed {
-        return Ok(());
-    } else if node.is_merge && node.merge_on.is_none() {
-        return restart(run).await.map(drop);
+/// False if a source's row cannot keep its partner under another key (C3 of `read::recheck`).
+pub(super) fn may_follow(node: &node::LockSources, source: &node::LockSource) -> bool {
+    // A row can change its partition and keep its primary key.
+    if !source.table.family.parents.is_empty() {
+        return true;
     }
     let (input, origins) = join_of(node);
-    let Some(scan) = scan_of(source, &origins) else { return restart(run).await.map(drop) };
+    let (Some(scan), Some(primary)) = (scan_of(source, &origins), source.table.primary()) else {
+        return true;
+    };
     let selections = lineage::selections(input, Vec::new(), &|it| std::ptr::eq(it, scan));
-    let is_lookup = selections.iter().any(|it| it.is_correlated);
-    let by_primary_key = source.needs_recheck && scan.index == scan.table.primary_id();
-    match (source.needs_recheck, source.scan_may_lock || node.is_merge) {
-        // As in a scan that takes its own locks, a row with another primary key counts as deleted.
-        _ if by_primary_key => Ok(()),
-        // The spans of a lookup depend on an outer row that is gone, so they cannot be searched.
-        (_, true) if is_lookup => restart(run).await.map(drop),
-        _ if is_lookup => Ok(()),
-        (true, _) => recheck::after_missing_entry(scan, run).await,
-        (false, _) => recheck::after_deletion(scan, run).await,
-    }
+    let is_equated = |id: &ColumnId| selections.iter().any(|it| it.equated.contains(id));
+    let is_fixed = node.is_key_fixed
+        || !moves::may_match(scan)
+        || primary.key.iter().all(|(id, _)| is_equated(id));
+    // A partner that is locked too may have changed with it.
+    !is_fixed || node.sources.len() > 1
 }
 
 /// Returns the input below its sorts, and the origins of each slot.
@@ -299,8 +303,17 @@ async fn rerun(
         matches!(node, Node::Join(node::Join { kind, .. }) | Node::Apply(node::Apply { kind, .. })
             if *kind == JoinKind::Left)
     };
+    let is_lateral_query = |node: &Node| {
+        matches!(node, Node::Apply(node::Apply { kind: JoinKind::Inner, inner, .. })
+            if !lineage::add_joined_scans(inner, false, &mut Vec::new()))
+    };
     if !join.contains(&is_outer) {
-        return Ok(None);
+        let is_computed = differing.iter().all(|slot| origins[*slot].is_empty());
+        return match is_computed && join.contains(&is_lateral_query) {
+            true if run.shared.is_streaming() => Ok(Some(row)),
+            true => restart(run).await,
+            false => Ok(None),
+        };
     }
     // An outer join gives NULLs instead of another partner. The value of a subquery has no origin,
     // and may change.

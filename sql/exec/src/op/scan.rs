@@ -24,6 +24,7 @@ use txn::rows::Rows;
 
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
+use crate::moves;
 use crate::pushdown::{JoinFilter, PushedScan, Reduction, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, Merge, ReadMode,
@@ -137,6 +138,9 @@ impl Scan {
             Some(started) => started,
             none => {
                 run.ctx.changes.count_reads(node, 1, 0);
+                if let ReadMode::Locked(lock) = how {
+                    moves::watch(node, lock, run);
+                }
                 let mut keys = read::keys(node, index, run).await?;
                 if let Some(search) = &node.search
                     && let Some(found) =
@@ -374,11 +378,7 @@ impl ScanState {
         }
         let demand = run.shared.demand.try_into().unwrap_or(usize::MAX);
         let entries = self.read.take(self.fetch.min(demand));
-        let count = entries.len();
         let rows = self.decoder.fetch(node, entries, how, run).await?;
-        if rows.len() < count {
-            Box::pin(recheck::after_missing_entry(node, run)).await?;
-        }
         let rows = Box::pin(recheck::page(node, rows, run)).await?;
         Box::pin(recheck::without_own_changes(rows, run)).await
     }

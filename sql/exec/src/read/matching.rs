@@ -18,7 +18,7 @@ use txn::rows::{Row, Rows, RowsBuilder};
 use super::merge::Merge;
 use super::{ReadMode, points, recheck};
 use crate::context::Run;
-use crate::store;
+use crate::{moves, store};
 
 /// Keys of a table's primary index.
 #[derive(Clone)]
@@ -140,6 +140,7 @@ impl<'n> Matcher<'n> {
     ///
     /// A SERIALIZABLE statement that the server cannot retry does the latter. Its commit depends on
     /// the rows that do not match too, so waiting for their writers is what saves it from 40001.
+    /// Under row security, it has no right to lock those rows.
     pub(crate) fn of(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
         // Without a filter, only rows inserted after the snapshot would be locked needlessly.
         let may_be_behind =
@@ -155,7 +156,8 @@ impl<'n> Matcher<'n> {
     /// Like [`Matcher::of`], for a scan that has candidates left from an earlier matcher.
     pub(crate) fn resumed(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
         let ReadMode::Locked(lock) = ReadMode::of(scan, run) else { return None };
-        let locks_all = lock.policy == WaitPolicy::Block && super::cannot_retry(run);
+        let locks_all =
+            lock.policy == WaitPolicy::Block && super::cannot_retry(run) && !run.shared.hides_rows;
         (!locks_all).then_some(Matcher { scan, lock, tested: BTreeMap::new() })
     }
 
@@ -186,11 +188,17 @@ impl<'n> Matcher<'n> {
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
             let values = run.txn.get_many_locked(&keys, store::txn_lock(self.lock)).await;
-            let found = keys.iter().zip(values.or_sql()?);
-            let locked: Rows = found.filter_map(|(key, value)| Some((key, value?))).collect();
-            if locked.len() < keys.len() {
-                Box::pin(recheck::after_missing_entry(self.scan, run)).await?;
+            let values = values.or_sql()?;
+            let is_as_tested = |(key, value): (&Bytes, &Option<Bytes>)| {
+                self.tested.get(key).map(|(old, _)| old) == value.as_ref()
+            };
+            let is_quiet =
+                run.txn.read_ts() == read_ts && keys.iter().zip(&values).all(is_as_tested);
+            if !is_quiet && moves::may_match(self.scan) {
+                moves::check_keys(&keys, &values, self.lock, run).await.or_sql()?;
             }
+            let found = keys.iter().zip(values);
+            let locked: Rows = found.filter_map(|(key, value)| Some((key, value?))).collect();
             if !tracks || run.txn.read_ts() == read_ts {
                 break (page, locked, last.filter(|_| has_more));
             }
@@ -202,7 +210,9 @@ impl<'n> Matcher<'n> {
         let mut rows = RowsBuilder::default();
         for row in recheck::without_own_changes(locked, run).await?.to_vec() {
             let old = self.tested.get(&row.key).map_or(&row.value, |(old, _)| old).clone();
-            if self.matches(&row, run).await?
+            if recheck::keeps_old(&self.scan.table, self.lock, (&old, &row.value), run)? {
+                rows.push(&row.key, &old);
+            } else if self.matches(&row, run).await?
                 && recheck::follows(self.scan, (&old, &row.value), run).await?
             {
                 rows.push(&row.key, &row.value);

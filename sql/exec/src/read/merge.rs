@@ -14,7 +14,7 @@ use txn::rows::{Row, Rows, RowsBuilder};
 
 use super::{ReadMode, locking};
 use crate::context::Run;
-use crate::store;
+use crate::{moves, store};
 
 /// Reads a page from one end of a span. Also returns the rest of the span, if it may have entries.
 pub(crate) async fn page_of(
@@ -35,9 +35,17 @@ pub(crate) async fn page_of(
     };
     let rows = rows.or_sql()?;
     let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {
-        false => row::after(last)..span.end,
-        true => span.start..Bytes::copy_from_slice(last),
+        false => row::after(last)..span.end.clone(),
+        true => span.start.clone()..Bytes::copy_from_slice(last),
     });
+    if let ReadMode::Locked(lock) = how {
+        let covered = match &rest {
+            Some(rest) if reverse => rest.end.clone()..span.end,
+            Some(rest) => span.start..rest.start.clone(),
+            None => span,
+        };
+        moves::check_span(covered, lock, run).await.or_sql()?;
+    }
     Ok((rows, rest.filter(|rest| rest.start < rest.end)))
 }
 

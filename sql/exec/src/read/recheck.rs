@@ -5,21 +5,22 @@
 //! - C2. A scan tests its own spans and filter. If a column has changed by which a node above
 //!   selects rows, that node would test only the new version. The snapshot then advances instead,
 //!   or the statement restarts.
-//! - C3. A row whose primary key has changed looks deleted. If it was found through a secondary
-//!   index or a join, and the scan now has a row that the snapshot lacks, the statement restarts.
+//! - C3. A row that has moved to another primary key or partition restarts the statement (`moves`).
+//! - C4. A `ctid` that the statement has read stands for one version, but encodes only the key. A
+//!   newer version therefore restarts the statement.
+//! - C5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version of such
+//!   a row.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::ColumnId;
-use sql_plan::{WaitPolicy, node};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_plan::{LockStrength, WaitPolicy, node};
 use sql_rows::OrSql;
 use sql_rows::row::{self, Row};
 use sql_values::error::SqlResult;
-use txn::db::{LockStrength, RowLock};
-use txn::mvcc::Order;
+use txn::db::RowLock;
 use txn::rows::{Rows, RowsBuilder};
 
 use super::entries::index_of;
-use super::row_keys;
 use crate::context::Run;
 use crate::spans::{self, Keys};
 use crate::{lineage, store};
@@ -43,6 +44,12 @@ pub(crate) async fn page(scan: &node::Scan, rows: Rows, run: &mut Run<'_>) -> Sq
     let old = seen(&keys_of(&rows), run).await?;
     let mut kept = RowsBuilder::default();
     for (new, old) in rows.to_vec().into_iter().zip(old) {
+        if let (Some(old), Some(lock)) = (&old, scan.lock)
+            && keeps_old(&scan.table, lock, (old, &new.value), run)?
+        {
+            kept.push(&new.key, old);
+            continue;
+        }
         let is_used = match old {
             Some(old) => follows(scan, (&old, &new.value), run).await?,
             // The lock would hide a queue's new row from all consumers. The statement has waited
@@ -66,6 +73,7 @@ pub(crate) async fn follows(
     if old == new || !run.txn.has_snapshot() {
         return Ok(true);
     }
+    accept_newer(scan.lock.or(scan.looks), run)?;
     let (table, index) = (&scan.table, index_of(scan)?);
     let (old, new) = (row::decode_row(table, old)?, row::decode_row(table, new)?);
     let has_moved = store::entry_key(table, index, &old)? != store::entry_key(table, index, &new)?;
@@ -90,65 +98,26 @@ async fn is_in_spans(scan: &node::Scan, row: &Row, run: &mut Run<'_>) -> SqlResu
     }))
 }
 
-/// Call when a row that a secondary index has led to could not be locked (C3).
-pub(crate) async fn after_missing_entry(scan: &node::Scan, run: &mut Run<'_>) -> SqlResult<()> {
-    let waits = scan.lock.or(scan.looks).is_some_and(|lock| lock.policy != WaitPolicy::Skip);
-    match waits && !scan.table.holds_rows(index_of(scan)?) {
-        true => after_deletion(scan, run).await,
-        false => Ok(()),
+/// Returns whether the statement uses the old version of a row that has changed (C5).
+pub(crate) fn keeps_old(
+    table: &TableDescriptor,
+    lock: sql_plan::RowLock,
+    (old, new): (&[u8], &[u8]),
+    run: &Run<'_>,
+) -> SqlResult<bool> {
+    if lock.strength != LockStrength::KeyShare || old == new || !run.txn.has_snapshot() {
+        return Ok(false);
     }
+    Ok(!store::changes_key(table, &row::decode_row(table, old)?, &row::decode_row(table, new)?))
 }
 
-/// Restarts the statement if a row that has left the scan may be back under another key (C3). The
-/// scan's reads must be in the snapshot's read set.
-pub(crate) async fn after_deletion(scan: &node::Scan, run: &mut Run<'_>) -> SqlResult<()> {
-    const PAGE: usize = 1_000;
-    /// Each search reads the whole scan, so beyond this many a restart is cheaper.
-    const MAX_SEARCHES: usize = 4;
-    // A paused cursor cannot restart.
-    if !run.txn.is_snapshot_behind() || run.shared.is_paused {
-        return Ok(());
+/// Call before using a newer version of a row than the snapshot has (C4).
+pub(crate) fn accept_newer(lock: Option<sql_plan::RowLock>, run: &Run<'_>) -> SqlResult<()> {
+    let waits = lock.is_some_and(|lock| lock.policy != WaitPolicy::Skip);
+    match waits && run.shared.rereads_ctid && !run.shared.is_streaming() {
+        true => Err(store::restart_error()),
+        false => Ok(()),
     }
-    // A lookup has other spans for each outer row.
-    if run.outer.is_empty() {
-        let search = (lineage::address(scan), run.txn.read_ts());
-        if run.shared.searched.contains(&search) {
-            return Ok(());
-        }
-        if run.shared.searched.len() == MAX_SEARCHES {
-            return run.txn.advance_snapshot().await.or_sql();
-        }
-        run.shared.searched.push(search);
-    }
-    let (table, index) = (&scan.table, index_of(scan)?);
-    let mut spans = Vec::new();
-    for keys in spans::keys(scan, index, run).await? {
-        match keys {
-            Keys::Point(key) => spans.push(key.clone()..row::after(&key)),
-            Keys::Span(start, end) => spans.push(start..end),
-            Keys::Buckets(buckets, _) => spans.extend(buckets),
-        }
-    }
-    // Rows that others are inserting now are of no interest, and must not be waited for.
-    let skip = RowLock { policy: txn::db::WaitPolicy::Skip, strength: LockStrength::KeyShare };
-    while let Some(span) = spans.pop() {
-        run.step().await?;
-        let was_used = run.txn.use_snapshot(false);
-        let bounds = (span.start, span.end.clone());
-        let entries = run.txn.look_at_rows(bounds, Order::Ascending, PAGE, skip).await;
-        run.txn.use_snapshot(was_used);
-        let entries = entries.or_sql()?;
-        let keys = match table.holds_rows(index) {
-            true => keys_of(&entries),
-            false => row_keys(table, index, &entries)?,
-        };
-        if seen(&keys, run).await?.iter().any(Option::is_none) {
-            return run.txn.advance_snapshot().await.or_sql();
-        }
-        let last = entries.last_key().filter(|_| entries.len() == PAGE);
-        spans.extend(last.map(|last| row::after(last)..span.end));
-    }
-    Ok(())
 }
 
 /// Returns the scan's columns of a stored row, if the scan would yield that row.

@@ -33,7 +33,8 @@ pub(crate) async fn try_delete_range(
     node: &Node,
     written: &mut WriteResult,
 ) -> SqlResult<bool> {
-    let is_all = run.ctx.may_repeat && !run.shared.has_ctes;
+    // A referential action follows the writes of its statement.
+    let is_all = run.ctx.may_repeat && !run.txn.has_writes() && !run.shared.has_ctes;
     if !is_all || run.shared.pending.has_written_through() {
         return Ok(false);
     }

@@ -19,21 +19,15 @@ use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Isolation, Txn, TxnError};
 
+use super::unique::{IfTaken, UniqueKey};
 use crate::context::Run;
 use crate::search::key_values;
 use crate::store;
 
-/// The key of a value in one part.
-pub(super) struct Place<'k> {
-    pub(super) table: &'k TableDescriptor,
-    pub(super) index: &'k IndexDescriptor,
-    pub(super) key: Bytes,
-}
-
 /// A row's new value of a global key.
 pub(super) struct Claim<'k> {
-    own: Place<'k>,
-    others: Vec<Place<'k>>,
+    own: UniqueKey<'k>,
+    others: Vec<UniqueKey<'k>>,
 }
 
 /// Returns the values that a row of a partition has, and its `old` version had not.
@@ -55,32 +49,48 @@ pub(super) fn claims<'k>(
         let (values, mut others) = (key_values(table, index, new), Vec::new());
         for table in keys.partitions.iter().filter(|other| other.id != table.id) {
             if let Some(index) = table.part_of(whole) {
-                others.push(Place { table, index, key: row::point_key(table, index, &values)? });
+                others.push(UniqueKey {
+                    table,
+                    index,
+                    key: row::point_key(table, index, &values)?,
+                });
             }
         }
-        claims.push(Claim { own: Place { table, index, key }, others });
+        claims.push(Claim { own: UniqueKey { table, index, key }, others });
     }
     Ok(claims)
 }
 
 /// Locks the values in all parts, at READ COMMITTED or after a failed attempt (U2).
-pub(super) async fn lock(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<()> {
+pub(super) async fn lock(
+    claims: &[Claim<'_>],
+    if_taken: IfTaken,
+    run: &mut Run<'_>,
+) -> SqlResult<()> {
     let must_succeed =
         run.txn.isolation() == Isolation::ReadCommitted || run.txn.failed_attempts() > 0;
     if run.ctx.may_repeat || !must_succeed {
         return Ok(());
     }
-    let mut keys = Vec::new();
+    let mut values = Vec::new();
     for claim in claims {
-        keys.extend(claim.others.iter().chain([&claim.own]).map(|place| place.key.clone()));
+        let mut keys: Vec<_> = claim.others.iter().chain([&claim.own]).cloned().collect();
+        keys.sort_by(|a, b| a.key.cmp(&b.key));
+        values.push(keys);
     }
-    run.prefetch(keys).await
+    run.prefetch(values, if_taken).await
 }
 
 /// Reads the values in the other parts, unless the batch has done so (U1).
 pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<()> {
-    let mut keys: Vec<Bytes> =
-        claims.iter().flat_map(|claim| &claim.others).map(|place| place.key.clone()).collect();
+    // A value that is taken is not written, and its row may be unlocked (Q3 of `write::unique`).
+    let is_free = |it: &&Claim<'_>| !it.others.iter().any(|key| run.is_taken(key));
+    let mut keys: Vec<Bytes> = claims
+        .iter()
+        .filter(is_free)
+        .flat_map(|claim| &claim.others)
+        .map(|place| place.key.clone())
+        .collect();
     keys.retain(|key| run.shared.pending.validated.insert(key.clone()));
     if keys.is_empty() {
         return Ok(());
@@ -116,7 +126,7 @@ async fn absent_keys(keys: Vec<Bytes>, txn: &mut Txn) -> Result<Vec<Bytes>, TxnE
 pub(super) struct Taken<'c> {
     /// The written partition's part of the key.
     pub(super) index: &'c IndexDescriptor,
-    pub(super) place: &'c Place<'c>,
+    pub(super) place: &'c UniqueKey<'c>,
     pub(super) value: Bytes,
 }
 
@@ -124,6 +134,7 @@ pub(super) struct Taken<'c> {
 pub(super) async fn find<'c>(
     claims: &'c [Claim<'c>],
     arbiter: Option<IndexId>,
+    if_taken: IfTaken,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Taken<'c>>> {
     read(claims, run).await?;
@@ -131,8 +142,9 @@ pub(super) async fn find<'c>(
         if arbiter.is_some_and(|id| id != own.index.id) {
             continue;
         }
-        for place in others {
-            if let Some(value) = run.locked(&place.key).await? {
+        let taken = others.iter().find(|place| run.is_taken(place));
+        for place in taken.into_iter().chain(others) {
+            if let Some(value) = run.claim(place, if_taken).await? {
                 return Ok(Some(Taken { index: own.index, place, value }));
             }
         }
@@ -147,7 +159,7 @@ pub(super) async fn check(
     row: &[Datum],
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
-    match find(claims, None, run).await? {
+    match find(claims, None, IfTaken::Fail, run).await? {
         Some(taken) => Err(run.duplicate(table, taken.index, row)),
         None => Ok(()),
     }

@@ -10,10 +10,12 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::global_key::{self, Taken};
 use super::ingest::log_change;
 use super::policy::Policies;
+use super::prefetch::keys_of;
 use super::search_entries;
+use super::unique::{IfTaken, UniqueKey};
 use super::{shown, xmin};
 use crate::context::Run;
-use crate::store::{self, Entry};
+use crate::store;
 
 /// An ON CONFLICT clause and, if rows are routed, the target leaf table.
 pub(super) struct Conflict<'c> {
@@ -60,13 +62,14 @@ impl Run<'_> {
             Some(conflict) => self.arbiter(conflict).await?,
             None => None,
         };
+        let if_taken = IfTaken::of(on_conflict.map(|conflict| conflict.clause));
         let mut claims = Vec::new();
         if let Some(keys) = &rules.global_keys {
             claims = global_key::claims(keys, table, None, &row)?;
-            Box::pin(global_key::lock(&claims, self)).await?;
+            Box::pin(global_key::lock(&claims, if_taken, self)).await?;
         }
         if let Some(conflict) = on_conflict
-            && let Some((index, key, value)) = self.conflict(table, &row, arbiter).await?
+            && let Some((index, key, value)) = self.conflict(table, &row, arbiter, if_taken).await?
         {
             return self
                 .resolve(table, index, (key, value), row, (rules, policies), conflict)
@@ -74,7 +77,8 @@ impl Run<'_> {
         }
         if let Some(conflict) = on_conflict
             && !claims.is_empty()
-            && let Some(taken) = Box::pin(global_key::find(&claims, arbiter, self)).await?
+            && let Some(taken) =
+                Box::pin(global_key::find(&claims, arbiter, if_taken, self)).await?
         {
             return Box::pin(self.resolve_elsewhere(table, taken, &row, policies, conflict)).await;
         }
@@ -91,6 +95,13 @@ impl Run<'_> {
                 return Ok(None);
             }
         }
+        if let Some(arbiter) = arbiter
+            && table.indexes.len() > 2
+        {
+            // A single row has learned only now that it needs its other keys.
+            let others: Vec<_> = table.maintained().filter(|index| index.id != arbiter).collect();
+            self.prefetch(keys_of(table, others, [&row]), IfTaken::Fail).await?;
+        }
         for index in table.maintained() {
             if !index.is_ordered() {
                 search_entries::replace(self, (table, index), [None, Some(&row), None])?;
@@ -104,10 +115,11 @@ impl Run<'_> {
             // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
             let is_open = entry.exclusive && !is_arbiter;
-            if is_open && self.locked(&entry.key).await?.is_some() {
+            let claimed = UniqueKey { table, index, key: entry.key };
+            if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
             }
-            self.shared.pending.set(entry.key, Some(entry.value))?;
+            self.shared.pending.set(claimed.key, Some(entry.value))?;
         }
         if !claims.is_empty() {
             Box::pin(global_key::check(&claims, table, &row, self)).await?;
@@ -125,14 +137,24 @@ impl Run<'_> {
         table: &'t TableDescriptor,
         row: &Row,
         arbiter: Option<IndexId>,
+        if_taken: IfTaken,
     ) -> SqlResult<Option<(&'t IndexDescriptor, Bytes, Bytes)>> {
+        let mut keys = Vec::new();
         for index in table.maintained() {
             if !index.unique || arbiter.is_some_and(|id| id != index.id) {
                 continue;
             }
-            let Entry { key, exclusive, .. } = store::entry(table, index, row)?;
-            if exclusive && let Some(value) = self.locked(&key).await? {
-                return Ok(Some((index, key, value)));
+            let key = store::exclusive_key(table, index, row)?;
+            keys.extend(key.map(|key| UniqueKey { table, index, key }));
+        }
+        if keys.len() > 1 {
+            self.prefetch(vec![keys.clone()], if_taken).await?;
+            // A skipped row must not claim its free keys.
+            keys.sort_by_key(|key| !self.is_taken(key));
+        }
+        for key in keys {
+            if let Some(value) = self.claim(&key, if_taken).await? {
+                return Ok(Some((key.index, key.key, value)));
             }
         }
         Ok(None)

@@ -15,10 +15,12 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::insert::Conflict;
+use super::modify::row_key;
 use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
 use crate::eval::output;
+use crate::moves;
 
 /// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
 fn lies_in<'l>(
@@ -203,6 +205,7 @@ impl Run<'_> {
                 return Ok(None);
             }
             self.remove_entries(&leaf.table, &old).await?;
+            moves::record(&row_key(&leaf.table, &old)?, self)?;
             self.note_after(own, Event::Delete, Some(&old), None).await?;
             let shows = leaf.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;

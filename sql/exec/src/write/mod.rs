@@ -11,8 +11,8 @@
 //!   single uncontended row. If a conflict arises before the commit, it retries with locks.
 //! - W3. A statement writes each row at most once. As in PostgreSQL, a second update or delete is
 //!   skipped, and ON CONFLICT DO UPDATE raises an error.
-//! - W4. Rows are checked in order: NOT NULL, CHECK, then uniqueness in the table's index order.
-//!   The first failure is reported.
+//! - W4. Rows are checked in order: NOT NULL, CHECK by name, then uniqueness in the table's index
+//!   order. The first failure is reported.
 //! - W5. The keys for a batch's uniqueness checks (W2) are locked and read together before its
 //!   first row is processed ([`prefetch`]). This changes only when they are locked.
 //! - W6. Writes to a partitioned or inherited table go to its leaf tables ([`leaves`]).
@@ -38,6 +38,7 @@ mod prefetch;
 mod row_versions;
 mod search_entries;
 mod trigger;
+mod unique;
 mod xmin;
 
 use std::collections::VecDeque;
@@ -55,6 +56,7 @@ use crate::spill::Spool;
 pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
 use insert::Conflict;
+pub(crate) use lock::assigns_keys;
 use merge::merge_row;
 use policy::Policies;
 use prefetch::prefetch_rows;
@@ -95,11 +97,13 @@ impl WriteResult {
                 return Ok(());
             }
         }
+        run.shared.locks_for_removal = lock::locks_for_removal(node);
         prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
             self.write(node, row, run).await.map_err(|error| (number, error))?;
         }
+        run.lock_rekeyed().await.map_err(|error| (0, error))?;
         run.shared.pending.forget();
         Ok(())
     }

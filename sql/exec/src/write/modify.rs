@@ -11,9 +11,10 @@ use txn::Mutant;
 
 use super::ingest::log_change;
 use super::policy::Policies;
+use super::unique::{IfTaken, UniqueKey};
 use super::{global_key, search_entries, xmin};
 use crate::context::Run;
-use crate::store;
+use crate::{moves, store};
 
 /// The state of a row's entry in an index that may still be under construction.
 #[derive(Clone, Copy, PartialEq)]
@@ -82,6 +83,9 @@ impl Run<'_> {
         table: &TableDescriptor,
         row: &[Datum],
     ) -> SqlResult<()> {
+        if !self.shared.locks_for_removal {
+            self.shared.rekeyed.push(row_key(table, row)?);
+        }
         log_change(self, table, row)?;
         self.ctx.changes.count(table.id, 1, -1);
         let forgets =
@@ -170,9 +174,12 @@ impl Run<'_> {
         rules: &WriteRules,
     ) -> SqlResult<()> {
         self.check(table, new, rules).await?;
+        if store::changes_key(table, old, new) {
+            self.shared.rekeyed.push(row_key(table, old)?);
+        }
         if let Some(keys) = &rules.global_keys {
             let claims = global_key::claims(keys, table, Some(old), new)?;
-            Box::pin(global_key::lock(&claims, self)).await?;
+            Box::pin(global_key::lock(&claims, IfTaken::Fail, self)).await?;
             Box::pin(global_key::check(&claims, table, new, self)).await?;
         }
         let mut successor: Option<Row> = None;
@@ -202,12 +209,16 @@ impl Run<'_> {
             if table.holds_rows(index) {
                 successor = self.successor(table, &before).await?;
             }
+            if position == 0 && before != after.key {
+                moves::record(&before, self)?;
+            }
             if before != after.key || standing == EntryState::Absent {
                 if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
                     self.give_up((table, index), before, successor.as_deref())?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
-                if is_open && self.locked(&after.key).await?.is_some() {
+                let claimed = UniqueKey { table, index, key: after.key.clone() };
+                if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                     let error = self.duplicate(table, index, new);
                     // The statement will not release a key that it wrote itself, so do not defer
                     // the check (W9).
@@ -252,15 +263,19 @@ impl Run<'_> {
     }
 
     fn is_written(&self, table: &TableDescriptor, row: &[Datum]) -> SqlResult<bool> {
-        let primary = table.primary();
-        let primary = primary.ok_or_else(|| SqlError::internal("table has no primary key"))?;
         let pending = &self.shared.pending;
         if pending.is_empty() {
             return Ok(false);
         }
-        let key = store::entry_key(table, primary, row)?;
+        let key = row_key(table, row)?;
         Ok(pending.contains(&key) && !pending.is_contested(&key))
     }
+}
+
+/// Returns a row's key in the primary index.
+pub(super) fn row_key(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
+    let primary = table.primary().ok_or_else(|| SqlError::internal("table has no primary key"))?;
+    store::entry_key(table, primary, row)
 }
 
 /// The table's columns at the head of an input row.

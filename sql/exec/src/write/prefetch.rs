@@ -7,12 +7,13 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, GlobalKeys, Leaves, Node, OnConflict, node};
-use sql_rows::{Row, row};
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::global_key;
 use super::modify::stored_part;
+use super::unique::{IfTaken, RowKeys, UniqueKey};
 use crate::context::Run;
 use crate::store;
 
@@ -26,8 +27,10 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
     match node {
         Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
             // Ignoring the arbiter only locks a few extra keys.
-            let may_update = on_conflict.as_ref().is_some_and(|clause| clause.update.is_some());
-            if may_update { Ok(()) } else { prefetch_placed(run, table, leaves, rows).await }
+            match IfTaken::of(on_conflict.as_ref()) {
+                IfTaken::Update => Ok(()),
+                if_taken => prefetch_placed(run, table, leaves, rows, if_taken).await,
+            }
         }
         Node::Update(node::Update { leaves: Some(_), .. })
         | Node::Delete(node::Delete { leaves: Some(_), .. })
@@ -40,7 +43,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         }
         Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
             let keys = keys_of(table, table.maintained(), rows);
-            run.prefetch(keys).await
+            run.prefetch(keys, IfTaken::Fail).await
         }
         Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
             prefetch_conflicts(run, table, conflict, rows).await
@@ -55,7 +58,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
                 return Ok(());
             }
             let keys = moved_keys(run, table, assignments, rows).await;
-            run.prefetch(keys).await
+            run.prefetch(vec![keys], IfTaken::Fail).await
         }
         Node::Merge(node::Merge { table, .. }) => prefetch_written(run, table, rows).await,
         _ => Ok(()),
@@ -65,7 +68,7 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
 /// Checks a batch's global keys in one round trip. Its locks precede all others, to keep their order.
 async fn prefetch_global_keys(
     run: &mut Run<'_>,
-    node::Insert { table, leaves, .. }: &node::Insert,
+    node::Insert { table, leaves, on_conflict, .. }: &node::Insert,
     keys: &GlobalKeys,
     rows: &[Row],
 ) -> SqlResult<()> {
@@ -78,7 +81,7 @@ async fn prefetch_global_keys(
         };
         claims.extend(own.unwrap_or_default());
     }
-    global_key::lock(&claims, run).await?;
+    global_key::lock(&claims, IfTaken::of(on_conflict.as_ref()), run).await?;
     // A single row that conflicts in its own partition needs no other.
     if rows.len() > 1 { global_key::read(&claims, run).await } else { Ok(()) }
 }
@@ -94,6 +97,7 @@ async fn prefetch_placed(
     table: &TableDescriptor,
     leaves: &Leaves,
     rows: &[Row],
+    if_taken: IfTaken,
 ) -> SqlResult<()> {
     if rows.len() < 2 {
         return Ok(());
@@ -104,7 +108,7 @@ async fn prefetch_placed(
             keys.extend(keys_of(&leaf.table, leaf.table.maintained(), [&row]));
         }
     }
-    run.prefetch(keys).await
+    run.prefetch(keys, if_taken).await
 }
 
 /// Finds rows that an earlier flush has written, so that none is written twice (W3).
@@ -133,43 +137,22 @@ async fn prefetch_conflicts(
 ) -> SqlResult<()> {
     let (arbiters, others): (Vec<_>, Vec<_>) =
         table.maintained().partition(|index| conflict.is_arbiter(index.id));
-    run.prefetch(keys_of(table, arbiters.iter().copied(), rows)).await?;
-    let mut keys = Vec::new();
-    for row in rows {
-        match prefetched_conflict(run, table, &arbiters, row) {
-            None => keys.extend(keys_of(table, others.iter().copied(), [row])),
-            Some((index, key, value)) if conflict.update.is_some() => {
-                if !table.holds_rows(index) {
-                    keys.extend(row::primary_key_of_entry(table, index, &key, &value));
-                }
-            }
-            Some(_) => {}
-        }
-    }
-    run.prefetch(keys).await
-}
-
-fn prefetched_conflict<'i>(
-    run: &Run<'_>,
-    table: &TableDescriptor,
-    arbiters: &[&'i IndexDescriptor],
-    row: &Row,
-) -> Option<(&'i IndexDescriptor, Bytes, Bytes)> {
-    arbiters.iter().find_map(|index| {
-        let key = store::exclusive_key(table, index, row).ok()??;
-        let value = run.shared.pending.known(&key)?.clone()?;
-        Some((*index, key, value))
-    })
+    let decisive = keys_of(table, arbiters.iter().copied(), rows);
+    run.prefetch(decisive.clone(), IfTaken::of(Some(conflict))).await?;
+    let is_free = |key: &UniqueKey<'_>| run.shared.pending.known(&key.key) == Some(&None);
+    let new = rows.iter().zip(&decisive).filter(|(_, keys)| keys.iter().all(is_free));
+    let keys = keys_of(table, others.iter().copied(), new.map(|(row, _)| row));
+    run.prefetch(keys, IfTaken::Fail).await
 }
 
 /// Returns the new unique keys of updated rows. This evaluates the assignments an extra time,
 /// but only if they change a unique index's columns.
-async fn moved_keys(
+async fn moved_keys<'t>(
     run: &mut Run<'_>,
-    table: &TableDescriptor,
+    table: &'t TableDescriptor,
     assignments: &[(usize, Expr)],
     rows: &[Row],
-) -> Vec<Bytes> {
+) -> Vec<UniqueKey<'t>> {
     let is_assigned = |index: &&IndexDescriptor| {
         let mut columns = index.key.iter().filter_map(|(id, _)| table.position(*id));
         let is_moved = columns.any(|column| assignments.iter().any(|(at, _)| *at == column));
@@ -190,21 +173,24 @@ async fn moved_keys(
         }
         for index in &moved {
             let key = |row: &[Datum]| store::exclusive_key(table, index, row).ok().flatten();
-            keys.extend(key(&new).filter(|after| key(old).as_ref() != Some(after)));
+            let claimed = key(&new).filter(|after| key(old).as_ref() != Some(after));
+            keys.extend(claimed.map(|key| UniqueKey { table, index, key }));
         }
     }
     keys
 }
 
 /// Returns the rows' keys that need uniqueness checks in the given indexes.
-fn keys_of<'a>(
-    table: &TableDescriptor,
-    indexes: impl IntoIterator<Item = &'a IndexDescriptor> + Clone,
-    rows: impl IntoIterator<Item = &'a Row>,
-) -> Vec<Bytes> {
-    let of_row = |row: &'a Row| {
-        let key = |index| store::exclusive_key(table, index, row).ok().flatten();
-        indexes.clone().into_iter().filter_map(key).collect::<Vec<_>>()
+pub(super) fn keys_of<'t, 'r>(
+    table: &'t TableDescriptor,
+    indexes: impl IntoIterator<Item = &'t IndexDescriptor> + Clone,
+    rows: impl IntoIterator<Item = &'r Row>,
+) -> Vec<RowKeys<'t>> {
+    let of_row = |row: &'r Row| {
+        let key = |index| {
+            Some(UniqueKey { table, index, key: store::exclusive_key(table, index, row).ok()?? })
+        };
+        indexes.clone().into_iter().filter_map(key).collect()
     };
-    rows.into_iter().flat_map(of_row).collect()
+    rows.into_iter().map(of_row).collect()
 }

@@ -81,6 +81,8 @@ fn adopt(table: &TableDescriptor, row: &mut [Datum], values: Vec<Datum>) {
 impl Run<'_> {
     /// Calls a trigger function and returns its result row, if any.
     async fn call(&mut self, firing: TriggerCall<'_>) -> SqlResult<Option<Vec<Datum>>> {
+        // The function may flush the writes of earlier rows.
+        self.lock_rekeyed().await?;
         self.shared.pending.send_deferred(self.txn, self.ctx.eval.interrupt).await?;
         let mut unwritten = self.shared.pending.lend(Some(firing.table.id));
         let given = self.ctx.routines.fire(self.txn, firing, &mut unwritten).await;

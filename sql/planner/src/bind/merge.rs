@@ -7,7 +7,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::name;
 use sql_plan::node::{self, MergeAction, MergeClause};
-use sql_plan::{Expr, JoinKind, LockStrength, Node, OutputColumn, RowLock};
+use sql_plan::{Expr, JoinKind, Node, OutputColumn, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind};
@@ -45,17 +45,6 @@ fn events_of(clauses: &[MergeClause]) -> WriteEvents {
     writes
 }
 
-/// Whether an action leaves the keys of existing rows in place.
-fn keeps_keys(table: &Target, action: &ast::MergeAction) -> bool {
-    match action {
-        ast::MergeAction::Update(update) => {
-            matches!(&update.kind, MergeUpdateKind::Set(set) if !super::update::changes_key(table, set))
-        }
-        ast::MergeAction::Delete { .. } => false,
-        ast::MergeAction::Insert(_) | ast::MergeAction::DoNothing { .. } => true,
-    }
-}
-
 impl Binder<'_> {
     /// Binds a MERGE.
     pub(super) fn bind_merge(
@@ -89,9 +78,15 @@ impl Binder<'_> {
             // and gives no right to lock rows.
             self.require_written(&table, Privileges::SELECT, &[]);
             target.node = table.rows(None);
-        } else if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
-            let strength = LockStrength::NoKeyUpdate;
-            target.node = table.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
+        } else if merge.clauses.iter().any(|it| matches!(it.action, ast::MergeAction::Update(_))) {
+            target.node = table.rows(Some(RowLock::NO_KEY_UPDATE));
+        } else if !merge
+            .clauses
+            .iter()
+            .any(|it| matches!(it.action, ast::MergeAction::Delete { .. }))
+        {
+            // Nor does INSERT give that right.
+            target.node = table.rows(None);
         }
         let protected = self.protected_target(&table);
         if let Some(protected) = &protected {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_parse::name;
-use sql_plan::{LockStrength, Node, OutputColumn, RowLock, node};
+use sql_plan::{Node, OutputColumn, RowLock, node};
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, TableFactor, UpdateTableFromKind};
 
@@ -14,26 +14,6 @@ use super::level::{Clause, Level};
 use super::returning::Returning;
 use super::target::{Target, Write};
 use super::trigger::WriteEvents;
-
-/// Returns whether the assignments may change a unique key. As in PostgreSQL, only then does UPDATE
-/// conflict with FOR KEY SHARE.
-pub(super) fn changes_key(table: &Target, assignments: &[ast::Assignment]) -> bool {
-    let targets = assignments.iter().flat_map(|assignment| match &assignment.target {
-        ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
-        ast::AssignmentTarget::Tuple(names) => names.as_slice(),
-    });
-    let mut columns = targets.map(|target| {
-        let ident = target.0.last().and_then(|part| part.as_ident())?;
-        table.find(&name::fold(ident)).map(|at| table.columns[at].id)
-    });
-    let identifies = |column| {
-        let unique = table.indexes.iter().filter(|index| index.unique);
-        unique.flat_map(|index| &index.key).any(|(key, _)| *key == column)
-    };
-    // A generated column may be a key too. Unknown columns are reported later.
-    table.columns.iter().any(|column| column.generated.is_some())
-        || columns.any(|column| column.is_none_or(identifies))
-}
 
 impl Binder<'_> {
     /// Binds the target as a FROM item whose rows are read under lock.
@@ -77,10 +57,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("UPDATE with JOIN, ORDER BY or LIMIT"));
         }
         let (mut source, target) = self.target_source(&update.table.relation, Write::Update)?;
-        if !changes_key(&target, &update.assignments) {
-            let strength = LockStrength::NoKeyUpdate;
-            source.node = target.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
-        }
+        source.node = target.rows(Some(RowLock::NO_KEY_UPDATE));
         let others = match &update.from {
             None => &[][..],
             Some(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from)) => {

@@ -69,6 +69,8 @@ impl Binder<'_> {
             let expr = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
             checks.push((name.clone(), expr));
         }
+        // As in PostgreSQL, the first violated check in name order is reported.
+        checks.sort_by(|(a, _), (b, _)| a.cmp(b));
         let fires = self.bind_triggers(table, writes, true)?;
         let shows = transition_layout(named, table, writes);
         Ok(WriteRules { generated, checks, fires, shows, ..WriteRules::default() })

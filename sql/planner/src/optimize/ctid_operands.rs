@@ -95,6 +95,7 @@ type Row = Vec<Option<KeyKind>>;
 
 /// Rewrites the expressions of a plan and of its subqueries.
 pub(super) fn translate(plan: &mut Plan, facts: &Facts<'_>) {
+    plan.rereads_ctid = plan.ctes.iter().chain([&plan.root]).map(count_uses).sum::<usize>() > 1;
     let mut ctes: Vec<Row> = Vec::new();
     for cte in &mut plan.ctes {
         translate_within(cte, &[], &ctes, facts);
@@ -103,6 +104,16 @@ pub(super) fn translate(plan: &mut Plan, facts: &Facts<'_>) {
     }
     translate_within(&mut plan.root, &[], &ctes, facts);
     mark_results(plan, &ctes);
+}
+
+/// Counts the references to the system column `ctid`.
+fn count_uses(node: &Node) -> usize {
+    let mut count = 0;
+    node.exprs(&mut |expr| {
+        expr.look(&mut |part, _| count += usize::from(KeyKind::of(part).is_some()));
+    });
+    node.inputs(&mut |input, _| count += grow_stack(|| count_uses(input)));
+    count
 }
 
 /// Describes the rows of a node. `ctes` describes those of the statement's WITH queries.

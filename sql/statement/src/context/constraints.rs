@@ -426,9 +426,16 @@ impl StatementContext<'_> {
             Isolation::Snapshot => Ok(false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
-                Ok(txn.try_catch_up().await.or_sql()? && link.uses_locks())
+                Ok(txn.try_catch_up().await.or_sql()?
+                    && link.uses_locks()
+                    && !self.may_miss_moved_rows())
             }
         }
+    }
+
+    /// True if an action may miss a row that changes its primary key meanwhile.
+    fn may_miss_moved_rows(&self) -> bool {
+        self.open.txn.failed_attempts() >= sql_exec::MAX_WATCHED_ATTEMPTS
     }
 
     /// Runs the referential action for removed keys.
@@ -479,7 +486,7 @@ impl StatementContext<'_> {
         // Without locks (R5), a reference may commit after the action's snapshot, and the repeated
         // statement covers it. A row that a trigger or a default keeps remains in every attempt.
         let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
-            && !link.uses_locks()
+            && (!link.uses_locks() || self.may_miss_moved_rows())
             && self.open.can_repeat_statement()
             && self.open.txn.failed_attempts() < MAX_ACTION_ATTEMPTS;
         if !may_be_new {
@@ -586,6 +593,7 @@ impl StatementContext<'_> {
                 {
                     continue;
                 }
+                self.await_removal(&link.referring, &types, key, "limit 1 for key share").await?;
                 let (child, parent) = (&link.referring.table.name, &link.referred.table.name);
                 let text = format!(
                     "update or delete on table \"{parent}\" violates foreign key constraint \"{}\" on table \"{child}\"",
@@ -772,6 +780,7 @@ impl StatementContext<'_> {
             let text = format!("select 1 from {table} where {} limit 2", columns.equal(1));
             for key in keys {
                 if self.ask_with(&text, &types, key, false).await?.len() > 1 {
+                    self.await_removal(&columns, &types, key, "limit 2 for share").await?;
                     let name = &index.name;
                     let text = format!("duplicate key value violates unique constraint \"{name}\"");
                     let detail = format!("{} already exists.", self.shown(&columns, key));
@@ -782,6 +791,25 @@ impl StatementContext<'_> {
             }
         }
         Ok(())
+    }
+
+    /// At READ COMMITTED, waits for the writers of the rows that a check has just found in violation,
+    /// whose buffered deletions it cannot see. Those rows are in the read set, so a change restarts
+    /// the statement. `clauses` limit and lock them.
+    async fn await_removal(
+        &mut self,
+        columns: &Columns,
+        types: &[SqlType],
+        key: &Key,
+        clauses: &str,
+    ) -> SqlResult<()> {
+        let is_loading = self.open.constraints.loading == Some(columns.table.id);
+        if is_loading || !self.open.can_repeat_statement() {
+            return Ok(());
+        }
+        let (table, equal) = (own(&columns.table), columns.equal(1));
+        let text = format!("select 1 from {table} where {equal} {clauses}");
+        Box::pin(self.look(&text, types, key)).await.map(drop)
     }
 
     /// Returns whether a row has these values, treating NULLs as equal. See

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::EvalContext;
 use sql_exec::bulk::Load;
@@ -167,6 +168,8 @@ impl StatementContext<'_> {
         let locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
+        let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
+        let may_restart = is_own && (open.alone || open.can_repeat_statement());
         let (txn, notes, outer) = open.lend();
         let rights = tables.bound.clone().map(|bound| (bound, inserted(plan)));
         let sequences = StatementSequences::new(session, &outer, rights);
@@ -225,6 +228,8 @@ impl StatementContext<'_> {
             routines: &routines,
             changes: &changes,
             may_repeat,
+            may_restart,
+            may_lock_conflicts: tables.bound.as_ref().is_none_or(|it| may_lock_conflicts(plan, it)),
         };
         let done = run_as(mode, authorized, (txn, snapshot), &context, &view).await;
         sequences.return_unused().await;
@@ -342,6 +347,16 @@ impl StatementContext<'_> {
             RunResult::Count(_) | RunResult::Failed(..) => Err(SqlError::internal("expected rows")),
         }
     }
+}
+
+/// See [`ExecContext::may_lock_conflicts`].
+fn may_lock_conflicts(plan: &Plan, role: &Authority) -> bool {
+    plan.ctes.iter().chain([&plan.root]).all(|node| match node {
+        Node::Insert(node::Insert { table, on_conflict: Some(_), .. }) => {
+            role.may_with_columns(table, Privileges::UPDATE, &BTreeSet::new())
+        }
+        _ => true,
+    })
 }
 
 /// Runs a plan in one of the modes.

@@ -1,0 +1,137 @@
+//! Detects rows that move to another primary key or partition under a READ COMMITTED statement.
+//!
+//! Such a row looks deleted under its old key, and too new under the other. The statement would
+//! skip it although both versions match, so it restarts instead.
+//!
+//! - M1. A write that moves a row deletes the *marker* of its old key. Markers never have a value,
+//!   so only a refresh sees the deletion, and garbage collection removes it like any other.
+//! - M2. A statement that locks rows at a later timestamp than it selected them checks their
+//!   markers in between. A true deletion therefore restarts nothing.
+//! - M3. The spans of a locking scan are in no read set. If the timestamp at which it selects rows
+//!   advances, a row may have moved into the part already scanned, so all markers of the table are
+//!   checked.
+//! - M4. Before `Gate::MovedRows`, no markers are written, and a deletion counts as a move.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::IndexId;
+use sql_plan::{LockStrength, RowLock, WaitPolicy, node};
+use sql_rows::{OrSql, row};
+use sql_values::error::SqlResult;
+use txn::Timestamp;
+use txn::db::{Isolation, Txn, TxnError};
+use txn::version::Gate;
+
+use crate::context::Run;
+
+/// The part of a table's span that holds its markers. No index has this ID.
+const MARKERS: IndexId = IndexId(0);
+
+/// After this many attempts, a statement omits the check of M3, which steady moves of other rows
+/// would always fail. Its snapshot has stopped advancing by then, but a referential action has none.
+pub const MAX_WATCHED_ATTEMPTS: u32 = 3;
+
+/// Returns the marker of a row's key. Markers have the order of their keys.
+fn marker(key: &[u8]) -> Option<Bytes> {
+    let table = row::table_of_key(key)?;
+    let rest = key.get(row::table_prefix(table).len()..)?;
+    Some([&row::index_prefix(table, MARKERS), rest].concat().into())
+}
+
+fn has_markers(txn: &Txn) -> bool {
+    txn.version().is_active(Gate::MovedRows)
+}
+
+/// Records that the statement moves the row with this key (M1).
+pub(crate) fn record(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
+    match marker(key).filter(|_| has_markers(run.txn)) {
+        Some(marker) => run.shared.pending.set(marker, None),
+        None => Ok(()),
+    }
+}
+
+/// False if a scan names one primary key of a table without siblings, which no moved row matches.
+pub(crate) fn may_match(scan: &node::Scan) -> bool {
+    let is_point = scan.table.primary().is_some_and(|primary| {
+        primary.id == scan.index
+            && matches!(&scan.spans[..], [span] if span.is_point(primary.key.len()))
+    });
+    !is_point || !scan.table.family.parents.is_empty()
+}
+
+/// Returns the timestamp at which the statement selects rows now.
+fn selects_at(txn: &Txn) -> Timestamp {
+    txn.snapshot_ts().filter(|_| txn.has_snapshot()).unwrap_or(txn.read_ts())
+}
+
+/// Call before a scan that takes its own locks begins (M3).
+pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
+    // A foreign key check asks for exact keys, and the entries of a secondary index are plain reads.
+    let is_exempt = run.txn.isolation() != Isolation::ReadCommitted
+        || run.shared.is_single_read
+        || lock.policy == WaitPolicy::Skip
+        || lock.strength == LockStrength::KeyShare && !run.txn.has_snapshot()
+        || scan.index != scan.table.primary_id();
+    if !is_exempt && may_match(scan) {
+        run.shared.watched_since.get_or_insert(selects_at(run.txn));
+        if !run.shared.watched.contains(&scan.table.place()) {
+            run.shared.watched.push(scan.table.place());
+        }
+    }
+}
+
+/// Enforces M3. Call before the statement returns rows or ends.
+pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
+    let Some(since) = run.shared.watched_since else { return Ok(()) };
+    let now = selects_at(run.txn);
+    if now <= since
+        || run.shared.is_streaming()
+        || !has_markers(run.txn)
+        || run.txn.failed_attempts() >= MAX_WATCHED_ATTEMPTS
+    {
+        return Ok(());
+    }
+    let spans = run.shared.watched.iter().map(|table| row::index_span(*table, MARKERS)).collect();
+    run.txn.ensure_unchanged(spans, since, now).await.or_sql()
+}
+
+/// Returns when the statement has selected the rows that it has just locked, if that was earlier.
+fn selected_at(lock: RowLock, run: &Run<'_>) -> Option<Timestamp> {
+    let ts = if run.txn.has_snapshot() { run.txn.snapshot_ts() } else { run.shared.watched_since };
+    ts.filter(|ts| *ts < run.txn.read_ts() && lock.policy != WaitPolicy::Skip)
+}
+
+/// Enforces M2 for keys that have just been locked, and have these values.
+pub(crate) async fn check_keys(
+    keys: &[Bytes],
+    values: &[Option<Bytes>],
+    lock: RowLock,
+    run: &mut Run<'_>,
+) -> Result<(), TxnError> {
+    let Some(since) = selected_at(lock, run) else { return Ok(()) };
+    let checked: Vec<Bytes> = if has_markers(run.txn) {
+        keys.iter().filter_map(|key| marker(key)).collect()
+    } else if run.shared.is_streaming() {
+        return Ok(());
+    } else {
+        keys.iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0.clone()).collect()
+    };
+    let spans = checked.iter().map(|key| key.clone()..row::after(key)).collect();
+    let now = run.txn.read_ts();
+    run.txn.ensure_unchanged(spans, since, now).await
+}
+
+/// Enforces M2 for a span of a primary index whose rows have just been locked.
+pub(crate) async fn check_span(
+    span: Range<Bytes>,
+    lock: RowLock,
+    run: &mut Run<'_>,
+) -> Result<(), TxnError> {
+    let Some(since) = selected_at(lock, run).filter(|_| has_markers(run.txn)) else {
+        return Ok(());
+    };
+    let (Some(start), Some(end)) = (marker(&span.start), marker(&span.end)) else { return Ok(()) };
+    let now = run.txn.read_ts();
+    run.txn.ensure_unchanged(std::iter::once(start..end).collect(), since, now).await
+}

@@ -1,0 +1,304 @@
+//! Claims the unique keys of new and changed rows (W2 of `write`).
+//!
+//! A transaction that removes a key locks only its row, and reaches the index entry at its commit.
+//!
+//! - Q1. A key counts as taken only while no other transaction may be writing its row.
+//! - Q2. Nothing waits for a row while it holds that row's entry, which would deadlock with the
+//!   commit. Keys are therefore locked tentatively and without waiting. If that fails, they are
+//!   claimed one by one, each row before its entry.
+//! - Q3. DO NOTHING keeps no lock for a row that it skips. The exception is a primary key above READ
+//!   COMMITTED, if the role may lock that row anyway and the server cannot retry. The row is then in
+//!   the read set, and any update of it would reach the client as 40001.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_plan::OnConflict;
+use sql_rows::{OrSql, row};
+use sql_values::error::SqlResult;
+use txn::Mutant;
+use txn::db::{Isolation, LockStrength, RowLock, TentativeLocks, TxnError, WaitPolicy};
+
+use super::lock::{PREFETCHED_KEYS, WRITE};
+use crate::context::Run;
+
+/// The weakest lock that waits for every writer.
+const SHARE: RowLock = RowLock { strength: LockStrength::Share, ..WRITE };
+
+/// A key of a unique index.
+#[derive(Clone)]
+pub(super) struct UniqueKey<'t> {
+    pub(super) table: &'t TableDescriptor,
+    pub(super) index: &'t IndexDescriptor,
+    pub(super) key: Bytes,
+}
+
+impl UniqueKey<'_> {
+    fn is_primary(&self) -> bool {
+        self.table.holds_rows(self.index)
+    }
+
+    /// Returns the key of the row that a secondary entry with this value points to.
+    fn row_of(&self, value: Option<&Bytes>) -> SqlResult<Option<Bytes>> {
+        let value = value.filter(|_| !self.is_primary());
+        value.map(|it| row::primary_key_of_entry(self.table, self.index, &self.key, it)).transpose()
+    }
+}
+
+/// What a statement does if a key is taken.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum IfTaken {
+    Fail,
+    Skip,
+    Update,
+}
+
+impl IfTaken {
+    pub(super) fn of(clause: Option<&OnConflict>) -> Self {
+        match clause {
+            None => IfTaken::Fail,
+            Some(OnConflict { update: None, .. }) => IfTaken::Skip,
+            Some(_) => IfTaken::Update,
+        }
+    }
+}
+
+/// The keys of one row.
+pub(super) type RowKeys<'t> = Vec<UniqueKey<'t>>;
+
+impl Run<'_> {
+    /// Claims a key, and returns its value if it is taken.
+    pub(super) async fn claim(
+        &mut self,
+        key: &UniqueKey<'_>,
+        if_taken: IfTaken,
+    ) -> SqlResult<Option<Bytes>> {
+        if self.shared.pending.known(&key.key).is_none() && !self.needs_only_lock(key, if_taken) {
+            Box::pin(self.claim_all(vec![vec![key.clone()]], if_taken)).await?;
+        }
+        self.locked(&key.key).await
+    }
+
+    /// Claims the keys of rows in batches, so that [`Run::claim`] needs no request per key.
+    pub(super) async fn prefetch(
+        &mut self,
+        rows: Vec<RowKeys<'_>>,
+        if_taken: IfTaken,
+    ) -> SqlResult<()> {
+        // A single key is read on demand.
+        if rows.iter().map(Vec::len).sum::<usize>() < 2 {
+            return Ok(());
+        }
+        Box::pin(self.claim_all(rows, if_taken)).await
+    }
+
+    /// True if the batch has found the key taken, or the statement has written it.
+    pub(super) fn is_taken(&self, key: &UniqueKey<'_>) -> bool {
+        self.shared.pending.known(&key.key).is_some_and(Option::is_some)
+    }
+
+    /// True if the key stays locked when it is taken (Q3).
+    fn stays_locked(&self, key: &UniqueKey<'_>, if_taken: IfTaken) -> bool {
+        if_taken != IfTaken::Skip
+            || key.is_primary()
+                && self.txn.isolation() != Isolation::ReadCommitted
+                && !self.ctx.may_repeat
+                && self.ctx.may_lock_conflicts
+                && !self.shared.hides_rows
+    }
+
+    /// True if an ordinary locking read satisfies Q1 to Q3.
+    fn needs_only_lock(&self, key: &UniqueKey<'_>, if_taken: IfTaken) -> bool {
+        key.is_primary() && self.stays_locked(key, if_taken) && self.shared.rekeyed.is_empty()
+            || self.txn.mutation(Mutant::UniqueKeyUnlocked)
+    }
+
+    async fn claim_all(&mut self, mut rows: Vec<RowKeys<'_>>, if_taken: IfTaken) -> SqlResult<()> {
+        if if_taken != IfTaken::Fail {
+            self.lock_rekeyed().await?;
+        }
+        // Only DO NOTHING needs to know which keys belong together.
+        if if_taken != IfTaken::Skip {
+            rows = rows.into_iter().flatten().map(|key| vec![key]).collect();
+        }
+        // Statements that wait in the same order do not deadlock.
+        rows.sort_by(|a, b| a.last().map(|it| &it.key).cmp(&b.last().map(|it| &it.key)));
+        let mut parts: Vec<_> = rows.chunks(PREFETCHED_KEYS).rev().map(<[_]>::to_vec).collect();
+        while let Some(mut part) = parts.pop() {
+            self.step().await?;
+            part.retain_mut(|keys| {
+                let is_decided = keys.iter().any(|key| self.is_taken(key));
+                keys.retain(|it| self.shared.pending.known(&it.key).is_none());
+                !is_decided && !keys.is_empty()
+            });
+            if part.is_empty() {
+                continue;
+            }
+            if !self.try_claim(&part, if_taken).await? {
+                if !self.shared.rekeyed.is_empty() {
+                    self.lock_rekeyed().await?;
+                } else if let [keys] = &part[..] {
+                    self.wait_and_claim(keys, if_taken).await?;
+                } else {
+                    parts.push(part.split_off(part.len() / 2));
+                }
+            }
+            // The next round drops the keys that are decided by now.
+            parts.push(part);
+        }
+        Ok(())
+    }
+
+    /// Decides at least one row. Returns false, without effect, if that needs a wait (Q2).
+    async fn try_claim(&mut self, rows: &[RowKeys<'_>], if_taken: IfTaken) -> SqlResult<bool> {
+        let mut keys: Vec<Bytes> = rows.iter().flatten().map(|it| it.key.clone()).collect();
+        if self.are_absent(&keys).await? {
+            return self.know_all(&keys, vec![None; keys.len()]).map(|()| true);
+        }
+        if rows.iter().flatten().all(|key| self.needs_only_lock(key, if_taken)) {
+            let values = self.lock_newest(&keys, WRITE, None).await.or_sql()?;
+            return self.know_all(&keys, values).map(|()| true);
+        }
+        // The stronger locks of rows whose keys change share the request for the new keys.
+        let count = keys.len();
+        keys.extend_from_slice(&self.shared.rekeyed);
+        let lock = if keys.len() > count { RowLock::UPDATE } else { WRITE };
+        let mut locks = self.txn.begin_locks().or_sql()?;
+        let mut values = self.try_lock(&keys, lock, &mut locks).await?;
+        let mut owners = Vec::new();
+        for (key, value) in rows.iter().flatten().zip(values.iter().flatten()) {
+            owners.extend(key.row_of(value.as_ref())?);
+        }
+        if !owners.is_empty() && !self.are_idle(&owners, if_taken, &mut locks).await? {
+            values = None;
+        }
+        let Some(values) = values else {
+            return self.txn.give_up_locks(locks, &[]).await.or_sql().map(|()| false);
+        };
+        let (mut skipped, mut rest) = (Vec::new(), values.iter());
+        for row in rows {
+            let first_taken =
+                row.iter().zip(&mut rest).filter(|it| it.1.is_some()).reduce(|a, _| a);
+            let unlocked = first_taken.filter(|(key, _)| !self.stays_locked(key, if_taken));
+            skipped.extend(unlocked.map(|(it, value)| (it.key.clone(), value.clone())));
+        }
+        if !skipped.is_empty() {
+            return self.skip(skipped, locks).await.map(|()| true);
+        }
+        self.txn.keep_locks(locks).await.or_sql()?;
+        self.shared.rekeyed.clear();
+        self.know_all(&keys[..count], values).map(|()| true)
+    }
+
+    /// Locks and reads keys, unless that needs a wait.
+    async fn try_lock(
+        &mut self,
+        keys: &[Bytes],
+        lock: RowLock,
+        locks: &mut TentativeLocks,
+    ) -> SqlResult<Option<Vec<Option<Bytes>>>> {
+        let lock = RowLock { policy: WaitPolicy::Error, ..lock };
+        match self.lock_newest(keys, lock, Some(locks)).await {
+            Err(TxnError::Locked) => Ok(None),
+            values => values.or_sql().map(Some),
+        }
+    }
+
+    /// Returns whether no other transaction may be writing the rows (Q1). An upsert locks them.
+    async fn are_idle(
+        &mut self,
+        rows: &[Bytes],
+        if_taken: IfTaken,
+        locks: &mut TentativeLocks,
+    ) -> SqlResult<bool> {
+        if if_taken != IfTaken::Update {
+            let values = self.peek(rows, RowLock { policy: WaitPolicy::Skip, ..SHARE }).await?;
+            return Ok(values.iter().all(Option::is_some));
+        }
+        let Some(values) = self.try_lock(rows, WRITE, locks).await? else { return Ok(false) };
+        self.know_all(rows, values).map(|()| true)
+    }
+
+    /// Reads keys at the timestamp of the transaction's locks, outside its read set.
+    async fn peek(&mut self, keys: &[Bytes], lock: RowLock) -> SqlResult<Vec<Option<Bytes>>> {
+        let (visible, was_used) = (self.txn.lift_pin(), self.txn.use_snapshot(false));
+        let values = self.txn.look_at_many(keys, lock).await;
+        self.txn.use_snapshot(was_used);
+        self.txn.resume(visible);
+        values.or_sql()
+    }
+
+    /// Records the taken keys for which DO NOTHING skips rows, and releases the locks (Q3).
+    async fn skip(
+        &mut self,
+        taken: Vec<(Bytes, Option<Bytes>)>,
+        locks: TentativeLocks,
+    ) -> SqlResult<()> {
+        let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
+        let read = if self.txn.isolation() == Isolation::ReadCommitted { &[] } else { &keys[..] };
+        self.txn.give_up_locks(locks, read).await.or_sql()?;
+        self.know_all(&keys, values)
+    }
+
+    /// Decides one row, waiting for the writers of its keys.
+    async fn wait_and_claim(&mut self, keys: &[UniqueKey<'_>], if_taken: IfTaken) -> SqlResult<()> {
+        // DO NOTHING first waits without any claim, and passes the holders of shared locks.
+        let passes: &[RowLock] = if if_taken == IfTaken::Skip { &[SHARE, WRITE] } else { &[WRITE] };
+        for lock in passes {
+            for key in keys {
+                let stays = self.stays_locked(key, if_taken);
+                let own = if stays { WRITE } else { *lock };
+                let (locks, value) = self.lock_in_order(key, own, if_taken).await?;
+                if value.is_some() && !stays {
+                    return self.skip(vec![(key.key.clone(), value)], locks).await;
+                }
+                if value.is_none() && *lock == SHARE {
+                    self.txn.give_up_locks(locks, &[]).await.or_sql()?;
+                    continue;
+                }
+                self.txn.keep_locks(locks).await.or_sql()?;
+                self.shared.pending.know(&key.key, value)?;
+                if self.is_taken(key) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks the row that has a key, if any, and then the key (Q2). Returns the key's value.
+    async fn lock_in_order(
+        &mut self,
+        key: &UniqueKey<'_>,
+        lock: RowLock,
+        if_taken: IfTaken,
+    ) -> SqlResult<(TentativeLocks, Option<Bytes>)> {
+        let entry = std::slice::from_ref(&key.key);
+        let row_lock = if if_taken == IfTaken::Update { WRITE } else { SHARE };
+        let mut owner = None;
+        if !key.is_primary() {
+            owner = key.row_of(self.peek(entry, WRITE).await?.pop().flatten().as_ref())?;
+        }
+        loop {
+            self.step().await?;
+            let mut locks = self.txn.begin_locks().or_sql()?;
+            let row =
+                self.lock_newest(owner.as_slice(), row_lock, Some(&mut locks)).await.or_sql()?;
+            let value = self.lock_newest(entry, lock, Some(&mut locks)).await;
+            let value = value.or_sql()?.pop().flatten();
+            let found = key.row_of(value.as_ref())?;
+            if found == owner {
+                if if_taken == IfTaken::Update {
+                    self.know_all(owner.as_slice(), row)?;
+                }
+                return Ok((locks, value));
+            }
+            // The key has changed hands during the wait.
+            self.txn.give_up_locks(locks, &[]).await.or_sql()?;
+            owner = found;
+        }
+    }
+
+    fn know_all(&mut self, keys: &[Bytes], values: Vec<Option<Bytes>>) -> SqlResult<()> {
+        keys.iter().zip(values).try_for_each(|(key, value)| self.shared.pending.know(key, value))
+    }
+}

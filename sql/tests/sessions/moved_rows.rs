@@ -1,0 +1,50 @@
+//! Tests the markers that a change of a primary key leaves in its table's span.
+
+use sql::object_store::MemoryStore;
+use sql::session::resume_jobs;
+use txn::version::ClusterVersion;
+use txn_testing::LocalCluster;
+
+use super::backups::attach;
+use super::{engine, first, ok, pause, session, session_in, unfinalized};
+
+#[tokio::test(start_paused = true)]
+async fn a_cascade_follows_a_long_key_before_and_after_the_upgrade() {
+    for version in [ClusterVersion(3), ClusterVersion::NEWEST] {
+        let (node, _) = unfinalized(&LocalCluster::new(), version);
+        let (a, b) = (&mut session(&node), &mut session(&node));
+        ok(a, "create table p (id int primary key); insert into p values (1)").await;
+        ok(a, "create table c (k text primary key, p int references p on delete cascade)").await;
+        ok(a, "insert into c values (repeat('x', 8180), 1)").await;
+        ok(a, "begin; update c set k = 'y'").await;
+        let commit = async {
+            pause(200).await;
+            ok(a, "commit").await
+        };
+        tokio::join!(ok(b, "begin isolation level read committed; delete from p"), commit);
+        ok(b, "commit").await;
+        assert_eq!(first(b, "select count(*) from c").await, "0");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_copies_and_truncation_ignore_markers() {
+    let node = attach(engine(&LocalCluster::new()), &MemoryStore::default());
+    resume_jobs(&node);
+    let root = &mut session(&node);
+    ok(root, "create database d").await;
+    let mut s = session_in(&node, "d").await;
+    ok(&mut s, "create table t (id int primary key); insert into t values (1)").await;
+    for _ in 0..2 {
+        ok(&mut s, "update t set id = id + 1").await;
+        ok(&mut s, "backup table t into latest in '/b'").await;
+    }
+    ok(&mut s, "restore from '/b' with new_table_name = u").await;
+    assert_eq!(ok(&mut s, "table u").await, ["3", "SELECT 1"]);
+    ok(&mut s, "update u set id = 4; truncate u").await;
+    s.close();
+    drop(s);
+    ok(root, "create database e template d").await;
+    let copy = &mut session_in(&node, "e").await;
+    assert_eq!(ok(copy, "table t union all table u").await, ["3", "SELECT 1"]);
+}

@@ -1,0 +1,135 @@
+//! Tentative locks: locking reads whose results decide whether the caller wants the locks.
+//!
+//! - T1. A tentative read is recorded only when the caller keeps it. One that is given up therefore
+//!   fails no refresh and no commit.
+//! - T2. A lock can be lost, so a read that is recorded at a later timestamp is refreshed first.
+//! - T3. The transaction writes nothing while it has tentative locks.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::keys::successor;
+
+use super::Txn;
+use super::buffer::Savepoint;
+use super::error::TxnError;
+use super::refresh::Reads;
+use super::row_lock::{Replication, RowLock};
+use super::spans::SpanSet;
+
+/// Locks that await [`Txn::keep_locks`] or [`Txn::give_up_locks`].
+pub struct TentativeLocks {
+    savepoint: Savepoint,
+    reads: Vec<Read>,
+}
+
+struct Read {
+    keys: Vec<Bytes>,
+    lock: (RowLock, Replication),
+    ts: Timestamp,
+}
+
+impl Txn {
+    /// Begins a set of tentative locks.
+    pub fn begin_locks(&mut self) -> Result<TentativeLocks, TxnError> {
+        Ok(TentativeLocks { savepoint: self.savepoint()?, reads: Vec::new() })
+    }
+
+    /// Like [`Txn::get_many_newest_for_update`] with a lock that does not skip, which joins
+    /// `tentative` if that is given.
+    #[kv::boxed]
+    pub async fn lock_newest(
+        &mut self,
+        keys: &[Bytes],
+        lock: RowLock,
+        tentative: Option<&mut TentativeLocks>,
+    ) -> Result<(Vec<Option<Bytes>>, BTreeSet<Bytes>), TxnError> {
+        self.ensure_writes()?;
+        keys.iter().try_for_each(|key| self.ready(key))?;
+        self.set_visible_sequence(None);
+        let replication = self.replication();
+        let read = loop {
+            let before = self.read_ts();
+            self.is_tentative = tentative.is_some();
+            let read = self.read_keys(keys, Some(lock), None).await;
+            let read = self.settle(read)?;
+            // A later batch may have advanced the timestamp without refreshing the earlier ones.
+            if tentative.is_none() || keys.len() == 1 || self.read_ts() == before {
+                break read;
+            }
+        };
+        if let Some(tentative) = tentative {
+            // The first lock of a written key is already recorded.
+            let (written, keys): (Vec<_>, Vec<_>) =
+                keys.iter().cloned().partition(|key| self.buffer.get(key).is_some());
+            written.iter().for_each(|key| self.lock_at_write(key, lock));
+            tentative.reads.push(Read { keys, lock: (lock, replication), ts: self.read_ts() });
+        }
+        Ok((read.values, self.since_pin(keys, read.own)))
+    }
+
+    /// Turns tentative locks into ordinary ones.
+    #[kv::boxed]
+    pub async fn keep_locks(&mut self, locks: TentativeLocks) -> Result<(), TxnError> {
+        self.refresh_tentative(&locks).await?;
+        for Read { keys, lock, .. } in locks.reads {
+            for key in keys {
+                self.note_read((key.clone(), successor(&key)), Some(lock), std::iter::once(key));
+            }
+        }
+        self.release(locks.savepoint)
+    }
+
+    /// Releases tentative locks. Those of their keys that are in `read` count as plain reads.
+    #[kv::boxed]
+    pub async fn give_up_locks(
+        &mut self,
+        locks: TentativeLocks,
+        read: &[Bytes],
+    ) -> Result<(), TxnError> {
+        if !read.is_empty() {
+            self.refresh_tentative(&locks).await?;
+        }
+        for key in read {
+            self.track_read((key.clone(), successor(key)));
+        }
+        // Unlike after an ordinary rollback, the statement continues.
+        let modes = (self.pinned, self.relies, self.awaits_writers, self.is_marked_as_writer);
+        self.rollback_to(locks.savepoint)?;
+        (self.pinned, self.relies, self.awaits_writers, self.is_marked_as_writer) = modes;
+        self.release(locks.savepoint)?;
+        self.released().await;
+        Ok(())
+    }
+
+    /// Enforces T2.
+    async fn refresh_tentative(&mut self, locks: &TentativeLocks) -> Result<(), TxnError> {
+        let now = self.read_ts();
+        for read in &locks.reads {
+            if read.ts < now {
+                let spans = read.keys.iter().map(|key| key.clone()..successor(key)).collect();
+                self.ensure_unchanged(spans, read.ts, now).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails like a refresh if another transaction has written to the spans after `from`, up to
+    /// `to`. The read set and the read timestamp stay as they are.
+    #[kv::boxed]
+    pub async fn ensure_unchanged(
+        &mut self,
+        spans: Vec<Range<Bytes>>,
+        from: Timestamp,
+        to: Timestamp,
+    ) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        let mut sorted = SpanSet::default();
+        spans.into_iter().for_each(|span| sorted.insert(span.start, span.end));
+        let reads = Reads { spans: sorted.iter().collect(), kept: Vec::new() };
+        let checked = self.refresh_part(reads, from, to, self.op_deadline()).await;
+        self.settle(checked)
+    }
+}
