@@ -43,6 +43,7 @@ mod lock_matrix;
 mod locks;
 mod logins;
 mod monitoring;
+mod moved_rows;
 mod newer_writes;
 mod object_changes;
 mod object_numbers;
