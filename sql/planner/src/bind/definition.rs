@@ -154,6 +154,17 @@ impl Binder<'_> {
         self.origin.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
     }
 
+    /// Records a field that was taken from a function's whole row, whose type is only `record`.
+    pub(crate) fn record_taken_field(&mut self, field: &Expr) {
+        if self.origin.recorder.is_some()
+            && let Some(level) = self.levels.last()
+        {
+            let entry = level.scope.entries.iter().find(|entry| entry.expr == *field);
+            let source = entry.and_then(|entry| entry.source);
+            self.origin.record_column(source.filter(|_| is_field(source)));
+        }
+    }
+
     /// Keeps the column names of a FROM item on their columns when the row type of one of its
     /// functions changes. `rows` has each function's result type and first column.
     pub(crate) fn record_alias(
