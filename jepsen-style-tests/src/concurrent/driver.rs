@@ -85,6 +85,26 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// Returns true if all busy sessions wait as in the turn before, and their blockers have
+    /// released nothing since.
+    pub(super) fn has_same_waits(&self, graph: &WaitGraph) -> bool {
+        let Some(before) = self.turn().checked_sub(1) else { return false };
+        let may_have_released = |session: &usize| {
+            self.steps.iter().zip(&self.outcomes).any(|(step, outcome)| {
+                let ends = outcome.answer.is_err() || ["COMMIT", "ROLLBACK"].contains(&step.verb());
+                step.session == *session
+                    && outcome.ended == before + 1
+                    && (ends || outcome.sent <= before)
+            })
+        };
+        self.busy().iter().all(|(session, at)| {
+            let known = self.outcomes[*at].blockers.get(&before);
+            known.is_some_and(|it| {
+                graph.get(session) == Some(it) && !it.iter().any(may_have_released)
+            })
+        })
+    }
+
     /// Undoes the steps' SET statements. All sessions must be idle.
     pub(super) async fn restore_defaults(&self) -> anyhow::Result<()> {
         for step in self.steps.iter().filter(|step| step.verb() == "SET") {

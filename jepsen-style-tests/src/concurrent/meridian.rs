@@ -251,7 +251,7 @@ impl Clients {
             let is_settled = driver.busy().keys().all(|session| graph.contains_key(session))
                 && looks.iter().filter(|look| **look == graph).count() >= BLOCKED_LOOKS
                 && deadlocked(&graph).is_empty();
-            if is_settled || looks.len() == MAX_LOOKS {
+            if is_settled || driver.has_same_waits(&graph) || looks.len() == MAX_LOOKS {
                 return driver.note_waits(&graph);
             }
         }

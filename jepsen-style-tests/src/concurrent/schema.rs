@@ -193,13 +193,13 @@ impl Schema {
         }
     }
 
-    /// Returns rows that satisfy all constraints.
-    pub(super) fn rows(&self, rng: &SeedRng) -> Vec<(String, String)> {
+    /// Returns rows that satisfy all constraints. If `is_aligned`, each has its parent's `id`.
+    pub(super) fn rows(&self, rng: &SeedRng, is_aligned: bool) -> Vec<(String, String)> {
         let mut rows = Vec::new();
         for (number, table) in (1..).zip(&self.tables) {
             for id in 1..=ROWS {
                 let fits = |parent: &u64| !table.shares_group || group_of(*parent) == group_of(id);
-                let parent = Some(rng.between(1, ROWS)).filter(fits).unwrap_or(id);
+                let parent = (!is_aligned).then(|| rng.between(1, ROWS)).filter(fits).unwrap_or(id);
                 let (grp, n) = (group_of(id), rng.between(0, 1));
                 let values = format!("({number}0{id}, {id}, {grp}, {id}, {parent}, {n})");
                 rows.push((table.name.to_owned(), values));

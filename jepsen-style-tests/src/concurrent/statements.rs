@@ -27,7 +27,11 @@ pub(super) fn generate(rng: &SeedRng, schema: &Schema, mode: Mode) -> Schedule {
     let generator = Generator {
         rng,
         schema,
-        mixes_levels: mode != Mode::Compared && rng.percent(80),
+        level: match mode {
+            Mode::Compared => Some(Level::ReadCommitted),
+            _ => rng.percent(40).then(|| rng.pick(&Level::ALL).1),
+        },
+        is_tight: rng.percent(60),
         hot_table: rng.pick(&schema.tables),
         hot_id: rng.between(1, ROWS),
         inserts: Cell::new(0),
@@ -63,14 +67,17 @@ pub(super) fn generate(rng: &SeedRng, schema: &Schema, mode: Mode) -> Schedule {
         Mode::Mixed => *rng.pick(&[None, None, Some(0), Some(3), Some(15)]),
         Mode::Faults => Some(*rng.pick(&[3, 50, 400])),
     };
-    Schedule { rows: schema.rows(rng), steps, gap_ms }
+    Schedule { rows: schema.rows(rng, generator.is_tight), steps, gap_ms }
 }
 
 struct Generator<'a> {
     rng: &'a SeedRng,
     schema: &'a Schema,
-    mixes_levels: bool,
-    /// Most statements use this table and this key, so that they conflict.
+    /// The level of all sessions, if they share one.
+    level: Option<Level>,
+    /// Nearly all statements meet in one row and its children, and more of them change its keys.
+    is_tight: bool,
+    /// Statements favour this table and this key, so that they conflict.
     hot_table: &'a Table,
     hot_id: u64,
     /// The number of new rows so far.
@@ -83,8 +90,8 @@ struct Generator<'a> {
 impl Generator<'_> {
     fn session(&self, sessions: usize) -> VecDeque<String> {
         let (rng, mut all) = (self.rng, Vec::new());
-        let level = rng.pick(&Level::ALL).1;
-        if self.mixes_levels && level != Level::ReadCommitted {
+        let level = self.level.unwrap_or_else(|| rng.pick(&Level::ALL).1);
+        if level != Level::ReadCommitted {
             all.push(format!("SET default_transaction_isolation = '{}'", level.name()));
         }
         if self.schema.has_policies && rng.percent(60) {
@@ -111,7 +118,7 @@ impl Generator<'_> {
     }
 
     fn statement(&self) -> String {
-        let table = if self.rng.percent(50) { self.hot_table } else { self.any_table() };
+        let table = if self.rng.percent(30) { self.hot_table } else { self.any_table() };
         let target = self.target(table);
         match self.rng.between(0, 99) {
             0..24 => {
@@ -141,7 +148,8 @@ impl Generator<'_> {
 
     /// Returns a key that probably exists.
     fn key(&self) -> u64 {
-        if self.rng.percent(60) { self.hot_id } else { self.rng.between(1, ROWS + 1) }
+        let percent = if self.is_tight { 95 } else { 60 };
+        if self.rng.percent(percent) { self.hot_id } else { self.rng.between(1, ROWS + 1) }
     }
 
     /// Returns a key that is free at first in about `percent` of the calls.
@@ -186,7 +194,7 @@ impl Generator<'_> {
     }
 
     fn assignment(&self) -> String {
-        match self.rng.between(0, 15) {
+        match self.rng.between(if self.is_tight { 3 } else { 0 }, 15) {
             0..4 => "n = t.n + 1".into(),
             4 => "n = t.n - 1".into(),
             5 | 6 => format!("id = {}", self.new_key(80)),

@@ -1,11 +1,13 @@
-//! Each check and each allowance, on traces that are written out. No server runs here.
+//! Each check and each allowance, on traces that are written out and on deliberate bugs.
 
 use std::collections::BTreeMap;
+
+use kv::mutant::Mutant;
 
 use super::script::{Columns, Rule, SESSIONS, Step};
 use super::trace::{Failure, Outcome, Rows, Trace, WaitGraph, deadlocked};
 use super::verdict::{Allowance, Judge, Verdict};
-use super::{ROUND, Script, Series, checks};
+use super::{Counts, ROUND, Script, Series, Tester, checks, shrink};
 
 fn rows(columns: &str, rows: &[&str]) -> Rows {
     let words = |text: &str| text.split(' ').map(str::to_owned).collect();
@@ -216,5 +218,40 @@ fn a_bad_script_is_refused_with_its_cause() {
     ] {
         let error = format!("setup: CREATE TABLE t (a int)\n{line}").parse::<Script>().unwrap_err();
         assert!(format!("{error:#}").contains(cause), "{error:#}");
+    }
+}
+
+#[test]
+fn deliberate_bugs_are_found_shrunk_and_replayed() {
+    let script: Script = "
+        setup: CREATE TABLE t (rid int PRIMARY KEY, u int UNIQUE)
+          unique: t (u)
+        setup: CREATE TABLE unused (n int)
+        row: t (1, 1)
+        row: t (2, 2)
+        A: SET default_transaction_isolation = serializable
+        B: SET default_transaction_isolation = serializable
+        A: BEGIN
+        A: SELECT * FROM t WHERE rid = 1 FOR UPDATE
+        C: UPDATE t SET u = 1 WHERE rid = 2
+        B: BEGIN
+        B: SELECT * FROM t WHERE rid = 1 FOR UPDATE
+        B: COMMIT
+        A: COMMIT"
+        .parse()
+        .unwrap();
+    let counts = &mut Counts::new();
+    assert!(Tester::new(None, None).unwrap().test(&script, counts).unwrap().is_none());
+    assert!(counts["steps that waited"] > 0);
+    for (mutant, group, dropped) in [
+        (Mutant::LockHeldTwice, "two holders of a lock in SELECT", "C: "),
+        (Mutant::UniqueKeyTaken, "duplicate key", "A: "),
+    ] {
+        let tester = &mut Tester::new(None, Some(mutant)).unwrap();
+        let found = tester.test(&script, counts).unwrap().expect(group);
+        let text = shrink(tester, found, true).to_string();
+        assert!(!text.contains(dropped) && !text.contains("unused"), "{text}");
+        tester.stop_cluster();
+        assert_eq!(tester.test(&text.parse().unwrap(), counts).unwrap().unwrap().group(), group);
     }
 }
