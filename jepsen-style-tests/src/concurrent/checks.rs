@@ -11,6 +11,9 @@ use super::driver::UNANSWERED;
 use super::script::{Columns, Rule, Step, transactions};
 use super::trace::{NULL, Outcome, Problem, Rows};
 
+pub(super) const ORPHAN: &str = "orphan row";
+pub(super) const TWO_HOLDERS: &str = "two holders of a lock";
+
 /// Returns the query whose result [`rule`] needs.
 pub(super) fn query_of(rule: &Rule) -> Option<String> {
     match rule {
@@ -52,7 +55,7 @@ pub(super) fn rule(
         Rule::References(from, to) => {
             let (keys, parents) = (project(contents, from)?, project(contents, to)?);
             let orphan = keys.iter().find(|key| is_whole(key) && !parents.contains(key));
-            ("orphan row", orphan.map(|key| key.join(", ")))
+            (ORPHAN, orphan.map(|key| key.join(", ")))
         }
         Rule::Index(_, columns) => {
             let differs = project(contents, columns)? != result.rows;
@@ -162,5 +165,5 @@ pub(super) fn locks(steps: &[Step], outcomes: &[Outcome], has_faults: bool) -> O
             && is_within
     })?;
     let detail = format!("row {} is still locked by {}", first.rid, steps[first.step]);
-    Some(Problem::new("two holders of a lock", Some(second.step), detail))
+    Some(Problem::new(TWO_HOLDERS, Some(second.step), detail))
 }

@@ -32,7 +32,7 @@ impl<'a> Driver<'a> {
         Driver { sessions, steps, prepares, unsent, running: BTreeMap::new(), outcomes }
     }
 
-    fn turn(&self) -> usize {
+    pub(super) fn turn(&self) -> usize {
         self.steps.len() - self.unsent.len() - 1
     }
 

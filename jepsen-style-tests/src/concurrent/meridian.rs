@@ -1,6 +1,7 @@
 //! Runs schedules on a simulated cluster. Its time passes only while a schedule runs.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use kv::mutant::Mutant;
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
+use txn::db::TxnOptions;
 
 use super::checks;
 use super::connection::Connection;
@@ -48,6 +50,9 @@ const FAULTS: [FaultKind; 12] = [
     FaultKind::MoveLeases,
 ];
 
+/// Positions of steps, each with a turn at whose end it waited.
+type Waits = BTreeSet<(usize, usize)>;
+
 /// A cluster with a schema.
 pub(super) struct Meridian {
     clients: Clients,
@@ -71,6 +76,7 @@ impl Meridian {
             sessions: Vec::new(),
             checker: None,
             ballast: None,
+            absent_key_waits: None,
         };
         let mut it = Meridian { clients, tasks, runtime };
         it.tasks.block_on(&it.runtime, Box::pin(it.clients.set_up()))?;
@@ -84,6 +90,14 @@ impl Meridian {
     /// Runs a schedule, and applies the [`checks`].
     pub(super) fn run(&mut self, schedule: &Schedule) -> Result<(Trace, Option<Problem>)> {
         self.tasks.block_on(&self.runtime, Box::pin(self.clients.run(schedule)))
+    }
+
+    /// Runs a schedule, and returns its waits for keys that had no committed value.
+    pub(super) fn absent_key_waits(&mut self, schedule: &Schedule) -> Result<Waits> {
+        self.clients.absent_key_waits = Some(RefCell::default());
+        let ended = self.run(schedule);
+        let waits = self.clients.absent_key_waits.take().unwrap_or_default();
+        ended.map(|_| waits.into_inner())
     }
 
     /// Returns the number of faults since the last call.
@@ -109,6 +123,8 @@ struct Clients {
     /// Resets and reads the tables.
     checker: Option<Connection>,
     ballast: Option<Connection>,
+    /// Recorded only on request, because the reads push the timestamps of writers.
+    absent_key_waits: Option<RefCell<Waits>>,
 }
 
 impl Clients {
@@ -252,7 +268,24 @@ impl Clients {
                 && looks.iter().filter(|look| **look == graph).count() >= BLOCKED_LOOKS
                 && deadlocked(&graph).is_empty();
             if is_settled || driver.has_same_waits(&graph) || looks.len() == MAX_LOOKS {
+                Box::pin(self.note_absent_keys(driver)).await;
                 return driver.note_waits(&graph);
+            }
+        }
+    }
+
+    async fn note_absent_keys(&self, driver: &Driver<'_>) {
+        let Some(waits) = &self.absent_key_waits else { return };
+        let nodes = self.cluster.ids().into_iter().filter_map(|id| self.cluster.node(id));
+        let listed: Vec<_> = nodes.map(|(node, _)| (node.db().contended_locks(), node)).collect();
+        for (locks, node) in listed {
+            for lock in locks.into_iter().map(|it| it.lock).filter(|lock| !lock.granted) {
+                let at =
+                    driver.session_of(lock.connection).and_then(|it| driver.busy().remove(&it));
+                let mut reader = node.db().begin(TxnOptions::default());
+                if matches!(reader.get(lock.key).await, Ok(None)) {
+                    waits.borrow_mut().extend(at.map(|at| (at, driver.turn())));
+                }
             }
         }
     }
@@ -289,7 +322,21 @@ impl Clients {
                 return Ok(Some(problem));
             }
         }
-        Ok(None)
+        self.check_ballast().await
+    }
+
+    /// Tries to lock some rows that the idle transaction has locked.
+    async fn check_ballast(&mut self) -> Result<Option<Problem>> {
+        let rows = self.setup.layout.ballast;
+        if rows == 0 {
+            return Ok(None);
+        }
+        let ids = format!("1, {}, {rows}", rows / 2);
+        let probe = format!("SELECT id FROM ballast WHERE id IN ({ids}) FOR UPDATE SKIP LOCKED");
+        let taken = self.administer(&probe).await?.remove(0);
+        let detail =
+            format!("an open transaction has locked all rows, but {probe} returns {taken}");
+        Ok((taken.count > 0).then(|| Problem::new(checks::TWO_HOLDERS, None, detail)))
     }
 
     fn node_failure(&self) -> Option<Problem> {

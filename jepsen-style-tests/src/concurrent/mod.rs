@@ -14,6 +14,7 @@
 mod checks;
 mod connection;
 mod driver;
+mod extra_waits;
 mod layout;
 mod meridian;
 mod postgres;

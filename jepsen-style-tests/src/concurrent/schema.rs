@@ -159,7 +159,7 @@ impl Schema {
             ("bump", "BEFORE UPDATE", "new.n := new.n + 1; RETURN new"),
             ("keep", "BEFORE DELETE", "INSERT INTO log VALUES (-old.rid, old.n); RETURN old"),
             ("audit", "AFTER UPDATE", "INSERT INTO log VALUES (new.rid, old.n); RETURN new"),
-            ("count", "AFTER INSERT", "UPDATE p SET n = n + 1 WHERE id = new.ref; RETURN new"),
+            ("count", "AFTER INSERT", "UPDATE p SET n = n + 1 WHERE u = new.ref; RETURN new"),
         ];
         let name = table.name;
         for (purpose, event, body) in triggers {

@@ -32,6 +32,7 @@ pub(super) fn generate(rng: &SeedRng, schema: &Schema, mode: Mode) -> Schedule {
             _ => rng.percent(40).then(|| rng.pick(&Level::ALL).1),
         },
         is_tight: rng.percent(60),
+        is_plain: rng.percent(30),
         hot_table: rng.pick(&schema.tables),
         hot_id: rng.between(1, ROWS),
         inserts: Cell::new(0),
@@ -77,6 +78,8 @@ struct Generator<'a> {
     level: Option<Level>,
     /// Nearly all statements meet in one row and its children, and more of them change its keys.
     is_tight: bool,
+    /// Only plain UPDATE, DELETE and INSERT statements, which race for constraints most often.
+    is_plain: bool,
     /// Statements favour this table and this key, so that they conflict.
     hot_table: &'a Table,
     hot_id: u64,
@@ -120,7 +123,7 @@ impl Generator<'_> {
     fn statement(&self) -> String {
         let table = if self.rng.percent(30) { self.hot_table } else { self.any_table() };
         let target = self.target(table);
-        match self.rng.between(0, 99) {
+        match self.rng.between(0, if self.is_plain { 42 } else { 99 }) {
             0..24 => {
                 let (set, filter) = (self.assignment(), self.filter());
                 format!("UPDATE {target} t SET {set}{filter}{}", self.returning())

@@ -6,6 +6,8 @@ use std::fmt;
 use anyhow::Result;
 use kv::mutant::Mutant;
 
+use super::checks::{ORPHAN, TWO_HOLDERS};
+use super::extra_waits::ExtraWait;
 use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
@@ -59,6 +61,8 @@ pub struct Tester {
     meridian: Option<Meridian>,
     postgres: Option<Postgres>,
     mutant: Option<Mutant>,
+    /// The waits that Meridian has on purpose are findings too.
+    pub is_strict: bool,
 }
 
 impl Tester {
@@ -67,6 +71,7 @@ impl Tester {
         Ok(Tester {
             meridian: None,
             postgres: postgres.map(Postgres::connect).transpose()?,
+            is_strict: false,
             mutant,
         })
     }
@@ -76,7 +81,8 @@ impl Tester {
         self.meridian = None;
     }
 
-    /// Runs a script. If a step has no defined result, runs the script again without it.
+    /// Runs a script. If a step has no defined result or waits on purpose, runs the script again
+    /// without it.
     pub fn test(&mut self, script: &Script, counts: &mut Counts) -> Result<Option<Finding>> {
         // Grow the stack once, or every poll and statement tree would allocate a segment.
         sql::stack::grow_stack(|| self.run(script.clone(), counts))
@@ -99,7 +105,8 @@ impl Tester {
             }
             if let Some(problem) = problem {
                 // A broken index or a failed node would spoil the following schedules.
-                if problem.step.is_none() && problem.kind != "orphan row" {
+                if problem.step.is_none() && ![ORPHAN, TWO_HOLDERS].contains(&problem.kind.as_str())
+                {
                     self.stop_cluster();
                 }
                 return Ok(Some(Finding { script, problem, ours, theirs: None }));
@@ -121,23 +128,30 @@ impl Tester {
                     postgres.run(setup, &Schedule { rows, steps, gap_ms: None }, victims)
                 },
             };
-            match judge.judge()? {
+            let (at, cause) = match judge.judge()? {
                 (Verdict::Alike(allowances), _) => {
                     count("schedules alike on PostgreSQL", 1);
                     allowances.iter().for_each(|it| count(&format!("allowed: {it:?}"), 1));
                     return Ok(None);
                 }
                 (Verdict::Differs(problem), theirs) => {
-                    return Ok(Some(Finding { script, problem, ours, theirs: Some(theirs) }));
+                    let step = problem.step.filter(|_| !self.is_strict);
+                    let wait = step.and_then(|at| ExtraWait::of(&script, at, &ours, &theirs));
+                    let cause = wait.map(|wait| wait.cause(meridian, postgres)).transpose()?;
+                    let Some((at, cause)) = step.zip(cause.flatten()) else {
+                        return Ok(Some(Finding { script, problem, ours, theirs: Some(theirs) }));
+                    };
+                    (at, format!("an extra wait for {cause}"))
                 }
                 (Verdict::Undefined(at), theirs) => {
-                    let cause = if theirs.race.is_some() { "a race" } else { "lock order" };
-                    count(&format!("steps removed for {cause}"), 1);
-                    match schedule.steps[at].sql.as_str() {
-                        "COMMIT" => schedule.steps[at].sql = "ROLLBACK".into(),
-                        _ => drop(schedule.steps.remove(at)),
-                    }
+                    (at, if theirs.race.is_some() { "a race" } else { "lock order" }.to_owned())
                 }
+            };
+            count(&format!("steps removed for {cause}"), 1);
+            let steps = &mut script.schedule.steps;
+            match steps[at].sql.as_str() {
+                "COMMIT" => steps[at].sql = "ROLLBACK".into(),
+                _ => drop(steps.remove(at)),
             }
         }
     }

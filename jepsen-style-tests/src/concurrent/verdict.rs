@@ -300,7 +300,9 @@ impl Judge<'_> {
         differing.iter().rev().copied().find(|at| {
             let (step, both) = (&self.steps[*at], [&ours[*at], &theirs.outcomes[*at]]);
             let mut blockers = both.iter().filter_map(|it| it.blockers.get(&turn)).flatten();
-            let hides_blocker = step.sql.contains("SKIP LOCKED") || step.sql.contains("NOWAIT");
+            let hides_blocker = step.sql.contains("SKIP LOCKED")
+                || step.sql.contains("NOWAIT")
+                || ours[*at].blockers.get(&turn).is_some_and(Vec::is_empty);
             let is_victim = both.iter().any(|it| it.ended == turn && it.code() == DEADLOCK);
             blockers.any(|session| *session == PAUSER || has_unknown_locks(*session))
                 || hides_blocker

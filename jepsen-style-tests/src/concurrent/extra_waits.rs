@@ -1,0 +1,90 @@
+//! Recognises the two waits that Meridian has on purpose and PostgreSQL lacks.
+//!
+//! Each needs an experiment that shows its cause, so that other waits remain findings.
+
+use anyhow::Result;
+
+use super::meridian::Meridian;
+use super::postgres::Postgres;
+use super::script::{Rule, Schedule, Script};
+use super::trace::{DEADLOCK, Trace};
+
+/// A step that Meridian held up, although PostgreSQL answered it.
+pub(super) struct ExtraWait<'a> {
+    script: &'a Script,
+    /// The script's schedule, changed so that the step waits instead of failing.
+    waiting: Schedule,
+    at: usize,
+    /// The turn in which PostgreSQL answered.
+    turn: usize,
+}
+
+impl<'a> ExtraWait<'a> {
+    /// Returns `None` if the step at `at` differs in another way.
+    pub(super) fn of(script: &'a Script, at: usize, ours: &Trace, theirs: &Trace) -> Option<Self> {
+        let (own, turn) = (&ours.outcomes[at], theirs.outcomes[at].ended);
+        let mut waiting = script.schedule.clone();
+        waiting.steps[at].sql = waiting.steps[at].sql.replace(" NOWAIT", "");
+        let is_deadlock = ours.outcomes.iter().any(|it| it.ended == turn && it.code() == DEADLOCK);
+        for (step, other) in waiting.steps.iter_mut().zip(&ours.outcomes).take(at) {
+            if is_deadlock && other.ended >= turn && !step.ends_block() {
+                step.sql = "SELECT".into();
+            }
+        }
+        let is_held_up = own.ended > turn || is_deadlock || own.code() == "55P03";
+        (is_held_up && !waiting.steps[at].ends_block()).then_some(ExtraWait {
+            script,
+            waiting,
+            at,
+            turn,
+        })
+    }
+
+    /// Returns the name of the wait, if it is a deliberate one.
+    pub(super) fn cause(
+        &self,
+        ours: &mut Meridian,
+        theirs: &mut Postgres,
+    ) -> Result<Option<&'static str>> {
+        if self.is_for_locked_duplicate(theirs)? {
+            return Ok(Some("a locked duplicate"));
+        }
+        Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
+    }
+
+    /// A lookup by primary key locks the key even if no row has it. The awaited key must have no
+    /// committed row, and the wait must vanish when no statement can use such a lookup.
+    fn is_for_absent_key(&self, meridian: &mut Meridian) -> Result<bool> {
+        if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
+            return Ok(false);
+        }
+        let mut scanning = self.waiting.clone();
+        for step in &mut scanning.steps {
+            let sql = step.sql.replace(".id =", ".id + 0 =").replace(".id IN", ".id + 0 IN");
+            step.sql = sql.replace("= s.id", "= s.id + 0");
+        }
+        Ok(!meridian.absent_key_waits(&scanning)?.contains(&(self.at, self.turn)))
+    }
+
+    /// DO NOTHING waits for a transaction that has locked the existing row, which may have buffered
+    /// its deletion. PostgreSQL must have a lock on that row too, so that DO UPDATE waits there.
+    fn is_for_locked_duplicate(&self, postgres: &mut Postgres) -> Result<bool> {
+        let (setup, sql) = (&self.script.setup, &self.waiting.steps[self.at].sql);
+        let parts = sql.split_once(" ON CONFLICT ").filter(|parts| parts.1.contains("DO NOTHING"));
+        let Some((insert, action)) = parts else { return Ok(false) };
+        for rule in setup.rules() {
+            let Rule::Unique(key) = rule else { continue };
+            let target = format!("({})", key.names.join(", "));
+            if action.starts_with(&target) || action.starts_with("DO") {
+                let mut locking = self.waiting.clone();
+                locking.steps[self.at].sql =
+                    format!("{insert} ON CONFLICT {target} DO UPDATE SET n = 0 WHERE false");
+                let trace = postgres.run(setup, &locking, &[])?;
+                if trace.outcomes[self.at].blockers.contains_key(&self.turn) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+}
