@@ -1,7 +1,5 @@
 //! Expressions.
 
-use sql_catalog::descriptor::definition::ObjectRef;
-use sql_catalog::system;
 use sql_parse::{name, types};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -9,6 +7,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::domain::without_domain;
 use super::operand::SharedOperand;
 use super::resolve::operator_name;
 
@@ -238,39 +237,6 @@ impl Binder<'_> {
         self.operator(name, vec![(expr, place)], position)
     }
 
-    /// Resolves a type name. A user-defined type becomes a plan dependency.
-    pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
-        let (known, named) = types::resolve_or_name(ty, &self.origin.source_map)?;
-        let Some(named) = named else { return Ok(known) };
-        let name = &named.name;
-        name.within(self.resolver.catalog.database())?;
-        let schema = name.schema.as_deref();
-        if !named.may_be_user_defined() {
-            return self.provided_type(&named);
-        }
-        let found = match self.resolver.catalog.type_descriptor(schema, &name.name)? {
-            Some(found) => found,
-            // A table name denotes its row type.
-            None if let Some(table) = self.resolver.catalog.table(schema, &name.name)? => {
-                self.resolver.depend_on_table(&table);
-                table.into()
-            }
-            None => return self.provided_type(&named),
-        };
-        self.resolver.depend(&found);
-        self.qualify_type(ty, &found);
-        let ty = match found.relation() {
-            Some(table) => system::type_of_rows(table)?,
-            None => {
-                let ty = found.user_type().ok_or_else(|| named.undefined())?;
-                let is_bound = schema.and_then(ObjectRef::parse).is_some();
-                if is_bound { self.enum_of_table(ty).ty() } else { ty.ty() }
-            }
-        };
-        let ty = if named.is_array { ty.array() } else { Some(ty) };
-        ty.ok_or_else(|| named.undefined())
-    }
-
     fn written_cast(
         &mut self,
         whole: &ast::Expr,
@@ -290,7 +256,9 @@ impl Binder<'_> {
             Err(error) => return Err(error.at_if(position)),
         };
         if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
-            return self.array(array, Some((element, ty)));
+            // A domain's constraints apply to the whole array, not to each of its dimensions.
+            let array = self.array(array, Some((element, ty.underlying())))?;
+            return self.explicit_cast(array, ty, position, position);
         }
         let (expr, place) = self.located(input)?;
         if let (Expr::Param(index, SqlType::Unknown), SqlType::Domain(_)) = (&expr, ty) {
@@ -355,10 +323,8 @@ impl Binder<'_> {
             exprs.push(expr);
             places.push(place);
         }
-        // Array elements add a dimension.
-        let is_array = |expr: &Expr| matches!(expr.ty().underlying(), SqlType::Array(_));
-        let is_nested = exprs.iter().any(is_array);
         if let Some((element, ty)) = cast {
+            let is_nested = exprs.iter().any(|expr| expr.ty().is_part_of_array_of(element));
             let mut cast = Vec::with_capacity(exprs.len());
             for (expr, place) in exprs.into_iter().zip(places) {
                 let of_part = if is_nested { ty } else { element };
@@ -374,8 +340,9 @@ impl Binder<'_> {
             .hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
         }
         let (exprs, ty) = self.unify(exprs, &places, "ARRAY")?;
+        let is_nested = ty.adds_dimension();
         if is_nested {
-            return Ok(Expr::Array(exprs, ty));
+            return Ok(Expr::Array(exprs, without_domain(ty)?));
         }
         let array = ty.array().ok_or_else(|| {
             SqlError::new(
@@ -397,7 +364,7 @@ fn cast_to_any_array(expr: Expr) -> SqlResult<Expr> {
 }
 
 /// Strips enclosing parentheses.
-fn bare(mut expr: &ast::Expr) -> &ast::Expr {
+pub(super) fn bare(mut expr: &ast::Expr) -> &ast::Expr {
     while let ast::Expr::Nested(inner) = expr {
         expr = inner;
     }
