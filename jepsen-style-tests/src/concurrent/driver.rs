@@ -32,7 +32,7 @@ impl<'a> Driver<'a> {
         Driver { sessions, steps, prepares, unsent, running: BTreeMap::new(), outcomes }
     }
 
-    fn turn(&self) -> usize {
+    pub(super) fn turn(&self) -> usize {
         self.steps.len() - self.unsent.len() - 1
     }
 
@@ -83,6 +83,26 @@ impl<'a> Driver<'a> {
         for (session, at) in self.busy() {
             self.outcomes[at].blockers.extend(graph.get(&session).map(|it| (turn, it.clone())));
         }
+    }
+
+    /// Returns true if all busy sessions wait as in the turn before, and their blockers have
+    /// released nothing since.
+    pub(super) fn has_same_waits(&self, graph: &WaitGraph) -> bool {
+        let Some(before) = self.turn().checked_sub(1) else { return false };
+        let may_have_released = |session: &usize| {
+            self.steps.iter().zip(&self.outcomes).any(|(step, outcome)| {
+                let ends = outcome.answer.is_err() || ["COMMIT", "ROLLBACK"].contains(&step.verb());
+                step.session == *session
+                    && outcome.ended == before + 1
+                    && (ends || outcome.sent <= before)
+            })
+        };
+        self.busy().iter().all(|(session, at)| {
+            let known = self.outcomes[*at].blockers.get(&before);
+            known.is_some_and(|it| {
+                graph.get(session) == Some(it) && !it.iter().any(may_have_released)
+            })
+        })
     }
 
     /// Undoes the steps' SET statements. All sessions must be idle.
