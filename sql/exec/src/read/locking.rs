@@ -36,21 +36,32 @@ pub(super) async fn keys(
     run.txn.get_many_locked(keys, lock).await
 }
 
-/// Locks and reads the first `limit` rows of a span.
+/// Locks and reads the first `limit` rows of a span. Also returns the last key that it has examined,
+/// if the span may have more.
 pub(crate) async fn span(
     span: (Bytes, Bytes),
     (order, limit): (Order, usize),
     lock: RowLock,
     run: &mut Run<'_>,
-) -> Result<Rows, TxnError> {
+) -> Result<(Rows, Option<Bytes>), TxnError> {
     let lock = store::txn_lock(lock);
-    if let Some(first) = without_wait(lock, run) {
-        match run.txn.scan_rows(span.clone(), order, limit, Some(first)).await {
-            Err(TxnError::Locked) => {
-                run.txn.look_at_rows(span.clone(), order, limit, lock).await?;
-            }
-            rows => return rows,
-        }
+    let first = without_wait(lock, run);
+    match run.txn.scan_rows(span.clone(), order, limit, first.or(Some(lock))).await {
+        Err(TxnError::Locked) if first.is_some() => {}
+        rows => return rows.map(|rows| with_last(rows, limit)),
     }
-    run.txn.scan_rows(span, order, limit, Some(lock)).await
+    // A scan would also wait for the rows that others are inserting.
+    let (seen, last) = with_last(run.txn.look_at_rows(span, order, limit, lock).await?, limit);
+    let keys: Vec<Bytes> = seen.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+    let values = run.txn.get_many_locked(&keys, lock).await?;
+    Ok((
+        keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect(),
+        last,
+    ))
+}
+
+/// Returns a page with its last key, if it is full.
+pub(super) fn with_last(rows: Rows, limit: usize) -> (Rows, Option<Bytes>) {
+    let last = rows.last_key().filter(|_| rows.len() == limit).map(Bytes::copy_from_slice);
+    (rows, last)
 }

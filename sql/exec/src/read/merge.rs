@@ -26,17 +26,18 @@ pub(crate) async fn page_of(
 ) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
     let order = if reverse { Order::Descending } else { Order::Ascending };
     let keys = (span.start.clone(), span.end.clone());
+    let with_last = |rows| locking::with_last(rows, page);
     let rows = match how {
-        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await,
+        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await.map(with_last),
         ReadMode::Looking(lock) => {
-            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
+            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await.map(with_last)
         }
         ReadMode::Locked(lock) => locking::span(keys, (order, page), lock, run).await,
     };
-    let rows = rows.or_sql()?;
-    let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {
-        false => row::after(last)..span.end.clone(),
-        true => span.start.clone()..Bytes::copy_from_slice(last),
+    let (rows, last) = rows.or_sql()?;
+    let rest = last.map(|last| match reverse {
+        false => row::after(&last)..span.end.clone(),
+        true => span.start.clone()..last,
     });
     if let ReadMode::Locked(lock) = how {
         let covered = match &rest {
@@ -81,8 +82,10 @@ impl Merge {
         let mut page = RowsBuilder::default();
         while page.len() < count {
             // The merge needs a buffered entry from every bucket that is not exhausted.
-            for bucket in self.buckets.iter_mut().filter(|bucket| bucket.read.is_empty()) {
-                if let Some(span) = bucket.rest.take() {
+            for bucket in &mut self.buckets {
+                while bucket.read.is_empty()
+                    && let Some(span) = bucket.rest.take()
+                {
                     let (rows, rest) = page_of(span, self.reverse, share, how, run).await?;
                     *bucket = Bucket { read: rows.to_vec().into(), rest };
                 }

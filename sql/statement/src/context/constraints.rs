@@ -589,7 +589,7 @@ impl StatementContext<'_> {
             }
             for key in keys {
                 if !self.has(&link.referring, &types, key, is_held).await?
-                    || !at_any_rate && self.has(&link.referred, &types, key, false).await?
+                    || !at_any_rate && self.has(&link.referred, &types, key, is_held).await?
                 {
                     continue;
                 }
@@ -642,7 +642,7 @@ impl StatementContext<'_> {
         for key in keys {
             if key.iter().any(Datum::is_null) {
                 let detail = "MATCH FULL does not allow mixing of null and nonnull key values.";
-                if self.has(&link.referring, &types, key, false).await? {
+                if self.still_refers(link, &types, key, holds).await? {
                     return Err(violation(link, refused(link), detail.to_owned()));
                 }
                 continue;
@@ -674,7 +674,7 @@ impl StatementContext<'_> {
             }
             for key in keys {
                 if self.count_referred(&one, &types, key, validates).await? > 0
-                    || !self.has(&link.referring, &types, key, false).await?
+                    || !self.still_refers(link, &types, key, holds).await?
                     // The statement's snapshot may be newer than the first look was.
                     || self.open.is_read_committed() && self.count_referred(&one, &types, key, validates).await? > 0
                 {
@@ -687,6 +687,29 @@ impl StatementContext<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a row still has a key that fails its check (R1). `is_own` says that the
+    /// transaction has written that row.
+    async fn still_refers(
+        &mut self,
+        link: &Link,
+        types: &[SqlType],
+        key: &Key,
+        is_own: bool,
+    ) -> SqlResult<bool> {
+        let columns = &link.referring;
+        let is_loading = self.open.constraints.loading == Some(columns.table.id);
+        if !is_own || is_loading || !self.open.is_read_committed() || key.iter().any(Datum::is_null)
+        {
+            return self.has(columns, types, key, is_own).await;
+        }
+        // No other writer can change the answer. A validated read would outlive the error, and fail
+        // a transaction that continues from a savepoint.
+        self.open.txn.try_catch_up().await.or_sql()?;
+        let text =
+            format!("select 1 from {} where {} limit 1", own(&columns.table), columns.equal(1));
+        Ok(!Box::pin(self.look(&text, types, key)).await?.is_empty())
     }
 
     /// Counts the rows of a query for referenced keys. With `validates`, the commit checks them (R5).
