@@ -244,8 +244,8 @@ impl Txn {
         lock: Option<(RowLock, Replication)>,
         found: impl Iterator<Item = Bytes>,
     ) {
-        if self.is_tentative {
-            return;
+        if let Some(lock) = lock.filter(|_| self.is_tentative) {
+            return self.note_tentative(start, lock);
         }
         // An asynchronous lock replaces the refresh of its row (V2).
         if let Some((lock, Replication::Async)) = lock {

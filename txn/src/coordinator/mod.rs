@@ -172,6 +172,8 @@ pub struct Txn {
     relies: bool,
     /// The read in progress is not recorded (T1 of `tentative`).
     is_tentative: bool,
+    /// The keys that such a read has locked so far.
+    tentative_reads: Vec<tentative::Read>,
     /// See [`Txn::await_writers`].
     awaits_writers: bool,
     requests: RequestTimes,
@@ -233,6 +235,7 @@ impl Txn {
             repeats: 0,
             relies: false,
             is_tentative: false,
+            tentative_reads: Vec::new(),
             awaits_writers: false,
             requests: RequestTimes::default(),
             replicates: false,

@@ -25,8 +25,9 @@ pub struct TentativeLocks {
     reads: Vec<Read>,
 }
 
-struct Read {
-    keys: Vec<Bytes>,
+/// A locking read of one key.
+pub(super) struct Read {
+    key: Bytes,
     lock: (RowLock, Replication),
     ts: Timestamp,
 }
@@ -49,35 +50,28 @@ impl Txn {
         self.ensure_writes()?;
         keys.iter().try_for_each(|key| self.ready(key))?;
         self.set_visible_sequence(None);
-        let replication = self.replication();
-        let read = loop {
-            let before = self.read_ts();
-            self.is_tentative = tentative.is_some();
-            let read = self.read_keys(keys, Some(lock), None).await;
-            let read = self.settle(read)?;
-            // A later batch may have advanced the timestamp without refreshing the earlier ones.
-            if tentative.is_none() || keys.len() == 1 || self.read_ts() == before {
-                break read;
-            }
-        };
+        self.is_tentative = tentative.is_some();
+        self.tentative_reads.clear();
+        let read = self.read_keys(keys, Some(lock), None).await;
+        let read = self.settle(read)?;
         if let Some(tentative) = tentative {
-            // The first lock of a written key is already recorded.
-            let (written, keys): (Vec<_>, Vec<_>) =
-                keys.iter().cloned().partition(|key| self.buffer.get(key).is_some());
-            written.iter().for_each(|key| self.lock_at_write(key, lock));
-            tentative.reads.push(Read { keys, lock: (lock, replication), ts: self.read_ts() });
+            tentative.reads.append(&mut self.tentative_reads);
         }
         Ok((read.values, self.since_pin(keys, read.own)))
+    }
+
+    /// Sets a read aside instead of recording it (T1).
+    pub(super) fn note_tentative(&mut self, key: Bytes, lock: (RowLock, Replication)) {
+        let ts = self.read_ts();
+        self.tentative_reads.push(Read { key, lock, ts });
     }
 
     /// Turns tentative locks into ordinary ones.
     #[kv::boxed]
     pub async fn keep_locks(&mut self, locks: TentativeLocks) -> Result<(), TxnError> {
         self.refresh_tentative(&locks).await?;
-        for Read { keys, lock, .. } in locks.reads {
-            for key in keys {
-                self.note_read((key.clone(), successor(&key)), Some(lock), std::iter::once(key));
-            }
+        for Read { key, lock, .. } in locks.reads {
+            self.note_read((key.clone(), successor(&key)), Some(lock), std::iter::once(key));
         }
         self.release(locks.savepoint)
     }
@@ -107,11 +101,12 @@ impl Txn {
     /// Enforces T2.
     async fn refresh_tentative(&mut self, locks: &TentativeLocks) -> Result<(), TxnError> {
         let now = self.read_ts();
-        for read in &locks.reads {
-            if read.ts < now {
-                let spans = read.keys.iter().map(|key| key.clone()..successor(key)).collect();
-                self.ensure_unchanged(spans, read.ts, now).await?;
-            }
+        let mut rest = &locks.reads[..];
+        while let Some(ts) = rest.first().map(|read| read.ts).filter(|ts| *ts < now) {
+            let (batch, later) = rest.split_at(rest.partition_point(|read| read.ts == ts));
+            let spans = batch.iter().map(|read| read.key.clone()..successor(&read.key)).collect();
+            self.ensure_unchanged(spans, ts, now).await?;
+            rest = later;
         }
         Ok(())
     }
