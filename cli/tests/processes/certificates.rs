@@ -14,15 +14,7 @@ use crate::harness::{eventually, meridian, readiness, run, text, wait_until};
 use crate::http::encrypt;
 use crate::secure::{SecureCluster, cert, fails, path, sql_at, succeeds};
 
-/// CI installs psql. Without it, these tests use Meridian's shell.
-fn has_psql() -> bool {
-    Command::new("psql").arg("--version").output().is_ok()
-}
-
 fn client(url: &str, statement: &str) -> Output {
-    if !has_psql() {
-        return run(&["sql", "--url", url, "-e", statement]);
-    }
     Command::new("psql").args(["-XAtw", "-c", statement, url]).output().expect("psql starts")
 }
 
@@ -68,6 +60,8 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
         let mode = fs::metadata(cluster.certs(0).join(name)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
+    let public = fs::metadata(cluster.certs(0).join("ca.crt")).unwrap();
+    assert_eq!(public.permissions().mode() & 0o777, 0o644);
 
     wait_until("every range has a replica on each node", || {
         let status = text(&cluster.admin(1, &["status"]).stdout);
@@ -114,12 +108,8 @@ fn wrong_and_expired_credentials_are_refused() {
 
     let (url, token) = (cluster.url(0), cluster.token());
     let with = |options: &str| client(&format!("{url}&{options}"), "SELECT 1");
-    let (wrong_ca, wrong_name) = match has_psql() {
-        true => ("certificate verify failed", "does not match host name"),
-        false => ("invalid peer certificate", "not valid for name"),
-    };
-    fails(with(&format!("sslrootcert={}/ca.crt", path(&foreign))), wrong_ca);
-    fails(with("host=other.invalid&hostaddr=127.0.0.1"), wrong_name);
+    fails(with(&format!("sslrootcert={}/ca.crt", path(&foreign))), "certificate verify failed");
+    fails(with("host=other.invalid&hostaddr=127.0.0.1"), "does not match host name");
 
     let rpc = cluster.rpc_address(0).to_owned();
     let status = |flags: &[&str]| run(&[&["node", "status", "--rpc-addr", &rpc], flags].concat());

@@ -60,6 +60,7 @@ mod authorized;
 pub mod changes;
 mod context;
 mod eval;
+mod moves;
 pub mod scalar;
 mod spans;
 
@@ -90,6 +91,7 @@ pub use context::{
 use context::{Run, Shared};
 use direct::Program;
 pub use direct::{Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
+pub use moves::MAX_WATCHED_ATTEMPTS;
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
@@ -309,6 +311,8 @@ impl Execution {
         shared.has_ctes = !plan.ctes.is_empty();
         shared.in_batches = plan.in_batches;
         shared.writes = plan.writes;
+        shared.hides_rows = plan.row_security.iter().any(|applied| applied.positions.is_some());
+        shared.rereads_ctid = plan.rereads_ctid;
         shared.pace = Program::of(plan).pace;
         Execution {
             state: State::New,
@@ -510,6 +514,9 @@ impl Execution {
         let program = Program::of(plan);
         program.reference_tables.declare(txn);
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
+        if matches!(self.state, State::New) && program.assigns_keys && ctx.may_restart {
+            self.shared.start = Some(txn.savepoint().or_sql()?);
+        }
         let state = match std::mem::replace(&mut self.state, State::Ended) {
             State::New if !is_direct => State::Operators(Op::open(&plan.root)),
             state => state,
@@ -535,16 +542,23 @@ impl Execution {
                 if self.wanted != Some(0)
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
+                    moves::check_watched(&mut run).await?;
+                    run.shared.has_output = true;
                     self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(batch.len()));
                     self.state = State::Operators(op);
                     return Ok(Output::Batch(batch));
                 }
+                op::finish_writes(&mut run).await?;
                 self.written = op.affected().or(self.written);
                 Vec::new()
             }
             State::Ended => return Ok(Output::Rows(Vec::new())),
         };
+        moves::check_watched(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
+        if let Some(start) = run.shared.start.take() {
+            run.txn.release(start).or_sql()?;
+        }
         Ok(Output::Rows(rows))
     }
 }
@@ -566,18 +580,25 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
         let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
         let is_lazy = !is_call
             && (may_stop
+                || node.effects() > Effects::None
                 || run.shared.pace.reads_singly(node)
                 || node.contains(&|node| {
                     lineage::locks_rows(node) || matches!(node, Node::RecursiveUnion(_))
                 }))
             && !node.contains(&Node::is_modification);
-        if is_lazy {
+        let writes_on_demand = run.shared.pace.has_effects()
+            && node.is_modification()
+            && batch_policy::writes_on_demand(plan, index);
+        if is_lazy || writes_on_demand {
             let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
             if let Some(profile) = &mut run.shared.profile {
                 profile.note_copy(&node, &plan.ctes[index]);
             }
             run.trace_locks(&node);
-            let op = Some(open_subplan(&node));
+            let op = Some(match writes_on_demand {
+                true => Box::pin(op::start_on_demand(&node, run)).await?,
+                false => open_subplan(&node),
+            });
             run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
         } else {
             run.trace_locks(node);
@@ -588,6 +609,10 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
             rows.flush()?;
         }
         run.shared.ctes.push(rows);
+        if writes_on_demand {
+            // Released programs may call `currval` before they read the query's first row.
+            Box::pin(op::advance_cte(index, run)).await?;
+        }
     }
     Ok(())
 }

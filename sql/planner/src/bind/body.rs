@@ -158,7 +158,9 @@ pub fn bind_body(
             text.replace_range(stale, &quoted_identifier(rename.to));
         };
         body.has_newer_writes |= bound.has_newer_writes;
+        body.has_added_names |= bound.has_added_names;
         body.columns.extend(bound.columns);
+        body.fields.extend(bound.fields);
         body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {
             BodyForm::Return => bound.text.trim_start_matches("select ").to_owned(),

@@ -570,7 +570,7 @@ impl Printer<'_, '_> {
     fn array(&mut self, elements: Vec<Fragment>) -> SqlResult<Fragment> {
         let Some(first) = elements.first() else { return Err(unknown("an empty array")) };
         let ty = match first.ty {
-            array @ SqlType::Array(_) => array,
+            array if array.adds_dimension() => array,
             element => element.array().ok_or_else(|| unknown("this array"))?,
         };
         let texts: Vec<&str> = elements.iter().map(|element| element.text.as_str()).collect();
@@ -694,7 +694,7 @@ impl Printer<'_, '_> {
         let wanted = if value.is_open() { SqlType::Text } else { value.ty.base() };
         let mut array = self.as_collated_array(right, array, wanted.array().unwrap_or(wanted))?;
         if array.is_open() {
-            let ty = wanted.array().ok_or_else(|| unknown("this array"))?;
+            let ty = self.binder.untyped_array_type(&name, value.ty, &array.stand);
             let stand = self.binder.common(array.stand.clone(), ty, "ANY", None)?;
             array = self.fitted(array, &stand)?;
         }
@@ -798,7 +798,7 @@ impl Printer<'_, '_> {
             });
         }
         // Array elements add a dimension.
-        let is_nested = items.iter().any(|item| matches!(item.ty.underlying(), SqlType::Array(_)));
+        let is_nested = items.iter().any(|item| item.ty.is_part_of_array_of(element));
         let part = if is_nested { ty } else { element };
         let items = items.into_iter().map(|item| self.converted(item, part));
         let items = items.collect::<SqlResult<_>>()?;
@@ -818,7 +818,8 @@ impl Printer<'_, '_> {
         };
         let inner = bare(input);
         if let (ast::Expr::Array(array), Some(element)) = (inner, ty.element()) {
-            return self.typed_array(array, element, ty);
+            let array = self.typed_array(array, element, ty.underlying())?;
+            return if matches!(ty, SqlType::Domain(_)) { self.cast(array, ty) } else { Ok(array) };
         }
         let piece = self.expr(input)?;
         if let Some(row) = self.typed_row(&piece, ty)? {
