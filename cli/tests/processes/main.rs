@@ -40,6 +40,7 @@ mod large;
 mod launch;
 mod links;
 mod locks;
+mod manual;
 mod metrics;
 mod migrate;
 mod migrate_store;
