@@ -121,7 +121,7 @@ impl Handle for LogFile {
         let is_closing = self.failed.is_closing.load(Ordering::Acquire) || std::thread::panicking();
         match self.sync_and_record() {
             Err(error) if is_closing => {
-                tracing::warn!("the Raft log was closed without a final sync: {error}");
+                tracing::warn!(%error, "the Raft log was closed without a final sync");
                 Ok(())
             }
             result => result,
