@@ -14,7 +14,7 @@ use sql_statement::generation::Generation;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
-use crate::errors::warning;
+use crate::errors::{listed, notice, warning};
 use crate::rewrite::{PlainOids, allocated_id, holds};
 use crate::source::Source;
 use crate::spans;
@@ -37,7 +37,7 @@ fn is_pinned(table: &TableDescriptor, column: &ColumnDescriptor) -> bool {
         })
 }
 
-/// Records the decision in a plan that has its IDs. Returns a warning if the values must stay.
+/// Records the decision in a plan that has its IDs. Returns the message that reports it.
 pub(crate) async fn prepare(
     source: &Source<'_>,
     tables: &[(&TableDescriptor, &TableDescriptor)],
@@ -46,8 +46,12 @@ pub(crate) async fn prepare(
     if plan.copy.is_none() || !plan.has_version_4 {
         return Ok(None);
     }
+    let mut names = Vec::new();
     for (table, _) in tables {
         let mut plain = table.columns.iter().filter(|it| holds(it.ty, &|ty| ty == SqlType::Oid));
+        for column in plain.clone().filter(|column| !column.hidden) {
+            names.push(format!("{}.{}.{}", table.schema, table.name, column.name));
+        }
         if let Some(column) = plain.find(|column| is_pinned(table, column)) {
             let text = "columns of type oid keep the OIDs of the template's objects";
             return Ok(Some(warning(text).detail(format!(
@@ -74,7 +78,9 @@ pub(crate) async fn prepare(
             }
         }
     }
-    Ok(None)
+    let text = format!("replacing the OIDs of the template's objects in {}", listed(&names));
+    let detail = "A value of type oid changes if it equals the OID of an object in the template or the copy, unless it names a large object.";
+    Ok((!names.is_empty()).then(|| notice(text).detail(detail)))
 }
 
 /// Returns the decision that [`prepare`] has recorded.

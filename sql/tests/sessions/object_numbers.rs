@@ -28,7 +28,9 @@ async fn stored_oids_name_the_same_objects_in_a_copy() {
         CREATE TABLE dense (id oid PRIMARY KEY);
         INSERT INTO dense SELECT generate_series(16380, 16479) EXCEPT SELECT content::int FROM file";
     ok(&mut app, schema).await;
-    ok(&mut root, "CREATE DATABASE copy TEMPLATE app").await;
+    let mut output = super::Transcript::default();
+    root.simple_query("CREATE DATABASE copy TEMPLATE app", &mut output).await.unwrap();
+    assert!(output.notices[0].message.contains("public.audit.relid, public.audit.types"));
     let mut copy = session_in(&node, "copy").await;
     for rest in [
         "audit WHERE relid = 'item'::regclass",

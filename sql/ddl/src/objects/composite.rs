@@ -29,11 +29,7 @@ use crate::{definition, field_users, ingestion, lookup};
 /// Builds a field from its definition.
 async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
     let spec = lookup::typed(cx, spec).await?;
-    if spec.not_null
-        || spec.default.is_some()
-        || spec.computed.is_some()
-        || !spec.generated.is_empty()
-    {
+    if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
         return Err(
             syntax_error("an attribute cannot have constraints or a default").at_if(spec.position)
         );

@@ -186,14 +186,22 @@ async fn converted_value(
     }
     check_type_unviewed(cx, old, id).await?;
     check_type_unused(cx, old, id).await?;
+    let users = Box::pin(field_users::of_column(cx, old, id)).await?;
+    match field_users::check_none(&users, name) {
+        // A view casts the values back to the old type, which could round or cut any others.
+        Err(refusal) if are_kept(ty, from) || is_widening(from, ty) => cx.tolerate(refusal),
+        checked => checked?,
+    }
     if let Some(text) = &found.generated {
         let value = rows::generated_value(cx, old, text, name, ty)
             .await
-            .map_err(|error| unassignable(error, "generation expression", name, ty))?;
+            .map_err(|error| unassignable(error, "generation expression", name, ty));
         if conversion.source(found).is_some() {
+            let value = value?;
             virtual_column::check_conversion(found, &value)?;
             return Ok((value, Origin::Other));
         }
+        cx.tolerating(&[SqlState::DATATYPE_MISMATCH], value)?;
     }
     let expression = sql_parse::parse_expression(using.unwrap_or(&quote(name)))?;
     let bind =
@@ -427,7 +435,6 @@ async fn check_type_unviewed(
     id: ColumnId,
 ) -> SqlResult<()> {
     let name = column_name(table, id);
-    field_users::check_none(&Box::pin(field_users::of_column(cx, table, id)).await?, name)?;
     for body in bodies::using(cx, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
             let function = shown(body.group.routine_name(), &body.routine);

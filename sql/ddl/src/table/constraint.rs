@@ -149,12 +149,13 @@ pub(super) async fn add_constraint(
             global_key::check_new(&mut Catalog::of(cx), table, &index, constraint.only).await?;
             table.indexes.push(index);
         }
-        ConstraintKind::Check { .. } if constraint.no_inherit && table.is_partitioned() => {
-            let name = &table.name;
-            let text = format!("cannot add NO INHERIT constraint to partitioned table \"{name}\"");
-            return Err(invalid_table(text));
-        }
         ConstraintKind::Check { expr, .. } => {
+            if constraint.no_inherit && table.is_partitioned() {
+                let name = &table.name;
+                let text =
+                    format!("cannot add NO INHERIT constraint to partitioned table \"{name}\"");
+                cx.tolerate(invalid_table(text));
+            }
             let scope = Arc::new(table.clone());
             let expr = definition::expression(cx, expr, Usage::Check(&scope)).await?;
             let condition = cx.bind_condition(&expr, &scope).await?;

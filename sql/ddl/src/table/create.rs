@@ -64,6 +64,12 @@ pub(crate) async fn create_table(
             );
             return Err(wrong_type(text));
         }
+        if table.is_temporary() && !parent.is_temporary() {
+            cx.tolerate(wrong_type(format!(
+                "cannot create a temporary relation as partition of permanent relation \"{}\"",
+                parent.name
+            )));
+        }
         locality::inherit(&mut table, &parent);
         partition = Some((parent.id, bound));
         sources.push(parent);

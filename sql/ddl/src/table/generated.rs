@@ -179,7 +179,10 @@ pub(super) async fn add_identity(
     if found.identity.is_some() {
         return Err(not_ready(old, name, "is already an identity column"));
     }
-    if found.default.is_some() || found.generated.is_some() {
+    if found.generated.is_some() {
+        cx.tolerate(not_ready(old, name, "already has a default value"));
+    }
+    if found.default.is_some() {
         return Err(not_ready(old, name, "already has a default value"));
     }
     let identity = Some(of(always));

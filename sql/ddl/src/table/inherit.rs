@@ -172,7 +172,8 @@ pub(super) async fn with_parents(
         return Ok(Inherited { columns: own, constraints, ..all });
     }
     if create.partition_of.is_some() {
-        return Err(syntax_error("a partition cannot have an INHERITS clause"));
+        cx.tolerate(syntax_error("the INHERITS clause of a partition is ignored"));
+        return Ok(Inherited { columns: own, constraints, ..all });
     }
     if create.partition_by.is_some() {
         return Err(invalid_table("cannot create partitioned table as inheritance child"));
@@ -203,12 +204,12 @@ pub(super) async fn with_parents(
                 != (column.computed.is_some(), column.is_virtual)
             {
                 let text = format!("inherited column \"{name}\" has a generation conflict");
-                return Err(type_mismatch(text));
+                cx.tolerate(type_mismatch(text));
             }
             if known.default.is_some()
                 && column.default.is_some()
                 && known.default != column.default
-                || known.computed != column.computed
+                || known.computed.is_some() && known.computed != column.computed
             {
                 torn.push(name);
             }
@@ -249,10 +250,11 @@ pub(super) async fn with_parents(
         all.only.retain(|only| *only != name);
         merge_column(known, own)?;
     }
-    if let Some(name) = torn.first() {
+    for name in &torn {
         if all.columns.iter().any(|column| column.name == *name && column.computed.is_some()) {
             let text = format!("column \"{name}\" inherits conflicting generation expressions");
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text));
+            cx.tolerate(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text));
+            continue;
         }
         let text = format!("column \"{name}\" inherits conflicting default values");
         return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
@@ -752,7 +754,7 @@ async fn identity_default(
     Ok(None)
 }
 
-fn other_kind(name: &str) -> String {
+pub(super) fn other_kind(name: &str) -> String {
     format!("column \"{name}\" inherits from generated column of different kind")
 }
 

@@ -361,6 +361,11 @@ pub(super) async fn columns_of_partition(
                 .hint("A child table column cannot be generated unless its parent column is."));
         }
         let mut own = own.clone();
+        if own.computed.is_some() && own.is_virtual != column.is_virtual {
+            let text = super::inherit::other_kind(&own.name);
+            cx.tolerate(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text));
+            own.is_virtual = column.is_virtual;
+        }
         // Queries of the parent must see the parent's expression, and a row stores only one value.
         if own.is_virtual && column.is_virtual && own.computed.take() != column.computed {
             let text = format!("virtual column \"{}\" keeps its parent's expression", own.name);

@@ -132,13 +132,12 @@ fn value(cursor: &mut Cursor<'_>, definition: &[TokenWithSpan]) -> SqlResult<(Co
     Ok((value, checks))
 }
 
-/// Fails with 42601 if an action of ALTER DOMAIN has further clauses, which it would not apply.
-fn check_single_clause(value: &ColumnSpec, checks: &Checks) -> SqlResult<()> {
-    if checks.len() + usize::from(value.not_null) + usize::from(value.default.is_some()) <= 1 {
-        return Ok(());
+/// Warns if an action of ALTER DOMAIN has further clauses, which it does not apply.
+fn check_single_clause(cursor: &Cursor<'_>, value: &ColumnSpec, checks: &Checks) {
+    if checks.len() + usize::from(value.not_null) + usize::from(value.default.is_some()) > 1 {
+        let text = "ALTER DOMAIN applies only one default or constraint";
+        cursor.source.tolerate(SqlError::new(SqlState::SYNTAX_ERROR, text));
     }
-    let text = "ALTER DOMAIN takes only one default or constraint";
-    Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
 }
 
 impl CreateDomain {
@@ -172,7 +171,7 @@ impl AlterDomain {
         let action = if cursor.eat("set default") {
             let rest = with_type(&cursor.tokens[cursor.index - 1..]);
             let (value, checks) = value(cursor, &rest)?;
-            check_single_clause(&value, &checks)?;
+            check_single_clause(cursor, &value, &checks);
             cursor.index = cursor.tokens.len();
             AlterDomainAction::Default(value.default)
         } else if cursor.eat("drop default") {
@@ -191,7 +190,7 @@ impl AlterDomain {
             let not_valid = is(2, "not") && is(1, "valid");
             let rest = &rest[..rest.len() - 2 * usize::from(not_valid)];
             let (value, mut checks) = value(cursor, &with_type(rest))?;
-            check_single_clause(&value, &checks)?;
+            check_single_clause(cursor, &value, &checks);
             cursor.index = cursor.tokens.len();
             match checks.pop() {
                 Some((name, text)) => AlterDomainAction::Add(name, text, !not_valid),

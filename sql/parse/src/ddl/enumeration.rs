@@ -109,10 +109,11 @@ fn composite(cursor: &mut Cursor<'_>, name: Name) -> SqlResult<CreateType> {
 /// Parses the definitions of attributes, which can have no constraints.
 fn attributes(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Vec<ColumnSpec>> {
     let (columns, constraints) = domain::columns(cursor, tokens)?;
-    if constraints.is_empty() {
-        return Ok(columns);
+    if !constraints.is_empty() || columns.iter().any(|column| column.computed.is_some()) {
+        let text = "the constraints and the generation expression of an attribute are ignored";
+        cursor.source.tolerate(SqlError::new(SqlState::SYNTAX_ERROR, text));
     }
-    Err(SqlError::new(SqlState::SYNTAX_ERROR, "an attribute cannot have constraints or a default"))
+    Ok(columns)
 }
 
 impl CreateType {
