@@ -175,7 +175,10 @@ impl Alter for StatementContext<'_> {
         action: &AlterAction,
         notices: &mut Vec<Notice>,
     ) -> SqlResult<()> {
-        Box::pin(definition::convert_rows(self, &old, action)).await?;
+        // A drop converts the definitions only after it has found the column's dependents.
+        if !matches!(action, AlterAction::DropColumn { .. }) {
+            Box::pin(definition::convert_rows(self, &old, action)).await?;
+        }
         let mut table = (*old).clone();
         match action {
             AlterAction::AddConstraint(constraint) => {
@@ -478,9 +481,8 @@ async fn check_kind(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlRes
         [AlterAction::Rename(_)] if kind == ObjectKind::Index => return Ok(()),
         _ => {}
     }
-    lookup::check_kind(cx, &alter.name, kind)
-        .await
-        .map_err(|error| SqlError { hint: None, ..error })
+    let checked = lookup::check_kind(cx, &alter.name, kind).await;
+    cx.tolerating(&[SqlState::WRONG_OBJECT_TYPE], checked).map(|_| ())
 }
 
 /// Runs the actions on a table whose schema lock is already held.
@@ -494,9 +496,9 @@ pub(crate) async fn take_actions(
     let alter = &ttl::expand(found, alter);
     for action in &alter.actions {
         match action {
-            AlterAction::AddConstraint(added) => storage_parameters::check_keys([added])?,
+            AlterAction::AddConstraint(added) => storage_parameters::check_keys(cx, [added])?,
             AlterAction::AddColumn { constraints, .. } => {
-                storage_parameters::check_keys(constraints)?;
+                storage_parameters::check_keys(cx, constraints)?;
             }
             _ => {}
         }
@@ -519,6 +521,10 @@ pub(crate) async fn take_actions(
         let action = step[0];
         if writes_rows(action) {
             type_users::check_rows_unused(&mut Catalog::of(cx), &old).await?;
+            for id in Catalog::of(cx).tables_below(old.id).await? {
+                let below = cx.begin_change(id).await?;
+                type_users::check_rows_unused(&mut Catalog::of(cx), &below).await?;
+            }
         }
         if let AlterAction::EnableTriggers { triggers, enabled } = action {
             trigger::enable_triggers(cx, &old, triggers, *enabled, alter.only).await?;
@@ -625,7 +631,7 @@ async fn set_options(
     is_reset: bool,
 ) -> SqlResult<Option<Notice>> {
     if !is_reset {
-        storage_parameters::check_table(options, table.is_partitioned())?;
+        storage_parameters::check_table(cx, options, table.is_partitioned());
     }
     change_options(&mut table.options, options, is_reset);
     match options.iter().any(|(name, _)| locality::is_parameter(name)) {
@@ -675,6 +681,7 @@ async fn defer_not_null(
     constraint: Option<String>,
 ) -> SqlResult<()> {
     let check = CheckDescriptor {
+        oid: Catalog::of(cx).allocate_for_check().await?,
         name: names::free_name(&mut Catalog::of(cx), old, &[name], "not_null", &[]).await?,
         // IS NOT NULL would test each field of a composite value.
         expr: format!("{} IS DISTINCT FROM NULL", quote(name)),

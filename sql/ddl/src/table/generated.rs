@@ -179,6 +179,9 @@ pub(super) async fn add_identity(
     if found.identity.is_some() {
         return Err(not_ready(old, name, "is already an identity column"));
     }
+    if found.generated.is_some() {
+        cx.tolerate(not_ready(old, name, "already has a default value"));
+    }
     if found.default.is_some() {
         return Err(not_ready(old, name, "already has a default value"));
     }

@@ -7,6 +7,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::domain::without_domain;
 use super::operand::SharedOperand;
 use super::resolve::operator_name;
 
@@ -255,7 +256,9 @@ impl Binder<'_> {
             Err(error) => return Err(error.at_if(position)),
         };
         if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
-            return self.array(array, Some((element, ty)));
+            // A domain's constraints apply to the whole array, not to each of its dimensions.
+            let array = self.array(array, Some((element, ty.underlying())))?;
+            return self.explicit_cast(array, ty, position, position);
         }
         let (expr, place) = self.located(input)?;
         if let (Expr::Param(index, SqlType::Unknown), SqlType::Domain(_)) = (&expr, ty) {
@@ -320,10 +323,8 @@ impl Binder<'_> {
             exprs.push(expr);
             places.push(place);
         }
-        // Array elements add a dimension.
-        let is_array = |expr: &Expr| matches!(expr.ty().underlying(), SqlType::Array(_));
-        let is_nested = exprs.iter().any(is_array);
         if let Some((element, ty)) = cast {
+            let is_nested = exprs.iter().any(|expr| expr.ty().is_part_of_array_of(element));
             let mut cast = Vec::with_capacity(exprs.len());
             for (expr, place) in exprs.into_iter().zip(places) {
                 let of_part = if is_nested { ty } else { element };
@@ -339,8 +340,9 @@ impl Binder<'_> {
             .hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
         }
         let (exprs, ty) = self.unify(exprs, &places, "ARRAY")?;
+        let is_nested = ty.adds_dimension();
         if is_nested {
-            return Ok(Expr::Array(exprs, ty));
+            return Ok(Expr::Array(exprs, without_domain(ty)?));
         }
         let array = ty.array().ok_or_else(|| {
             SqlError::new(
@@ -362,7 +364,7 @@ fn cast_to_any_array(expr: Expr) -> SqlResult<Expr> {
 }
 
 /// Strips enclosing parentheses.
-fn bare(mut expr: &ast::Expr) -> &ast::Expr {
+pub(super) fn bare(mut expr: &ast::Expr) -> &ast::Expr {
     while let ast::Expr::Nested(inner) = expr {
         expr = inner;
     }
