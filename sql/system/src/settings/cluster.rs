@@ -147,7 +147,7 @@ fn definition(name: &str) -> SqlResult<&'static SettingDef> {
     };
     if Settings::is_role(&key)
         || Settings::is_of_transaction(&key)
-        || [REPLICATION_ROLE, super::faults::INJECT_FAULTS].contains(&key.as_str())
+        || [REPLICATION_ROLE, "run_as_owner", super::faults::INJECT_FAULTS].contains(&key.as_str())
     {
         let text = format!("parameter \"{key}\" cannot be set for the whole cluster");
         return Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, text));
