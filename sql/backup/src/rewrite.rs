@@ -170,8 +170,10 @@ impl Rewriter {
             rights: TableRights { own, parts },
             types: _,
             is_unbound: _,
+            path_ordered,
         } = &mut **descriptor;
         self.id(id);
+        self.each(path_ordered);
         self.rights(own);
         for (mut part, mut rights) in std::mem::take(parts) {
             // The parts of a relation are column numbers.
@@ -343,6 +345,7 @@ impl Rewriter {
             other_nulls: _,
             partial: _,
             predicate_buckets: _,
+            canonical_keys: _,
             include: _,
             nulls_equal: _,
             buckets: _,

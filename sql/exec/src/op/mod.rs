@@ -55,8 +55,10 @@ use sql_plan::{Expr, JoinKind, Node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::stack::{GrowStack, grow_stack};
 
+pub(crate) use self::cte_scan::{advance as advance_cte, finish_writes};
 use self::write::Write;
-use crate::batch::Batch;
+pub(crate) use self::write::start_on_demand;
+use crate::batch::{Batch, BatchBuilder};
 use crate::context::{Run, Subplan};
 use crate::pushdown::{JoinFilter, Reduction};
 pub(crate) use input::Input;
@@ -250,6 +252,13 @@ impl Op {
     ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
         GrowStack::new(async move {
             run.step().await?;
+            if let Some(row) = run.shared.kept_row(node) {
+                let mut builder = BatchBuilder::new(&node.types(), &run.shared.pool);
+                if !std::mem::replace(&mut self.is_started, true) {
+                    builder.push(row)?;
+                }
+                return Ok(builder.finish());
+            }
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
             let measurement = run.begin_measuring();

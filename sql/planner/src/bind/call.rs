@@ -292,10 +292,11 @@ impl Binder<'_> {
                 }
             }
         }
+        let has_added_names = !named.is_empty() && self.resolver.functions.has_added_names(name);
         // These names are newer than the functions, so a user's function keeps such a call.
-        let has_newer_names = !named.is_empty() && name.starts_with("regexp_");
+        let has_newer_names = has_added_names || !named.is_empty() && name.starts_with("regexp_");
         let has_order = super::extension::has_built_in_arguments(&self.resolver, callee)
-            && !(has_newer_names && self.has_rivals(callee))
+            && !(has_newer_names && self.has_rivals(callee) && self.has_leading_rival(callee))
             && (self.resolver.functions.argument_names(name).is_some() && !named.is_empty()
                 || self.resolver.functions.defaults(name).is_some());
         if has_order && has_newer_names {
@@ -313,7 +314,10 @@ impl Binder<'_> {
         let types = arranged.as_ref().ok().map(CallArguments::types);
         match self.rival_takes(callee, call, types.as_deref())? {
             true => Ok(given),
-            false => arranged.map_err(|error| error.at_if(position)),
+            false => {
+                self.origin.record_added_names(has_added_names);
+                arranged.map_err(|error| error.at_if(position))
+            }
         }
     }
 
@@ -411,7 +415,7 @@ impl Binder<'_> {
             && (known.is_empty()
                 || arg.ty() == SqlType::Unknown
                 || is_plain_cast(&self.resolver, name, arg.ty().base(), ty))
-            && !(is_recent(ty) && self.resolver.catalog.has_routines(None, name))
+            && !(is_recent(ty) && self.has_leading_rival(callee))
         {
             return Ok(Some(ty));
         }
@@ -644,7 +648,7 @@ impl Binder<'_> {
         let name = callee.name.as_str();
         if CONDITIONALS.contains(&name)
             && !(self.mode.is_call || callee.schema.is_some() || given.args.is_empty())
-            && !self.resolver.catalog.has_routines(None, name)
+            && !self.has_leading_rival(callee)
         {
             self.origin.record_newer_write();
             let value = self.conditional(name, given.args, position)?;
@@ -963,6 +967,9 @@ pub(crate) fn in_order(
     // One overload of `regexp_replace` has flags, but neither a start nor a count.
     if function == "regexp_replace" && matches!(places[..], [_, _, _, None, None, Some(_)]) {
         places.drain(3..5);
+    }
+    if function == "ts_debug" && matches!(places[..], [None, Some(_)]) {
+        places.remove(0);
     }
     let defaults = functions.defaults(function).unwrap_or_default();
     let known = functions.functions(function);

@@ -74,6 +74,8 @@ pub struct BoundDefinition {
     /// True if the text has a form of MERGE or RETURNING, or names an object, that needs cluster
     /// version 3.
     pub has_newer_writes: bool,
+    /// True if a call names arguments of a built-in function, and needs cluster version 4 for that.
+    pub has_added_names: bool,
     /// The columns that the definition names.
     pub columns: BTreeSet<(TableId, ColumnId)>,
     /// The fields that it takes from composite values, by the type's OID and their position.
@@ -140,7 +142,7 @@ impl Binder<'_> {
                     (Provider::of_oid(function.oid), self.resolver.functions.functions(name));
                 if provider != Provider::Core
                     || are_text_search(core)
-                    || extension::yields_to_users(name)
+                    || sql_catalog::function::newer::is_added_name(name)
                     || sql_catalog::function::newer::contains(name, function.oid)
                 {
                     self.origin.record(position, || {
@@ -152,6 +154,17 @@ impl Binder<'_> {
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
         self.origin.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
+    }
+
+    /// Records a field that was taken from a function's whole row, whose type is only `record`.
+    pub(crate) fn record_taken_field(&mut self, field: &Expr) {
+        if self.origin.recorder.is_some()
+            && let Some(level) = self.levels.last()
+        {
+            let entry = level.scope.entries.iter().find(|entry| entry.expr == *field);
+            let source = entry.and_then(|entry| entry.source);
+            self.origin.record_column(source.filter(|_| is_field(source)));
+        }
     }
 
     /// Keeps the column names of a FROM item on their columns when the row type of one of its
@@ -381,6 +394,13 @@ impl Origin {
         self.recorder
             .as_deref_mut()
             .filter(|recorder| Arc::ptr_eq(&recorder.source_map, &self.source_map))
+    }
+
+    /// See [`BoundDefinition::has_added_names`].
+    pub(crate) fn record_added_names(&mut self, are_used: bool) {
+        if let Some(recorder) = self.recorder() {
+            recorder.result.has_added_names |= are_used;
+        }
     }
 
     /// See [`BoundDefinition::has_newer_writes`].

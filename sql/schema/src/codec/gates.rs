@@ -29,6 +29,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
         byte: 23,
         gate: Gate::Definitions4,
+        is_needed: |table| maintained(table).any(|index| index.canonical_keys),
+    },
+    GatedVersion {
+        byte: 23,
+        gate: Gate::Definitions4,
         is_needed: |table| {
             table.relation().is_some_and(|it| {
                 it.layout.next_hidden.is_some() || it.checks.iter().any(|check| check.oid.is_some())

@@ -426,9 +426,16 @@ impl StatementContext<'_> {
             Isolation::Snapshot => Ok(false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
-                Ok(txn.try_catch_up().await.or_sql()? && link.uses_locks())
+                Ok(txn.try_catch_up().await.or_sql()?
+                    && link.uses_locks()
+                    && !self.may_miss_moved_rows())
             }
         }
+    }
+
+    /// True if an action may miss a row that changes its primary key meanwhile.
+    fn may_miss_moved_rows(&self) -> bool {
+        self.open.txn.failed_attempts() >= sql_exec::MAX_WATCHED_ATTEMPTS
     }
 
     /// Runs the referential action for removed keys.
@@ -479,7 +486,7 @@ impl StatementContext<'_> {
         // Without locks (R5), a reference may commit after the action's snapshot, and the repeated
         // statement covers it. A row that a trigger or a default keeps remains in every attempt.
         let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
-            && !link.uses_locks()
+            && (!link.uses_locks() || self.may_miss_moved_rows())
             && self.open.can_repeat_statement()
             && self.open.txn.failed_attempts() < MAX_ACTION_ATTEMPTS;
         if !may_be_new {
@@ -582,10 +589,11 @@ impl StatementContext<'_> {
             }
             for key in keys {
                 if !self.has(&link.referring, &types, key, is_held).await?
-                    || !at_any_rate && self.has(&link.referred, &types, key, false).await?
+                    || !at_any_rate && self.has(&link.referred, &types, key, is_held).await?
                 {
                     continue;
                 }
+                self.await_removal(&link.referring, &types, key, "limit 1 for key share").await?;
                 let (child, parent) = (&link.referring.table.name, &link.referred.table.name);
                 let text = format!(
                     "update or delete on table \"{parent}\" violates foreign key constraint \"{}\" on table \"{child}\"",
@@ -634,7 +642,7 @@ impl StatementContext<'_> {
         for key in keys {
             if key.iter().any(Datum::is_null) {
                 let detail = "MATCH FULL does not allow mixing of null and nonnull key values.";
-                if self.has(&link.referring, &types, key, false).await? {
+                if self.still_refers(link, &types, key, holds).await? {
                     return Err(violation(link, refused(link), detail.to_owned()));
                 }
                 continue;
@@ -666,7 +674,7 @@ impl StatementContext<'_> {
             }
             for key in keys {
                 if self.count_referred(&one, &types, key, validates).await? > 0
-                    || !self.has(&link.referring, &types, key, false).await?
+                    || !self.still_refers(link, &types, key, holds).await?
                     // The statement's snapshot may be newer than the first look was.
                     || self.open.is_read_committed() && self.count_referred(&one, &types, key, validates).await? > 0
                 {
@@ -679,6 +687,29 @@ impl StatementContext<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a row still has a key that fails its check (R1). `is_own` says that the
+    /// transaction has written that row.
+    async fn still_refers(
+        &mut self,
+        link: &Link,
+        types: &[SqlType],
+        key: &Key,
+        is_own: bool,
+    ) -> SqlResult<bool> {
+        let columns = &link.referring;
+        let is_loading = self.open.constraints.loading == Some(columns.table.id);
+        if !is_own || is_loading || !self.open.is_read_committed() || key.iter().any(Datum::is_null)
+        {
+            return self.has(columns, types, key, is_own).await;
+        }
+        // No other writer can change the answer. A validated read would outlive the error, and fail
+        // a transaction that continues from a savepoint.
+        self.open.txn.try_catch_up().await.or_sql()?;
+        let text =
+            format!("select 1 from {} where {} limit 1", own(&columns.table), columns.equal(1));
+        Ok(!Box::pin(self.look(&text, types, key)).await?.is_empty())
     }
 
     /// Counts the rows of a query for referenced keys. With `validates`, the commit checks them (R5).
@@ -772,6 +803,7 @@ impl StatementContext<'_> {
             let text = format!("select 1 from {table} where {} limit 2", columns.equal(1));
             for key in keys {
                 if self.ask_with(&text, &types, key, false).await?.len() > 1 {
+                    self.await_removal(&columns, &types, key, "limit 2 for share").await?;
                     let name = &index.name;
                     let text = format!("duplicate key value violates unique constraint \"{name}\"");
                     let detail = format!("{} already exists.", self.shown(&columns, key));
@@ -782,6 +814,25 @@ impl StatementContext<'_> {
             }
         }
         Ok(())
+    }
+
+    /// At READ COMMITTED, waits for the writers of the rows that a check has just found in violation,
+    /// whose buffered deletions it cannot see. Those rows are in the read set, so a change restarts
+    /// the statement. `clauses` limit and lock them.
+    async fn await_removal(
+        &mut self,
+        columns: &Columns,
+        types: &[SqlType],
+        key: &Key,
+        clauses: &str,
+    ) -> SqlResult<()> {
+        let is_loading = self.open.constraints.loading == Some(columns.table.id);
+        if is_loading || !self.open.can_repeat_statement() {
+            return Ok(());
+        }
+        let (table, equal) = (own(&columns.table), columns.equal(1));
+        let text = format!("select 1 from {table} where {equal} {clauses}");
+        Box::pin(self.look(&text, types, key)).await.map(drop)
     }
 
     /// Returns whether a row has these values, treating NULLs as equal. See

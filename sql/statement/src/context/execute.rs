@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::EvalContext;
 use sql_exec::bulk::Load;
@@ -92,6 +93,12 @@ impl StatementContext<'_> {
             Some(authorized) => (authorized, self.current_role().await?.bound),
             None => requirements::authorize(self, plan).await?,
         };
+        if self.session.settings.present().run_as_owner
+            && bound.is_none()
+            && let Some(owner) = Box::pin(restricted::owner_for(self, plan)).await?
+        {
+            return self.execute_as(owner, params, plan, mode).await;
+        }
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
         }
@@ -118,10 +125,31 @@ impl StatementContext<'_> {
         self.run_operators(params, plan, authorized, (bound, raised), mode).await
     }
 
+    /// Runs a superuser's plan as `owner`, who needs privileges only for the code that it calls.
+    fn execute_as<'f, 'm: 'f>(
+        &'f mut self,
+        owner: u32,
+        params: &'f [Datum],
+        plan: &'f Plan,
+        mode: RunMode<'m>,
+    ) -> BoxFuture<'f, SqlResult<RunResult>> {
+        Box::pin(async move {
+            let restriction = restricted::Restriction::begin(self, owner).await?;
+            let exemption = match self.exemption {
+                Exemption::NamedTables => Exemption::NamedTables,
+                _ => Exemption::Delegated,
+            };
+            let mut cx = StatementContext { exemption, ..self.as_role(Some(restriction.role())) };
+            let done = cx.execute_plan(params, plan, mode).await?;
+            restriction.end(self);
+            Ok(done)
+        })
+    }
+
     pub(super) fn snapshot_source(&self) -> SnapshotSource {
         match self.exemption {
             Exemption::NamedTables => SnapshotSource::Omitted,
-            Exemption::None | Exemption::Target(_) => self.calls.snapshot,
+            Exemption::None | Exemption::Target(_) | Exemption::Delegated => self.calls.snapshot,
         }
     }
 
@@ -164,9 +192,12 @@ impl StatementContext<'_> {
             _ if !open.is_read_committed() => Some(None),
             _ => snapshots::choose(open, source, plan).await?,
         };
-        let locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
+        let mut locks = open.advisory(session, open.lock_timeout(present.lock_timeout));
+        locks.may_export |= tables.bound.is_none();
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
+        let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
+        let may_restart = is_own && (open.alone || open.can_repeat_statement());
         let (txn, notes, outer) = open.lend();
         let rights = tables.bound.clone().map(|bound| (bound, inserted(plan)));
         let sequences = StatementSequences::new(session, &outer, rights);
@@ -225,6 +256,8 @@ impl StatementContext<'_> {
             routines: &routines,
             changes: &changes,
             may_repeat,
+            may_restart,
+            may_lock_conflicts: tables.bound.as_ref().is_none_or(|it| may_lock_conflicts(plan, it)),
         };
         let done = run_as(mode, authorized, (txn, snapshot), &context, &view).await;
         sequences.return_unused().await;
@@ -342,6 +375,16 @@ impl StatementContext<'_> {
             RunResult::Count(_) | RunResult::Failed(..) => Err(SqlError::internal("expected rows")),
         }
     }
+}
+
+/// See [`ExecContext::may_lock_conflicts`].
+fn may_lock_conflicts(plan: &Plan, role: &Authority) -> bool {
+    plan.ctes.iter().chain([&plan.root]).all(|node| match node {
+        Node::Insert(node::Insert { table, on_conflict: Some(_), .. }) => {
+            role.may_with_columns(table, Privileges::UPDATE, &BTreeSet::new())
+        }
+        _ => true,
+    })
 }
 
 /// Runs a plan in one of the modes.
