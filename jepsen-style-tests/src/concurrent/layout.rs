@@ -15,6 +15,8 @@ type Limit = (&'static str, &'static [usize], fn(&mut Config, usize));
 /// The limits that a few rows would never reach otherwise.
 const LIMITS: &[Limit] = &[
     ("flush_keys", &[0, 1, 2], |it, n| (it.flush_keys, it.flush_locks) = (n, n)),
+    ("lock_keys", &[0, 8, 24], |it, n| it.memory.lock_keys = n),
+    ("max_locks", &[0, 1, 3], |it, n| it.max_locks = n),
     ("batch_requests", &[1, 2, 3], |it, n| it.batch_requests = n),
     ("erase_from", &[1, 2], |it, n| it.erase_from = n),
     ("one_phase_writes", &[1, 2], |it, n| it.one_phase_writes = n),
