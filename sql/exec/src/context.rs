@@ -231,7 +231,7 @@ pub struct ExecContext<'a> {
     /// The plan is the client's own statement, which the session restarts after a serialization
     /// failure.
     pub may_restart: bool,
-    /// The role may update the tables into which the statement inserts with ON CONFLICT.
+    /// The role may update the tables into which the statement inserts with ON CONFLICT or MERGE.
     pub may_lock_conflicts: bool,
 }
 
@@ -342,7 +342,9 @@ pub(crate) struct Shared {
     pub(crate) hides_rows: bool,
     /// See [`sql_plan::Plan::rereads_ctid`].
     pub(crate) rereads_ctid: bool,
-    /// Rows that lose a key, and are not yet locked FOR UPDATE (L1 of `write::lock`).
+    /// The tables whose updated rows are locked FOR UPDATE from the start (L3 of `write::lock`).
+    pub(crate) strongly_locked: Vec<sql_catalog::descriptor::TableId>,
+    /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
     pub(crate) rekeyed: Vec<bytes::Bytes>,
     /// The input of the running write locks its rows FOR UPDATE.
     pub(crate) locks_for_removal: bool,
@@ -390,6 +392,7 @@ impl Shared {
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,
+            strongly_locked: Vec::new(),
             rekeyed: Vec::new(),
             locks_for_removal: false,
             start: None,
@@ -405,6 +408,17 @@ impl Shared {
     /// True if the client may have seen rows, after which a restart would reach it as 40001.
     pub(crate) fn is_streaming(&self) -> bool {
         self.has_output || self.is_paused
+    }
+
+    /// Returns the lock to take on a table's rows in place of the plan's.
+    pub(crate) fn lock_of(
+        &self,
+        table: sql_catalog::descriptor::TableId,
+        lock: sql_plan::RowLock,
+    ) -> sql_plan::RowLock {
+        let is_raised =
+            lock == sql_plan::RowLock::NO_KEY_UPDATE && self.strongly_locked.contains(&table);
+        if is_raised { sql_plan::RowLock::UPDATE } else { lock }
     }
 
     /// Returns the row that a recheck has put in the place of a node.

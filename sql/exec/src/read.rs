@@ -77,7 +77,8 @@ pub(crate) enum ReadMode {
 impl ReadMode {
     /// Returns the read mode of a scan.
     pub(crate) fn of(scan: &node::Scan, run: &Run<'_>) -> Self {
-        match (scan.lock, scan.looks) {
+        let chosen = |lock| run.shared.lock_of(scan.table.id, lock);
+        match (scan.lock.map(chosen), scan.looks.map(chosen)) {
             (Some(lock), _) => ReadMode::Locked(lock),
             (None, Some(lock)) if lock.policy == WaitPolicy::Skip => ReadMode::Looking(lock),
             (None, Some(lock)) if locks_in_scan(lock, run) => ReadMode::Locked(lock),

@@ -58,6 +58,8 @@ impl LockSources {
         let needs_recheck = node.sources.iter().any(|source| source.needs_recheck);
         let is_write = node.sources.iter().any(|source| source.scan_may_lock);
         let scans_lock = match (needs_recheck, run.txn.has_snapshot()) {
+            // INSERT alone gives no right to lock the matched rows.
+            _ if node.is_merge && !run.ctx.may_lock_conflicts => Some(false),
             (true, false) => Some(true),
             (true, true) if !is_write => Some(false),
             // A write leaves the choice to its scans, which lock after several failed attempts.
@@ -167,7 +169,8 @@ async fn lock(
     let table = &source.table;
     let (places, keys) = keys_of(node, source, rows, run).await?;
     let read_ts = run.txn.read_ts();
-    let locked = run.txn.get_many_locked(&keys, store::txn_lock(source.lock)).await;
+    let lock = run.shared.lock_of(table.id, source.lock);
+    let locked = run.txn.get_many_locked(&keys, store::txn_lock(lock)).await;
     let mut locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
     if run.shared.is_paused {
         let written = run.txn.written_since_pin(&keys).await.or_sql()?;

@@ -4,11 +4,13 @@
 //!   loses the value of a key, it is locked FOR UPDATE before its batch ends.
 //! - L2. The holder of FOR KEY SHARE may go on to update the row, so a wait under the weaker lock
 //!   could deadlock. A statement that can restart releases its locks before that wait.
+//! - L3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless it has one
+//!   row, and an unlocked read shows that its keys will stay.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::node::MergeAction;
-use sql_plan::{Expr, Node};
+use sql_plan::{Expr, Leaves, Node, node};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Mutant;
@@ -16,12 +18,14 @@ use txn::db::{LockStrength, RowLock, TentativeLocks, TxnError, WaitPolicy};
 use txn::mvcc::Order;
 
 use crate::context::Run;
+use crate::pushdown::is_pure;
+use crate::spans::{self, Keys};
 use crate::store;
 
 /// The lock of a write that removes no key.
 pub(super) const WRITE: RowLock =
     RowLock { strength: LockStrength::NoKeyUpdate, ..RowLock::UPDATE };
-/// After this many attempts, a statement keeps its locks despite L2, so that it makes progress.
+/// After this many attempts, a statement follows L3 instead of L2, so that it makes progress.
 const MAX_YIELDING_ATTEMPTS: u32 = 3;
 /// Keys per prefetch. Bounded because values are charged to the pool only after they arrive.
 pub(super) const PREFETCHED_KEYS: usize = 1_000;
@@ -33,17 +37,41 @@ fn is_dense(count: usize, first: &[u8], last: &[u8]) -> bool {
     row::steps(first, last) == Some(count as u64 - 1)
 }
 
+/// Returns the target of a write that may update rows.
+fn updated_tables(node: &Node) -> Option<(&TableDescriptor, Option<&Leaves>)> {
+    match node {
+        Node::Update(node::Update { table, leaves, .. })
+        | Node::Merge(node::Merge { table, leaves, .. })
+        | Node::Insert(node::Insert { table, leaves, on_conflict: Some(_), .. }) => {
+            Some((&**table, leaves.as_deref()))
+        }
+        _ => None,
+    }
+}
+
 /// True if a write may need the stronger lock of L1, unless only a trigger changes the key.
 pub(crate) fn assigns_keys(node: &Node) -> bool {
-    let assigns = |table: &TableDescriptor, set: &[(usize, Expr)]| {
-        let is_set = |at| set.iter().any(|it| it.0 == at) || table.columns[at].generated.is_some();
-        table.has_family() || store::key_columns(table).any(is_set)
+    names_keys(node) || updated_tables(node).is_some_and(|(_, leaves)| leaves.is_some())
+}
+
+/// True if a write assigns to a key of its target, or both updates and deletes.
+fn names_keys(node: &Node) -> bool {
+    let Some((table, _)) = updated_tables(node) else { return false };
+    let assigns = |set: &[(usize, Expr)]| {
+        let is_set =
+            |at: usize| set.iter().any(|it| it.0 == at) || table.columns[at].generated.is_some();
+        store::key_columns(table).any(is_set)
     };
     match node {
-        Node::Update(update) => assigns(&update.table, &update.assignments),
-        Node::Insert(insert) => (insert.on_conflict.as_ref().and_then(|it| it.update.as_ref()))
-            .is_some_and(|set| assigns(&insert.table, set)),
-        Node::Merge(_) => !locks_for_removal(node),
+        Node::Update(update) => assigns(&update.assignments),
+        Node::Insert(node::Insert { on_conflict: Some(clause), .. }) => {
+            clause.update.as_deref().is_some_and(assigns)
+        }
+        Node::Merge(merge) => merge.clauses.iter().any(|clause| match &clause.action {
+            MergeAction::Update(set) => assigns(set),
+            MergeAction::Delete => !locks_for_removal(node),
+            MergeAction::Insert(_) | MergeAction::Nothing => false,
+        }),
         _ => false,
     }
 }
@@ -57,15 +85,67 @@ pub(super) fn locks_for_removal(node: &Node) -> bool {
 }
 
 impl Run<'_> {
+    /// Returns the savepoint to which the statement may release its locks (L2).
+    fn restart_point(&self) -> Option<txn::db::Savepoint> {
+        self.shared.start.filter(|_| self.txn.failed_attempts() < MAX_YIELDING_ATTEMPTS)
+    }
+
+    /// True if L3 applies to a write.
+    pub(super) fn must_choose_lock(&self, node: &Node) -> bool {
+        self.restart_point().is_none() && names_keys(node)
+    }
+
+    /// Enforces L3, before the write reads its input.
+    pub(super) async fn choose_lock(&mut self, node: &Node) -> SqlResult<()> {
+        if let Node::Update(update) = node
+            && self.will_keep_keys(update).await?
+        {
+            return Ok(());
+        }
+        if let Some((table, leaves)) = updated_tables(node) {
+            let leaves = leaves.into_iter().flat_map(|it| &it.all).map(|leaf| leaf.table.id);
+            self.shared.strongly_locked.extend(leaves.chain([table.id]));
+        }
+        Ok(())
+    }
+
+    /// Predicts whether an update of one row assigns its keys the values that they have.
+    async fn will_keep_keys(&mut self, update: &node::Update) -> SqlResult<bool> {
+        let (table, Node::Scan(scan)) = (&*update.table, &*update.input) else { return Ok(false) };
+        let keys: Vec<usize> = store::key_columns(table).collect();
+        let set: Vec<&(usize, Expr)> =
+            update.assignments.iter().filter(|it| keys.contains(&it.0)).collect();
+        let is_predictable = set.iter().all(|it| is_pure(&it.1))
+            && keys.iter().all(|at| table.columns[*at].generated.is_none())
+            && scan.spans.iter().all(|span| span.exprs().into_iter().all(is_pure));
+        let Some(index) = table.index(scan.index).filter(|_| is_predictable) else {
+            return Ok(false);
+        };
+        let found = spans::keys(scan, index, self).await?;
+        let [Keys::Point(key)] = &found[..] else { return Ok(false) };
+        let Some(mut stored) = self.txn.peek(key.clone()).await.or_sql()? else { return Ok(false) };
+        if !table.holds_rows(index) {
+            let key = row::primary_key_of_entry(table, index, key, &stored)?;
+            let Some(row) = self.txn.peek(key).await.or_sql()? else { return Ok(false) };
+            stored = row;
+        }
+        let old = row::decode_wanted(table, &scan.columns, &stored)?;
+        for (at, value) in set {
+            // The row may fail the filter, so only the update itself may report an error.
+            if !self.eval(value, &old).await.is_ok_and(|new| old.get(*at) == Some(&new)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Enforces L1 and L2 for the rows that have lost a key since the last call.
     pub(super) async fn lock_rekeyed(&mut self) -> SqlResult<()> {
         if self.shared.rekeyed.is_empty() {
             return Ok(());
         }
         let keys = std::mem::take(&mut self.shared.rekeyed);
-        let start =
-            self.shared.start.filter(|_| self.txn.failed_attempts() < MAX_YIELDING_ATTEMPTS);
-        let Some(start) = start else {
+        let Some(start) = self.restart_point() else {
             return self.txn.get_many_for_update(&keys).await.or_sql().map(drop);
         };
         let at_once = RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE };
@@ -99,6 +179,10 @@ impl Run<'_> {
         if self.txn.mutation(Mutant::UniqueKeyUnlocked) {
             return self.txn.get_many(keys).await;
         }
+        // These may be the rows of an upsert (L3).
+        let is_raised = lock.strength == WRITE.strength && !self.shared.strongly_locked.is_empty();
+        let lock =
+            if is_raised { RowLock { strength: LockStrength::Update, ..lock } } else { lock };
         let has_flushed = self.shared.pending.has_written_through();
         if let ([key], None, false) = (keys, &tentative, has_flushed) {
             return self.txn.get_locked(key.clone(), lock).await.map(|value| vec![value]);

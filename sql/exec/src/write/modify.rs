@@ -107,7 +107,7 @@ impl Run<'_> {
                 if table.holds_rows(index) {
                     successor = self.successor(table, &key).await?;
                 }
-                self.give_up((table, index), key, successor.as_deref())?;
+                self.give_up((table, index), (row, key), successor.as_deref())?;
             }
         }
         Ok(())
@@ -127,7 +127,7 @@ impl Run<'_> {
     fn give_up(
         &mut self,
         (table, index): (&TableDescriptor, &IndexDescriptor),
-        key: Bytes,
+        (old, key): (&[Datum], Bytes),
         successor: Option<&[Datum]>,
     ) -> SqlResult<()> {
         if let Some(row) = successor
@@ -135,6 +135,11 @@ impl Run<'_> {
             && store::entry_key(table, index, row)? == key
         {
             return Ok(());
+        }
+        // Q1 of `write::unique`.
+        let is_stored_soon = self.ctx.may_repeat || self.shared.pending.has_written_through();
+        if !is_stored_soon && !table.holds_rows(index) && store::is_exclusive(table, index, old) {
+            self.shared.rekeyed.push(key.clone());
         }
         self.shared.pending.give_up(key)
     }
@@ -214,7 +219,7 @@ impl Run<'_> {
             }
             if before != after.key || standing == EntryState::Absent {
                 if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
-                    self.give_up((table, index), before, successor.as_deref())?;
+                    self.give_up((table, index), (old, before), successor.as_deref())?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
                 let claimed = UniqueKey { table, index, key: after.key.clone() };

@@ -201,6 +201,9 @@ impl Run<'_> {
 
     /// Fires BEFORE statement triggers, before the statement reads anything.
     pub(crate) async fn begin_write(&mut self, node: &Node) -> SqlResult<()> {
+        if self.must_choose_lock(node) {
+            Box::pin(self.choose_lock(node)).await?;
+        }
         if calls_for_rows(node) {
             self.shared.pending.keep_own();
         }

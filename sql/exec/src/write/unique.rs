@@ -1,11 +1,11 @@
 //! Claims the unique keys of new and changed rows (W2 of `write`).
 //!
-//! A transaction that removes a key locks only its row, and reaches the index entry at its commit.
-//!
-//! - Q1. A key counts as taken only while no other transaction may be writing its row.
-//! - Q2. Nothing waits for a row while it holds that row's entry, which would deadlock with the
-//!   commit. Keys are therefore locked tentatively and without waiting. If that fails, they are
-//!   claimed one by one, each row before its entry.
+//! - Q1. A statement locks the unique entries that it removes, so that their next writer waits. The
+//!   row's lock cannot serve, because it may be only that of a query. A statement that is about to
+//!   commit, or stores its writes as intents, needs no such lock.
+//! - Q2. An upsert does not wait for a row while it holds that row's entry, which would deadlock with
+//!   a removal. It locks both tentatively and without waiting. If that fails, it claims the keys one
+//!   by one, each row before its entry.
 //! - Q3. DO NOTHING keeps no lock for a row that it skips. The exception is a primary key above READ
 //!   COMMITTED, if the role may lock that row anyway and the server cannot retry. The row is then in
 //!   the read set, and any update of it would reach the client as 40001.
@@ -108,7 +108,9 @@ impl Run<'_> {
 
     /// True if an ordinary locking read satisfies Q1 to Q3.
     fn needs_only_lock(&self, key: &UniqueKey<'_>, if_taken: IfTaken) -> bool {
-        key.is_primary() && self.stays_locked(key, if_taken) && self.shared.rekeyed.is_empty()
+        (key.is_primary() || if_taken == IfTaken::Fail)
+            && self.stays_locked(key, if_taken)
+            && self.shared.rekeyed.is_empty()
             || self.txn.mutation(Mutant::UniqueKeyUnlocked)
     }
 
@@ -168,8 +170,11 @@ impl Run<'_> {
         for (key, value) in rows.iter().flatten().zip(values.iter().flatten()) {
             owners.extend(key.row_of(value.as_ref())?);
         }
-        if !owners.is_empty() && !self.are_idle(&owners, if_taken, &mut locks).await? {
-            values = None;
+        if if_taken == IfTaken::Update && !owners.is_empty() {
+            match self.try_lock(&owners, WRITE, &mut locks).await? {
+                Some(rows) => self.know_all(&owners, rows)?,
+                None => values = None,
+            }
         }
         let Some(values) = values else {
             return self.txn.give_up_locks(locks, &[]).await.or_sql().map(|()| false);
@@ -201,30 +206,6 @@ impl Run<'_> {
             Err(TxnError::Locked) => Ok(None),
             values => values.or_sql().map(Some),
         }
-    }
-
-    /// Returns whether no other transaction may be writing the rows (Q1). An upsert locks them.
-    async fn are_idle(
-        &mut self,
-        rows: &[Bytes],
-        if_taken: IfTaken,
-        locks: &mut TentativeLocks,
-    ) -> SqlResult<bool> {
-        if if_taken != IfTaken::Update {
-            let values = self.peek(rows, RowLock { policy: WaitPolicy::Skip, ..SHARE }).await?;
-            return Ok(values.iter().all(Option::is_some));
-        }
-        let Some(values) = self.try_lock(rows, WRITE, locks).await? else { return Ok(false) };
-        self.know_all(rows, values).map(|()| true)
-    }
-
-    /// Reads keys at the timestamp of the transaction's locks, outside its read set.
-    async fn peek(&mut self, keys: &[Bytes], lock: RowLock) -> SqlResult<Vec<Option<Bytes>>> {
-        let (visible, was_used) = (self.txn.lift_pin(), self.txn.use_snapshot(false));
-        let values = self.txn.look_at_many(keys, lock).await;
-        self.txn.use_snapshot(was_used);
-        self.txn.resume(visible);
-        values.or_sql()
     }
 
     /// Records the taken keys for which DO NOTHING skips rows, and releases the locks (Q3).
@@ -265,7 +246,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Locks the row that has a key, if any, and then the key (Q2). Returns the key's value.
+    /// Locks a key, for an upsert after the row that has it (Q2). Returns the key's value.
     async fn lock_in_order(
         &mut self,
         key: &UniqueKey<'_>,
@@ -273,23 +254,23 @@ impl Run<'_> {
         if_taken: IfTaken,
     ) -> SqlResult<(TentativeLocks, Option<Bytes>)> {
         let entry = std::slice::from_ref(&key.key);
-        let row_lock = if if_taken == IfTaken::Update { WRITE } else { SHARE };
+        let needs_row = if_taken == IfTaken::Update && !key.is_primary();
         let mut owner = None;
-        if !key.is_primary() {
-            owner = key.row_of(self.peek(entry, WRITE).await?.pop().flatten().as_ref())?;
+        if needs_row {
+            let was_used = self.txn.use_snapshot(false);
+            let value = self.txn.peek(key.key.clone()).await;
+            self.txn.use_snapshot(was_used);
+            owner = key.row_of(value.or_sql()?.as_ref())?;
         }
         loop {
             self.step().await?;
             let mut locks = self.txn.begin_locks().or_sql()?;
-            let row =
-                self.lock_newest(owner.as_slice(), row_lock, Some(&mut locks)).await.or_sql()?;
+            let row = self.lock_newest(owner.as_slice(), WRITE, Some(&mut locks)).await.or_sql()?;
             let value = self.lock_newest(entry, lock, Some(&mut locks)).await;
             let value = value.or_sql()?.pop().flatten();
-            let found = key.row_of(value.as_ref())?;
+            let found = key.row_of(value.as_ref())?.filter(|_| needs_row);
             if found == owner {
-                if if_taken == IfTaken::Update {
-                    self.know_all(owner.as_slice(), row)?;
-                }
+                self.know_all(owner.as_slice(), row)?;
                 return Ok((locks, value));
             }
             // The key has changed hands during the wait.

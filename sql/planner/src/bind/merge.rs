@@ -85,8 +85,14 @@ impl Binder<'_> {
             .iter()
             .any(|it| matches!(it.action, ast::MergeAction::Delete { .. }))
         {
-            // Nor does INSERT give that right.
-            target.node = table.rows(None);
+            // It only inserts. The executor decides whether a lookup by key locks, which it can do
+            // only if no view or condition keeps the lock in the scan.
+            let is_plain = table.view_name().is_none()
+                && merge
+                    .clauses
+                    .iter()
+                    .all(|it| case_of(it) == Case::NoTarget || it.predicate.is_none());
+            target.node = table.rows(is_plain.then_some(RowLock::NO_KEY_UPDATE));
         }
         let protected = self.protected_target(&table);
         if let Some(protected) = &protected {

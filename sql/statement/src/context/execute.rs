@@ -383,6 +383,13 @@ fn may_lock_conflicts(plan: &Plan, role: &Authority) -> bool {
         Node::Insert(node::Insert { table, on_conflict: Some(_), .. }) => {
             role.may_with_columns(table, Privileges::UPDATE, &BTreeSet::new())
         }
+        Node::Merge(node::Merge { table, clauses, .. }) => {
+            let changes = |it: &node::MergeClause| {
+                matches!(it.action, node::MergeAction::Update(_) | node::MergeAction::Delete)
+            };
+            clauses.iter().any(changes)
+                || role.may_with_columns(table, Privileges::UPDATE, &BTreeSet::new())
+        }
         _ => true,
     })
 }
