@@ -330,8 +330,21 @@ async fn a_notice_has_the_call_stack_as_its_context() {
     assert_eq!(context, Some(expected));
 }
 
+/// The scripts of the quick tier.
+const BASIC: [&str; 8] =
+    ["ddl", "foreign_keys", "indexes", "inserts", "merge", "queries", "transactions", "views"];
+
+#[test]
+fn basic_scripts_give_their_recorded_results() {
+    run_scripts(|name| BASIC.contains(&name));
+}
+
 #[test]
 fn scripts_give_their_recorded_results() {
+    run_scripts(|name| !BASIC.contains(&name));
+}
+
+fn run_scripts(is_wanted: impl Fn(&str) -> bool) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");
     // `SCRIPTS` overrides the directory, and `ONLY` filters by file name.
     let folder = std::env::var("SCRIPTS").map_or(folder, std::path::PathBuf::from);
@@ -343,6 +356,7 @@ fn scripts_give_their_recorded_results() {
     let only = std::env::var("ONLY").unwrap_or_default();
     let named = |path: &&std::path::PathBuf| {
         path.file_name().is_some_and(|name| name.to_string_lossy().contains(&only))
+            && path.file_stem().is_some_and(|name| is_wanted(&name.to_string_lossy()))
     };
     let chosen = paths.iter().filter(named);
     let failures: Vec<_> = chosen.flat_map(|path| run_script(path)).collect();

@@ -96,6 +96,10 @@ const LONG_TESTS: &[Task] = &[
         BUILD_BOTH,
         "cargo xtask with-server postgres \"$HARNESS\" compare --postgres URL",
     ]),
+    task("concurrent", "Compare concurrent sessions with a temporary PostgreSQL 15", &[
+        BUILD_BOTH,
+        "cargo xtask with-server postgres \"$HARNESS\" concurrent --postgres URL",
+    ]),
     task("with-server", "Run a command against a temporary server: meridian|postgres COMMAND [URL|PORT|ARGUMENT...]", &[BUILD]),
     task("faults", "Three processes under every fault, with checked histories", harness!(
         "run --world processes --workload list-append,bank,register,set --nemesis all --time 4m"

@@ -13,7 +13,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     let directory = std::env::temp_dir().join(format!("meridian-{}", &random_secret()?[..8]));
     let server = match kind.as_str() {
         "meridian" => Server::meridian_single(&directory)?,
-        "postgres" => Server::postgres_of(&postgres_15_bin(), &directory, &[])?,
+        // It only supplies results, so it need not be durable.
+        "postgres" => Server::postgres_of(&postgres_15_bin(), &directory, &["fsync=off"])?,
         _ => return Err(USAGE.into()),
     };
     // Meridian's default collation, which comparisons need on both servers.
