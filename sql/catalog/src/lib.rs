@@ -63,6 +63,10 @@ pub trait CatalogView: Send + Sync {
     fn has_routines(&self, _schema: Option<&str>, _name: &str) -> bool {
         false
     }
+    /// Returns whether the current role lets an earlier object of `owner` hide a built-in one.
+    fn trusts_owner(&self, owner: u32, _name: &str) -> bool {
+        owner == descriptor::rights::BOOTSTRAP_ROLE
+    }
     /// Like [`Self::search_path`], but includes schemas that are missing or that the role may not use.
     fn configured_path(&self) -> &[String] {
         &[]

@@ -5,12 +5,13 @@
 //!
 //! Releases before cluster version 4 let users' objects hide newer built-in ones from anywhere on
 //! the path. An *earlier* object keeps that precedence: it is permanent, and got its name before
-//! the cluster reached that version.
+//! the cluster reached that version. It keeps none for a role that distrusts its owner.
 
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, SqlType, UserType};
 
+use crate::descriptor::roles::Roles;
 use crate::descriptor::{Descriptor, Header, collation_name, extension};
 use crate::function::{FunctionRef, ParamType, Registry, newer};
 use crate::{CatalogView, FoundCollation, system};
@@ -19,7 +20,7 @@ use crate::{CatalogView, FoundCollation, system};
 pub const CORE: &str = "pg_catalog";
 
 /// The system views that an earlier relation hides.
-const NEWER_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
+pub const NEWER_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
 
 /// Returns whether an unqualified name is looked up in `schema`. As in PostgreSQL, the temporary
 /// schema is searched for relations and types, but never for functions or collations.
@@ -39,24 +40,52 @@ pub fn search_order<'a>(path: &'a [String], name: &'a str) -> impl Iterator<Item
 }
 
 /// Returns whether a system view comes before a relation that [`search_order`] found first.
-pub fn is_hidden_relation(path: &[String], relation: &Header) -> bool {
+pub fn is_hidden_relation(catalog: &dyn CatalogView, relation: &Header) -> bool {
     NEWER_VIEWS.contains(&relation.name.as_str())
         && relation.schema != CORE
-        && !hides(path, relation, relation.id.0, CORE)
+        && !hides(catalog, relation, relation.id.0, CORE)
 }
 
 fn position(path: &[String], schema: &str) -> usize {
     path.iter().position(|known| known == schema).unwrap_or(path.len())
 }
 
-/// Returns whether the object or overload `oid` of a descriptor is an earlier one.
-pub fn is_earlier(owner: &Header, oid: u32) -> bool {
-    !system::is_temporary_schema(&owner.schema) && !owner.path_ordered.contains(&oid)
+/// Returns whether the object or overload `oid` of a descriptor is an earlier one for the current
+/// role. Ask last, because the answer can keep a plan out of the cache.
+pub fn is_earlier(catalog: &(impl CatalogView + ?Sized), object: &Header, oid: u32) -> bool {
+    // The name of a group of functions ends with NUL.
+    let owner = match object.name.ends_with('\0') {
+        true => object.rights.of_routine(oid).owner,
+        false => object.rights.own.owner,
+    };
+    !system::is_temporary_schema(&object.schema)
+        && !object.path_ordered.contains(&oid)
+        && catalog.trusts_owner(owner, &object.name)
+}
+
+/// Returns whether all roles accept the earlier objects of `owner`. The database's owner could
+/// change their search path anyway.
+pub fn is_trusted_by_all(roles: &Roles, owner: u32) -> bool {
+    roles.authority(owner).may_become(roles.database.owner)
+}
+
+/// Returns whether `caller` accepts an earlier object of any other `owner`. An application often
+/// uses the objects of a separate role, but none of those needs an administrator's name or rights.
+pub fn is_trusted_by(roles: &Roles, caller: u32, owner: u32, name: &str) -> bool {
+    let attributes = |role: u32| {
+        roles.role(role).map_or([false; 3], |it| {
+            [it.options.create_role, it.options.replication, it.options.bypass_rls]
+        })
+    };
+    let has_more = roles.authority(caller).is_superuser
+        || attributes(caller).into_iter().zip(attributes(owner)).any(|(own, other)| own && !other);
+    roles.authority(owner).may_become(caller) || !(has_more || name.starts_with("pg_"))
 }
 
 /// Returns whether a user's object comes before a newer built-in one of the schema `home`.
-fn hides(path: &[String], owner: &Header, oid: u32, home: &str) -> bool {
-    position(path, &owner.schema) < position(path, home) || is_earlier(owner, oid)
+fn hides(catalog: &(impl CatalogView + ?Sized), object: &Header, oid: u32, home: &str) -> bool {
+    let path = catalog.configured_path();
+    position(path, &object.schema) < position(path, home) || is_earlier(catalog, object, oid)
 }
 
 /// Returns [`Header::path_ordered`] for the descriptor that replaces `old`. A renamed object counts
@@ -94,9 +123,9 @@ pub fn type_owner(
         None => None,
     };
     match home.filter(|home| schema.is_none_or(|schema| schema == home)) {
-        Some(home) => catalog.search(schema, name, &|it| {
-            has_type(it) && hides(catalog.configured_path(), it, it.id.0, &home)
-        }),
+        Some(home) => {
+            catalog.search(schema, name, &|it| has_type(it) && hides(catalog, it, it.id.0, &home))
+        }
         None => Ok(Some(first)),
     }
 }
@@ -143,8 +172,7 @@ pub(crate) fn collation(
     }
     let newer = CollationDef::newer(name).filter(is_in_schema);
     let is_first = |it: &Descriptor| {
-        it.collation().is_some()
-            && (newer.is_none() || hides(catalog.configured_path(), it, it.id.0, CORE))
+        it.collation().is_some() && (newer.is_none() || hides(catalog, it, it.id.0, CORE))
     };
     match catalog.search(schema, &collation_name(name), &is_first)? {
         Some(found) => Ok(found.collation().cloned().map(|own| (own, Some(found)))),
@@ -174,9 +202,9 @@ pub fn rank_functions(
     let mut all = Vec::new();
     for function in built_in {
         let is_replaced = own().any(|(group, routine)| {
-            is_earlier(group, routine.oid)
-                && routine.inputs().map(|input| input.ty).eq(function.args.iter().copied())
+            routine.inputs().map(|input| input.ty).eq(function.args.iter().copied())
                 && newer::is_replaceable(function, routine.result)
+                && is_earlier(catalog, group, routine.oid)
         });
         if is_replaced {
             continue;
@@ -225,9 +253,8 @@ pub fn functions(
 /// Returns whether a user's function comes before a newer meaning that its name has in
 /// `pg_catalog`, such as SQL/JSON syntax or a cast.
 pub fn function_hides_core(catalog: &dyn CatalogView, schema: Option<&str>, name: &str) -> bool {
-    let is_first = |group: &Descriptor| {
-        group.routines().iter().any(|it| hides(catalog.configured_path(), group, it.oid, CORE))
-    };
+    let is_first =
+        |group: &Descriptor| group.routines().iter().any(|it| hides(catalog, group, it.oid, CORE));
     catalog.has_routines(schema, name)
         && (schema.is_some()
             || catalog.routines(None, name).is_ok_and(|it| it.iter().any(is_first)))

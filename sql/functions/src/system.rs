@@ -205,9 +205,9 @@ fn functions_named(ctx: &EvalContext<'_>, schema: Option<&str>, name: &str) -> S
         return Ok(ctx.functions.functions(name).iter().map(|function| function.oid).collect());
     }
     let is_earlier = |it: &resolve::Overload| {
-        it.group.as_ref().is_some_and(|own| resolve::is_earlier(own, it.oid))
+        it.group.as_ref().is_some_and(|own| resolve::is_earlier(ctx.catalog, own, it.oid))
     };
-    if all.iter().any(is_earlier) {
+    if all.iter().any(|it| it.group.is_none()) && all.iter().any(is_earlier) {
         // Newer built-in functions must not make such a name ambiguous.
         all.retain(|it| {
             it.group.is_some() || !ctx.functions.function(it.oid).is_some_and(newer::may_yield)

@@ -13,7 +13,8 @@ use sql_catalog::descriptor::extension::{
     Provider, descriptor_name, installed_by, is_descriptor_name,
 };
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
-use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_catalog::descriptor::roles::{ROLES, Roles, role_of_name};
 use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::text_search;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
@@ -236,8 +237,7 @@ impl<'a> StatementCatalog<'a> {
         if let Some(schema) = schema {
             return self.wanted_in(schema, name, is_wanted);
         }
-        let path = self.identity.search_path;
-        let is_wanted = |it: &Descriptor| is_wanted(it) && !resolve::is_hidden_relation(path, it);
+        let is_wanted = |it: &Descriptor| is_wanted(it) && !resolve::is_hidden_relation(self, it);
         let mut skipped = false;
         let found = self.usable_path(name).find_map(|schema| {
             let found = self.wanted_in(schema, name, is_wanted);
@@ -398,6 +398,25 @@ impl CatalogView for StatementCatalog<'_> {
             }
             _ => self.find(schema, &name, Descriptor::is_routine_group).is_some(),
         }
+    }
+
+    fn trusts_owner(&self, owner: u32, name: &str) -> bool {
+        if owner == BOOTSTRAP_ROLE {
+            return true;
+        }
+        let Some(roles) = self.roles() else {
+            // A statement of the bootstrap role loads the roles only on demand.
+            self.miss(Missing::Id(ROLES));
+            return false;
+        };
+        if resolve::is_trusted_by_all(roles, owner) {
+            return true;
+        }
+        // The answer depends on the role, so no other role may use the plan.
+        self.is_shadowable.store(true, Ordering::Relaxed);
+        self.has_passed_over.store(true, Ordering::Relaxed);
+        let caller = role_of_name(Some(roles), self.identity.bootstrap, self.identity.user);
+        caller.is_some_and(|caller| resolve::is_trusted_by(roles, caller, owner, name))
     }
 
     fn configured_path(&self) -> &[String] {

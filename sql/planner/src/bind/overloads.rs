@@ -193,7 +193,7 @@ fn competitors(
         let own = user_functions(resolver, callee)?;
         // Earlier releases looked on the search path for a function that `pg_catalog` lacks.
         let groups = callee.is_built_in.then(|| catalog.routines(schema, name)).transpose()?;
-        return Ok(groups.map(|groups| earlier(&own, &groups)).unwrap_or(own));
+        return Ok(groups.map(|groups| earlier(resolver, &own, &groups)).unwrap_or(own));
     }
     if callee.is_built_in || schema.and_then(Provider::parse).is_some() {
         return Ok(provided);
@@ -216,7 +216,8 @@ fn competitors(
         return Ok(provided);
     }
     let (groups, mut own) = (catalog.routines(schema, name)?, user_functions(resolver, callee)?);
-    let earlier = earlier(&own, &groups);
+    let may_yield = provided.iter().any(|function| newer::may_yield(function));
+    let earlier = if may_yield { earlier(resolver, &own, &groups) } else { Vec::new() };
     if is_bound && best(resolver, &provided, call).is_some() {
         // Only a definition that is older than the built-in function means a user's by a bare name.
         own.clone_from(&earlier);
@@ -230,9 +231,15 @@ fn competitors(
 }
 
 /// Returns those of the users' functions that predate the upgrade.
-fn earlier(own: &[FunctionRef], groups: &[Descriptor]) -> Vec<FunctionRef> {
+fn earlier(
+    resolver: &Resolver<'_>,
+    own: &[FunctionRef],
+    groups: &[Descriptor],
+) -> Vec<FunctionRef> {
     let is_earlier = |oid: u32| {
-        groups.iter().any(|group| group.routine(oid).is_some() && resolve::is_earlier(group, oid))
+        groups.iter().any(|group| {
+            group.routine(oid).is_some() && resolve::is_earlier(resolver.catalog, group, oid)
+        })
     };
     own.iter().filter(|function| is_earlier(function.oid)).cloned().collect()
 }

@@ -1,5 +1,6 @@
 //! Resolves the names of relations and other objects.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
@@ -26,12 +27,14 @@ impl StatementContext<'_> {
                 }
             } else {
                 let OpenTxn { txn, catalog, .. } = &mut *self.open;
-                let path = &self.session.settings.present().search_path;
-                if let Some(table) = catalog.table(txn, &schema, &name.name).await?
-                    && (name.schema.is_some() || !resolve::is_hidden_relation(path, &table))
-                {
-                    return Ok(Some(table));
+                let Some(table) = catalog.table(txn, &schema, &name.name).await? else { continue };
+                if name.schema.is_none() && resolve::NEWER_VIEWS.contains(&name.name.as_str()) {
+                    self.roles().await?;
+                    if resolve::is_hidden_relation(&self.view(&BTreeSet::new()), &table) {
+                        continue;
+                    }
                 }
+                return Ok(Some(table));
             }
         }
         Ok(None)
