@@ -11,7 +11,7 @@ async fn root_and_bob() -> (Session, Session) {
     let (mut root, mut bob) = sessions_on_two_nodes();
     let setup = "create role bob; grant create on database postgres to bob; create schema other; \
         create schema own authorization bob; create table secret (a int primary key); \
-        create publication p; create publication b; alter publication b owner to bob";
+        create sequence counter; create publication p; create publication b; alter publication b owner to bob";
     ok(&mut root, setup).await;
     ok(&mut bob, "set role bob").await;
     (root, bob)
@@ -24,13 +24,15 @@ async fn naming_a_table_does_not_lock_it() {
         "pg_total_relation_size('public.secret')",
         "pg_table_size('secret'::regclass)",
         "pg_relation_size('secret_pkey')",
+        "pg_relation_size('counter')",
+        "null::secret",
         "pg_partition_root('secret')",
         "has_table_privilege('secret', 'select')",
         "pg_get_serial_sequence('secret', 'a')",
     ] {
         let (mut root, mut bob) = root_and_bob().await;
         ok(&mut bob, &format!("begin; select {call}; select {call}")).await;
-        let change = "alter table secret alter a type bigint";
+        let change = "alter table secret alter a type bigint; drop sequence counter";
         assert_eq!(outcome(&mut root, change, 5_000).await, "00000", "{call}");
     }
 }

@@ -34,7 +34,35 @@ pub(super) async fn authorize<'p>(
     {
         Box::pin(history::check_later_grants(cx.open, plan, bound.role, is_met)).await?;
     }
+    if let Some(bound) = &bound
+        && !(plan.writes || cx.calls.is_nested())
+        && cx.exemption == Exemption::None
+    {
+        release_named(cx, plan, bound);
+    }
     Ok((authorized, bound))
+}
+
+/// Gives up the leases on relations that a query names only as a type or in a `regclass` literal,
+/// if the role has no privilege on them.
+fn release_named(cx: &mut StatementContext<'_>, plan: &Plan, role: &Authority) {
+    let (needs, catalog) = (plan.required_privileges(), &mut cx.open.catalog);
+    for id in needs.iter().filter(|need| need.rights.is_empty()).map(|need| need.table) {
+        let is_foreign = catalog.known_by_id(id).and_then(Descriptor::relation).is_some_and(|it| {
+            // A query of a parent reads its children without any privilege on them.
+            it.family
+                .parents
+                .iter()
+                .all(|parent| plan.tables.iter().all(|(used, _)| used != parent))
+                && role.privileges(&it.rights.own, it.securable()).is_empty()
+        });
+        if is_foreign
+            && needs.iter().all(|need| need.table != id || need.rights.is_empty())
+            && catalog.looked_up().contains(&id)
+        {
+            catalog.release_looked_up(id);
+        }
+    }
 }
 
 async fn check_current_grants<'p>(
