@@ -43,9 +43,13 @@ impl TxnCatalog {
         let Some(seen) = self.known_by_id(id).filter(|it| it.is_relation()) else {
             return Ok(false);
         };
-        // A read outside the transaction would wait for its own write.
-        if self.is_exclusive(id) || self.staged.marked.contains(&id) {
+        // The transaction's own change has moved its snapshot to the present.
+        if self.changing.contains(&id) {
             return Ok(false);
+        }
+        // Its own mark hides any other. Assume one, unless a retry would make the same grants.
+        if self.staged.marked.contains(&id) {
+            return Ok(!self.changing.contains(&ROLES));
         }
         let current = self.committed_descriptor(txn, id).await?;
         if current.is_none_or(|current| !Level::Structure.agrees(seen, &current)) {
