@@ -50,7 +50,7 @@ async fn a_virtual_column_survives_a_restore() {
 
 #[tokio::test(start_paused = true)]
 async fn objects_from_before_version_4_hide_newer_ones_of_the_same_name() {
-    let (mut root, _) = super::unfinalized_session(txn::version::ClusterVersion(3));
+    let (mut root, _) = unfinalized_session(ClusterVersion(3));
     ok(&mut root, "create collation unicode (locale = 'C')").await;
     assert_eq!(first(&mut root, "select 'a' < 'B' collate unicode").await, "f");
     assert_eq!(first(&mut root, "select 'a' < 'B' collate pg_catalog.unicode").await, "t");
