@@ -605,6 +605,11 @@ pub trait RangeObserver: Send + Sync {
     /// Summarizes a drained range for a lease transfer. Resolves once all earlier requests to its
     /// keys are recorded, including those begun on another range.
     fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState>;
+    /// Writes to a range what its summary would have no room for, before a transfer that cannot be
+    /// put off. The range still serves, and the future may be dropped.
+    fn persist_for_transfer(&self, _range: &RangeDescriptor) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
     /// Returns whether two neighbours may merge now. The result has the higher of their GC
     /// thresholds, which the other one may still need to stay below.
     fn may_merge(&self, _neighbours: [&RangeDescriptor; 2]) -> BoxFuture<'static, bool> {

@@ -44,6 +44,8 @@ use crate::version::Gate;
 const ASK_TIMEOUT: Duration = Duration::from_millis(300);
 /// Timeout for in-flight requests to finish, and again for the command. New requests block.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for storing the locks that do not fit in a summary. Requests continue meanwhile.
+const PERSIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum lag of a transfer target, in entries.
 const BEHIND_MAX: u64 = 1_000;
 /// Maximum attempts when a transfer races with lease extensions.
@@ -128,6 +130,13 @@ impl StoreHandle {
             self.usable_lease(&published, self.env.clock.now()).ok_or(TransferError::NotHere)?;
         let (replica, taker) =
             self.find_transfer_target(range, &published, to).await.ok_or(TransferError::NoTaker)?;
+        let observer = self.shared.observer().ok_or(TransferError::Refused)?;
+        let must_go = self.is_draining() || self.shared.is_damaged(&published.descriptor);
+        if must_go {
+            let persisted = observer.persist_for_transfer(&published.descriptor);
+            // After a timeout, the summary carries what it can.
+            let _ = self.env.clock.timeout(PERSIST_TIMEOUT, persisted).await;
+        }
         // Stop serving before summarizing, or a later read would be missing from the summary (I1).
         let tracker = published.tracker.clone();
         if !self.env.mutation(Mutant::HandOverWhileServing) && !tracker.revoke(lease.sequence) {
@@ -135,7 +144,6 @@ impl StoreHandle {
         }
         let mut revoked =
             Revoked { tracker: tracker.clone(), sequence: lease.sequence, restores: true };
-        let observer = self.shared.observer().ok_or(TransferError::Refused)?;
         let quiet = async {
             // Requests that began before the revocation may still add reads or propose writes.
             if !self.env.mutation(Mutant::HandOverWithoutWaiting) {
@@ -154,7 +162,6 @@ impl StoreHandle {
         }
         // An incomplete summary loses locks, which can abort transactions. Accept that only if
         // this node cannot keep serving.
-        let must_go = self.is_draining() || self.shared.is_damaged(&published.descriptor);
         if !served.is_whole && !must_go {
             return Err(TransferError::Busy);
         }

@@ -44,6 +44,7 @@ mod chunk_reader;
 mod column_cache;
 mod command;
 mod deferred;
+mod drain;
 mod evaluation;
 mod fast_lock;
 mod fast_read;
@@ -360,6 +361,16 @@ impl RangeObserver for Server {
             let (summary, is_whole) =
                 summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks, with_history);
             LeaseTransferState { summary, is_whole, held: Box::new((latches, records)) }
+        }
+        .boxed()
+    }
+
+    fn persist_for_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, ()> {
+        let (inner, range) = (self.0.clone(), range.clone());
+        async move {
+            if let Err(error) = inner.store_excess_locks(&range).await {
+                tracing::warn!(?error, "could not store the row locks before a lease transfer");
+            }
         }
         .boxed()
     }

@@ -191,9 +191,9 @@ impl Evaluation<'_> {
             return Ok(Vec::new());
         }
         let mut locks = self.server.locks.locks_of(key, &txn.id);
+        locks.extend(self.spilled_locks(key, &txn.id)?.into_iter().flat_map(|it| it.locks));
         // Number zero only reserves the key for a waiting batch, and says nothing about the write.
         locks.retain(|lock| lock.number > 0);
-        locks.extend(self.spilled_locks(key, &txn.id)?.into_iter().flat_map(|it| it.locks));
         let mut known = locks.iter().chain(own.into_iter().flat_map(|own| &own.locks));
         if let Some(HeldLock { strength, .. }) = named
             && known.all(|lock| lock.strength > strength)

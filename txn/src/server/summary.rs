@@ -7,7 +7,7 @@
 //!   treating all keys as read until the lease's end would put writes ahead of every clock
 //!   (S10 of `kv::store::snapshot`). After a restart the node has no lease.
 //! - I4. Locks survive the transfer. If they do not fit, that is reported beforehand, and the lease
-//!   stays if possible.
+//!   stays if possible. Otherwise they are stored first (`server::drain`).
 //!
 //! HAZARD: because of I3, a new summary version must not be sent until all nodes can decode it.
 
@@ -27,7 +27,7 @@ const VERSION: u8 = 1;
 /// Size limit for reads, and separately for markers.
 const BYTES_MAX: usize = 64 << 10;
 /// Size limit for locks: about 5,000 rows.
-const LOCK_BYTES_MAX: usize = 256 << 10;
+pub(super) const LOCK_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, PartialEq, Message)]
 struct Summary {

@@ -95,6 +95,22 @@ impl LockTable {
         (carried, is_whole)
     }
 
+    /// Returns the ascending keys and the owners of a span's locks that only the table has.
+    pub fn unreplicated_in(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
+        let mut found = Vec::new();
+        for state in self.shards(start, end) {
+            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
+                for holder in &of_key.holders {
+                    if holder.is_pinned && holder.replicated.as_ref() != Some(&holder.locks) {
+                        found.push((key.clone(), holder.txn.id.clone()));
+                    }
+                }
+            }
+        }
+        found.sort_unstable();
+        found
+    }
+
     /// Adds the locks received with a lease. Replicated locks are loaded and merged later.
     pub fn take_over(&self, locks: &[TxnLocks]) {
         for TxnLocks { txn, last_active, keys } in locks {

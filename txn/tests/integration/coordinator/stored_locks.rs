@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::RangeObserver;
 use kv::env::{Env, Rng};
 use kv::keys::Space;
 use kv::version::{ClusterVersion, NodeVersion, VersionRange};
@@ -241,6 +242,21 @@ async fn a_lock_that_the_holders_admit_passes_a_waiter() {
         });
         tokio::join!(waiter.get_for_update(key(0)), pass).0.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_keeps_the_locks_that_do_not_fit_in_a_transfer() {
+    let (cluster, db) = start(Config::default(), 1).await;
+    let long: Vec<Bytes> = (0..100).map(|n| format!("k{n:04000}").into()).collect();
+    let mut txn = begin(&db, Isolation::Serializable);
+    txn.get_for_update(key(0)).await.unwrap();
+    txn.get_many_for_update(&long).await.unwrap();
+    cluster.server().persist_for_transfer(&cluster.range_of(b"k")).await;
+    cluster.take_over(b"k", cluster.prepare_transfer(b"k").await);
+    assert_eq!((free_rows(&db, KeyShare).await.len(), cluster.count(Space::Held)), (0, 101));
+    txn.put(key(0), "new".into()).unwrap();
+    txn.commit().await.unwrap();
+    assert_clean(&cluster).await;
 }
 
 /// Compares what others may lock with a model, after each random step of one transaction.
