@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::Shared;
 use kv::clock::Clock;
 use kv::mutant::Mutant;
 use kv::regions::trips::Background;
@@ -22,6 +23,9 @@ use crate::api::{
 /// Completes when the locks are released, or the release has failed and they stay until their owner
 /// ends.
 pub type Released = oneshot::Receiver<()>;
+
+/// Completes when a background attempt to send writes has ended.
+pub(super) type WritesSent = Shared<oneshot::Receiver<()>>;
 
 /// Maximum time to wait for a background lock release.
 const RELEASE: Duration = Duration::from_secs(1);
@@ -64,6 +68,8 @@ pub(super) struct HeldLocks {
     pub(super) numbers: LockNumbering,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,
+    /// The latest pipelined writes, which a rollback must not overtake.
+    pub(super) sending: Option<WritesSent>,
 }
 
 impl HeldLocks {
@@ -80,6 +86,7 @@ impl HeldLocks {
             are_optional: false,
             numbers: LockNumbering::new(),
             releasing: None,
+            sending: None,
         }
     }
 
@@ -169,8 +176,9 @@ impl HeldLocks {
             let (txn_id, rolled_back) = (meta.id.clone(), Some(numbers));
             let removes = meta.stores_locks && !sender.env.mutation(Mutant::UndoneWritesCommitted);
             let ignored = undone.into_iter().filter(|_| removes).collect();
+            let after = self.sending.clone().filter(|_| !spans.is_empty());
             let all = Resolve { txn_id, keys, spans, ignored, rolled_back, ..Resolve::default() };
-            self.releasing = Some(release(sender, all));
+            self.releasing = Some(release(sender, all, after));
         }
     }
 
@@ -187,11 +195,19 @@ impl HeldLocks {
 
 /// Sends a savepoint rollback to its keys and spans in the background. The receiver signals when the
 /// attempt ends.
-pub(super) fn release(sender: &Sender, mut rollback: Resolve) -> Released {
+pub(super) fn release(
+    sender: &Sender,
+    mut rollback: Resolve,
+    after: Option<WritesSent>,
+) -> Released {
     let (done, released) = oneshot::channel();
     let of_task = sender.clone();
     let (keys, spans) = (std::mem::take(&mut rollback.keys), std::mem::take(&mut rollback.spans));
     let release = async move {
+        if let Some(writes) = after {
+            // The channel only ever closes.
+            let _ = writes.await;
+        }
         let of_keys = |keys: &[Bytes]| Resolve { keys: keys.to_vec(), ..rollback.clone() };
         let of_spans = |spans: &[Span]| Resolve { spans: spans.to_vec(), ..rollback.clone() };
         // On failure, waiters detect the locks as orphaned once the transaction has ended.

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, select};
+use futures::future::{Either, FutureExt, select};
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::regions::trips::Background;
@@ -112,7 +112,10 @@ impl Txn {
             false => Either::Right(attempt(sender, puts.clone(), blank, bound)),
         };
         let (mut report_sender, report) = oneshot::channel();
+        let (sending, sent) = oneshot::channel();
+        self.locks.sending = Some(sent.shared());
         let fly = async move {
+            let _sending = sending;
             let report = match select(pin!(report_sender.closed()), pin!(attempt)).await {
                 Either::Left(_) | Either::Right((None, _)) => return,
                 Either::Right((Some(report), _)) => report,

@@ -217,6 +217,7 @@ impl SessionLocks {
         release(
             &self.sender,
             Resolve { txn_id, keys, rolled_back: Some(numbers), ..Resolve::default() },
+            None,
         )
     }
 

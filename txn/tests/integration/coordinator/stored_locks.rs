@@ -259,6 +259,19 @@ async fn a_drain_keeps_the_locks_that_do_not_fit_in_a_transfer() {
     assert_clean(&cluster).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_rollback_removes_the_writes_that_were_in_flight() {
+    let (cluster, db) = start(Config { batch_requests: 1, ..Config::default() }, 0).await;
+    cluster.set_apply_delay(Duration::from_millis(5));
+    let mut txn = begin(&db, Isolation::ReadCommitted);
+    let savepoint = txn.savepoint().unwrap();
+    (0..100).for_each(|n| txn.put(key(n), "new".into()).unwrap());
+    txn.send_buffered().await.unwrap();
+    txn.rollback_to(savepoint).unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(cluster.count(Space::Lock), 0);
+}
+
 /// Compares what others may lock with a model, after each random step of one transaction.
 #[tokio::test(start_paused = true)]
 async fn flushes_and_spills_change_nothing_that_others_see() {
