@@ -39,7 +39,7 @@ impl Session {
         match std::mem::take(&mut self.state) {
             State::Open(open) if open.explicit && !open.is_ending() => {
                 let mut open = open;
-                let dead = error.is_retryable();
+                let dead = !open.txn.take_survived_deadlock() && error.is_retryable();
                 let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
                 if dead || open.release_after_error() {
                     self.schema_locks.clear();

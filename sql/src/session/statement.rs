@@ -211,6 +211,9 @@ impl Session {
         let lock_timeout = open.lock_timeout(self.settings.present().lock_timeout);
         let longest = self.running.changes_schema.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
+        // A first statement restarts instead, and a schema change must give up its schema locks.
+        let can_recover = open.depth() > 0 && open.statements > 0 && !self.running.changes_schema;
+        open.txn.survive_deadlocks(can_recover);
         open.txn.set_connection(self.client.connection_id);
         open.txn.set_synchronous_locks(self.settings.present().synchronous_locks);
         if let Some(entry) = &self.client.activity

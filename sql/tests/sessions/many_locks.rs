@@ -48,3 +48,25 @@ async fn a_flush_blocks_no_more_than_the_locks_did() {
     assert_eq!(state(other, "insert into c values (2)").await, "55P03");
     ok(writer, "commit").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
+    for level in ["serializable", "read committed"] {
+        let engine = engine(&LocalCluster::new());
+        let [older, victim] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+        ok(older, TABLES).await;
+        let begin = format!("begin isolation level {level}");
+        ok(older, &format!("{begin}; update p set n = 1 where id = 1")).await;
+        ok(victim, &format!("{begin}; update p set n = 2 where id = 3")).await;
+        ok(victim, "savepoint s; update p set n = 2 where id = 2").await;
+        let (_, failure) = tokio::join!(
+            Box::pin(ok(older, "update p set n = 1 where id = 2")),
+            Box::pin(state(victim, "update p set n = 2 where id = 1"))
+        );
+        assert_eq!(failure, "40P01");
+        ok(victim, "rollback to s").await;
+        ok(victim, "commit").await;
+        ok(older, "commit").await;
+        assert_eq!(ok(older, "select n from p order by id").await[..3], ["1", "1", "2"]);
+    }
+}

@@ -162,7 +162,9 @@ impl Txn {
 
     /// Returns whether a statement can restart in this transaction after a retryable error.
     pub fn can_repeat_statement(&self) -> bool {
-        self.isolation == Isolation::ReadCommitted && matches!(self.phase, Phase::Open)
+        self.isolation == Isolation::ReadCommitted
+            && matches!(self.phase, Phase::Open)
+            && !self.waits.is_victim
     }
 
     /// Returns the number of failed attempts of the transaction and its current statement.

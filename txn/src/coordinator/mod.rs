@@ -774,6 +774,7 @@ impl Txn {
         if let Err(error) = &result
             && error.is_retry()
             && !survives
+            && !self.waits.survives(error)
             && !self.outlives(error)
         {
             self.abandon();

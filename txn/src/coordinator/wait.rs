@@ -43,11 +43,28 @@ pub(super) struct WaitOptions {
     /// The session's main transaction, if it waits for this one (N4).
     main: Option<Box<TxnMeta>>,
     observer: Option<Arc<dyn LockWaitObserver>>,
+    /// See [`Txn::survive_deadlocks`].
+    survives_deadlocks: bool,
+    /// A deadlock has failed the current statement, and the transaction still has its locks.
+    pub(super) is_victim: bool,
 }
 
 impl WaitOptions {
+    /// Returns whether `error` is a deadlock that fails only the statement.
+    pub(super) fn survives(&mut self, error: &TxnError) -> bool {
+        self.is_victim = self.survives_deadlocks && matches!(error, TxnError::Deadlock { .. });
+        self.is_victim
+    }
+
     pub(super) fn new(timeout: Duration) -> Self {
-        WaitOptions { timeout: Some(timeout), session: None, main: None, observer: None }
+        WaitOptions {
+            timeout: Some(timeout),
+            session: None,
+            main: None,
+            observer: None,
+            survives_deadlocks: false,
+            is_victim: false,
+        }
     }
 }
 
@@ -204,6 +221,17 @@ impl Txn {
     /// Sets the lock timeout. `None` waits indefinitely.
     pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
         self.waits.timeout = limit;
+    }
+
+    /// Sets whether a deadlock only ends the wait, as a lock timeout does. The caller must then roll
+    /// back, at least to a savepoint.
+    pub fn survive_deadlocks(&mut self, survives: bool) {
+        self.waits.survives_deadlocks = survives;
+    }
+
+    /// Returns whether the transaction has survived a deadlock since the last call.
+    pub fn take_survived_deadlock(&mut self) -> bool {
+        std::mem::take(&mut self.waits.is_victim)
     }
 
     /// Sets the client's connection ID, for lock diagnostics.
