@@ -28,7 +28,7 @@
 //! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
 //!
 //! Above READ COMMITTED, protected locks are pending too, so that A1 and A2 detect a second holder.
-//! They are never replicated, and A2 skips those that are too young to have outlasted a failover.
+//! They are never replicated, and A2 skips a few that are too young to have outlasted a failover.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -57,6 +57,8 @@ use crate::sync::{Mutex, MutexGuard};
 const ROUND_DELAY: Duration = Duration::from_millis(100);
 /// That pause if consensus crosses regions, where a commit that meets a round waits much longer.
 const WIDE_AREA_ROUND_DELAY: Duration = Duration::from_secs(1);
+/// More locks may not fit in a lease transfer, which can lose them at any age.
+const FEW_LOCKS: usize = 100;
 
 /// A lock that only a leaseholder's memory is known to have.
 #[derive(Clone, PartialEq)]
@@ -473,7 +475,9 @@ impl Txn {
             grant.strength == LockStrength::KeyShare || self.buffer.get(&grant.key).is_none()
         };
         locks.unwritten = state.grants.values().filter(is_unwritten).cloned().collect();
-        if self.isolation != Isolation::ReadCommitted && locks.has_unwritten() {
+        if self.isolation != Isolation::ReadCommitted
+            && (1..=FEW_LOCKS).contains(&locks.unwritten.len())
+        {
             let young = self.sender.env.clock.now().saturating_sub(ROUND_DELAY);
             locks.unwritten.retain(|grant| grant.since < young);
         }

@@ -353,6 +353,7 @@ impl Txn {
             self.await_pipelined_writes().await?;
         }
         let mut rows = RowsBuilder::default();
+        let mut stored_rows = self.sender.config.batch_requests.max(1);
         // `[start, end)` is the unread remainder.
         while start < end && rows.len() < limit {
             let (mut number, mut page_rows) = (0, PAGE_ROWS);
@@ -363,7 +364,7 @@ impl Txn {
                 if self.locks.are_stored {
                     self.cover_span(&start, &end);
                     // The locks of a page must fit in one command.
-                    page_rows = self.sender.config.batch_requests.max(1);
+                    page_rows = stored_rows;
                 }
             }
             let locked = lock.map(|lock| (lock, self.lock_replication()));
@@ -378,6 +379,11 @@ impl Txn {
                         .map(|(lock, replication)| lock.mode(number, replication))
                         .or(look.and_then(RowLock::look_mode));
                     let read = self.request_page((&start, &end), order, page, (lock, mode)).await;
+                    let can_shrink = lock.is_some() && self.locks.are_stored && page > 1;
+                    if can_shrink && matches!(read, Err(TxnError::TooLarge)) {
+                        stored_rows = page as usize / 2;
+                        continue;
+                    }
                     let Some(read) = self.unless_table_is_full(lock, read)? else { continue };
                     read
                 }

@@ -39,7 +39,7 @@ pub(super) fn try_lock(
     if server.unread.has(&eval.descriptor)
         || server.ended.has(&txn.id)
         || !server.locks.has_room(key, false)
-|| server.locks.has_spilled(key, &span.end)
+        || server.locks.has_spilled(key, &span.end)
         || !server.locks.admits(key, &txn.id, mode.strength(), None)
         // The batch decides whether the transaction needs a new ID (A7 of `coordinator::async_locks`).
         || mode.is_async
