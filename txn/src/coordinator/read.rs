@@ -34,7 +34,7 @@ use super::wait::LockWait;
 use super::{Isolation, Txn};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, RequestKind,
-    Response, Scan, Span,
+    Response, Scan, Span, WaitPolicy,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -221,7 +221,7 @@ impl Txn {
         }
         let may_be_fast = lock.or(look).is_none() && asked.len() <= FAST_READS;
         let (mut found, mut own) = (Vec::with_capacity(asked.len()), Vec::new());
-        let mut rest = &asked[..];
+        let (mut rest, mut skipped) = (&asked[..], Vec::new());
         while let Some(first) = rest.first() {
             if may_be_fast && let Some(values) = self.fast_read_many(rest) {
                 rest = &rest[values.len()..];
@@ -251,6 +251,7 @@ impl Txn {
                 }
                 read += 1;
                 if response.skipped {
+                    skipped.push(key);
                     found.push(None);
                     continue;
                 }
@@ -274,6 +275,8 @@ impl Txn {
             .buffer
             .get_until(key, self.last_visible())
         {
+            // Another transaction's FOR KEY SHARE admits the write, but not every lock.
+            Some(_) if skipped.binary_search(&key).is_ok() => None,
             Some(buffered) => buffered.clone(),
             // A clone would allocate a reference count.
             None if asked.len() == order.len() => found[at?].take(),
@@ -404,7 +407,12 @@ impl Txn {
                 true => &covered.end,
                 false => &covered.start,
             };
+            let skipped = match lock.filter(|lock| lock.policy == WaitPolicy::Skip) {
+                Some(lock) => Box::pin(self.skipped_writes(&covered, lock)).await?,
+                None => Vec::new(),
+            };
             let written = self.buffer.range(seen_from, &covered.end, self.last_visible());
+            let written = written.filter(|(key, _)| skipped.binary_search(key).is_err());
             match order {
                 Order::Ascending => {
                     merge(&mut rows, found, written, limit, |a, b| a < b);
@@ -420,6 +428,20 @@ impl Txn {
             }
         }
         Ok(rows.finish())
+    }
+
+    /// Returns the ascending keys of a span's buffered rows that SKIP LOCKED must leave out. A scan's
+    /// response omits both those and the rows that only the buffer has, so this asks for each key.
+    async fn skipped_writes(&mut self, span: &Span, lock: RowLock) -> Result<Vec<Bytes>, TxnError> {
+        let mut keys: Vec<Bytes> = Vec::new();
+        for (key, value) in self.buffer.range(&span.start, &span.end, self.last_visible()) {
+            if value.is_some() && !self.locks.has(key, lock.strength) {
+                keys.push(key.clone());
+            }
+        }
+        let values = self.read_keys(&keys, Some(lock), None).await?.values;
+        let skipped = keys.into_iter().zip(values).filter(|(_, value)| value.is_none());
+        Ok(skipped.map(|(key, _)| key).collect())
     }
 
     /// Counts the rows of a scan from `start`, for `certainty`. A span under read leases is rarely

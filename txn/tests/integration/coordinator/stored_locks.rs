@@ -272,6 +272,23 @@ async fn a_rollback_removes_the_writes_that_were_in_flight() {
     assert_eq!(cluster.count(Space::Lock), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn skip_locked_leaves_out_an_own_update_of_a_referenced_row() {
+    let (_cluster, db) = start(Config::default(), 2).await;
+    let [mut referrer, mut writer] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
+    referrer.get_locked(key(0), waiting(KeyShare)).await.unwrap();
+    writer.get_many_locked(&keys(0..3), waiting(NoKeyUpdate)).await.unwrap();
+    (0..3).for_each(|n| writer.put(key(n), "new".into()).unwrap());
+    let skip = RowLock { strength: Update, policy: WaitPolicy::Skip };
+    for _ in 0..2 {
+        assert_eq!(lock_all(&mut writer, skip).await, Ok(keys(1..3)));
+        assert_eq!(writer.get_locked(key(0), skip).await, Ok(None));
+        let values = writer.get_many_locked(&keys(0..2), skip).await;
+        assert_eq!(values, Ok(vec![None, Some("new".into())]));
+        writer.write_through([]).await.unwrap();
+    }
+}
+
 /// Compares what others may lock with a model, after each random step of one transaction.
 #[tokio::test(start_paused = true)]
 async fn flushes_and_spills_change_nothing_that_others_see() {
