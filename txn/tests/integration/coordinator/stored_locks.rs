@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::RangeObserver;
 use kv::env::{Env, Rng};
 use kv::keys::Space;
 use kv::version::{ClusterVersion, NodeVersion, VersionRange};
@@ -240,6 +241,51 @@ async fn a_lock_that_the_holders_admit_passes_a_waiter() {
             holder.rollback();
         });
         tokio::join!(waiter.get_for_update(key(0)), pass).0.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_keeps_the_locks_that_do_not_fit_in_a_transfer() {
+    let (cluster, db) = start(Config::default(), 1).await;
+    let long: Vec<Bytes> = (0..100).map(|n| format!("k{n:04000}").into()).collect();
+    let mut txn = begin(&db, Isolation::Serializable);
+    txn.get_for_update(key(0)).await.unwrap();
+    txn.get_many_for_update(&long).await.unwrap();
+    cluster.server().persist_for_transfer(&cluster.range_of(b"k")).await;
+    cluster.take_over(b"k", cluster.prepare_transfer(b"k").await);
+    assert_eq!((free_rows(&db, KeyShare).await.len(), cluster.count(Space::Held)), (0, 101));
+    txn.put(key(0), "new".into()).unwrap();
+    txn.commit().await.unwrap();
+    assert_clean(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_removes_the_writes_that_were_in_flight() {
+    let (cluster, db) = start(Config { batch_requests: 1, ..Config::default() }, 0).await;
+    cluster.set_apply_delay(Duration::from_millis(5));
+    let mut txn = begin(&db, Isolation::ReadCommitted);
+    let savepoint = txn.savepoint().unwrap();
+    (0..100).for_each(|n| txn.put(key(n), "new".into()).unwrap());
+    txn.send_buffered().await.unwrap();
+    txn.rollback_to(savepoint).unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(cluster.count(Space::Lock), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn skip_locked_leaves_out_an_own_update_of_a_referenced_row() {
+    let (_cluster, db) = start(Config::default(), 2).await;
+    let [mut referrer, mut writer] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
+    referrer.get_locked(key(0), waiting(KeyShare)).await.unwrap();
+    writer.get_many_locked(&keys(0..3), waiting(NoKeyUpdate)).await.unwrap();
+    (0..3).for_each(|n| writer.put(key(n), "new".into()).unwrap());
+    let skip = RowLock { strength: Update, policy: WaitPolicy::Skip };
+    for _ in 0..2 {
+        assert_eq!(lock_all(&mut writer, skip).await, Ok(keys(1..3)));
+        assert_eq!(writer.get_locked(key(0), skip).await, Ok(None));
+        let values = writer.get_many_locked(&keys(0..2), skip).await;
+        assert_eq!(values, Ok(vec![None, Some("new".into())]));
+        writer.write_through([]).await.unwrap();
     }
 }
 
