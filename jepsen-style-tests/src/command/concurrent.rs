@@ -35,7 +35,7 @@ pub(crate) struct Concurrent {
     /// Crash and pause nodes, cut links, skew clocks and move leases meanwhile.
     #[arg(long, conflicts_with = "postgres")]
     faults: bool,
-    /// Also report the waits that Meridian has on purpose: for absent keys and locked duplicates.
+    /// Also report the waits that Meridian has on purpose, such as those for absent keys.
     #[arg(long, requires = "postgres")]
     strict: bool,
     /// Continue after a finding, and group the findings by kind.

@@ -57,6 +57,11 @@ impl<'a> Driver<'a> {
         self.running.is_empty()
     }
 
+    /// Returns true if a step has failed in this turn.
+    pub(super) fn has_new_failure(&self) -> bool {
+        self.outcomes.iter().any(|it| it.ended == self.turn() && it.answer.is_err())
+    }
+
     /// Records the next answer. Returns false if none arrives in time.
     pub(super) async fn receive(&mut self, limit: Duration) -> bool {
         let next = std::future::poll_fn(|cx| {
@@ -81,7 +86,9 @@ impl<'a> Driver<'a> {
     pub(super) fn note_waits(&mut self, graph: &WaitGraph) {
         let turn = self.turn();
         for (session, at) in self.busy() {
-            self.outcomes[at].blockers.extend(graph.get(&session).map(|it| (turn, it.clone())));
+            self.outcomes[at]
+                .blockers
+                .insert(turn, graph.get(&session).cloned().unwrap_or_default());
         }
     }
 

@@ -1,4 +1,4 @@
-//! Recognises the two waits that Meridian has on purpose and PostgreSQL lacks.
+//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks.
 //!
 //! Each needs an experiment that shows its cause, so that other waits remain findings.
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::meridian::Meridian;
 use super::postgres::Postgres;
-use super::script::{Rule, Schedule, Script};
+use super::script::{Definition, Rule, Schedule, Script};
 use super::trace::{DEADLOCK, Trace};
 
 /// A step that Meridian held up, although PostgreSQL answered it.
@@ -17,6 +17,8 @@ pub(super) struct ExtraWait<'a> {
     at: usize,
     /// The turn in which PostgreSQL answered.
     turn: usize,
+    /// A blocker had waited itself, perhaps for a row that was then deleted.
+    has_blocker_waited: bool,
 }
 
 impl<'a> ExtraWait<'a> {
@@ -31,12 +33,17 @@ impl<'a> ExtraWait<'a> {
                 step.sql = "SELECT".into();
             }
         }
+        let blockers = own.blockers.get(&turn).cloned().unwrap_or_default();
+        let has_blocker_waited = waiting.steps.iter().zip(&ours.outcomes).any(|(step, other)| {
+            blockers.contains(&step.session) && other.sent < other.ended && other.ended <= turn
+        });
         let is_held_up = own.ended > turn || is_deadlock || own.code() == "55P03";
         (is_held_up && !waiting.steps[at].ends_block()).then_some(ExtraWait {
             script,
             waiting,
             at,
             turn,
+            has_blocker_waited,
         })
     }
 
@@ -49,14 +56,42 @@ impl<'a> ExtraWait<'a> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
         }
-        Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
+        if self.is_for_absent_key(ours)? {
+            return Ok(Some("an absent key"));
+        }
+        Ok(self.is_for_unindexed_child()?.then_some("an unindexed child"))
+    }
+
+    /// The removal of a referenced key waits for each intent that its search for children meets. The
+    /// wait must vanish when the foreign keys have indexes.
+    fn is_for_unindexed_child(&self) -> Result<bool> {
+        let (step, mut indexed) = (&self.waiting.steps[self.at], self.script.setup.clone());
+        let mut names_parent = false;
+        for rule in self.script.setup.rules() {
+            if let Rule::References(from, to) = rule {
+                names_parent |= step.sql.split([' ', '_']).any(|word| word == to.table);
+                let sql = format!("CREATE INDEX ON {from}");
+                indexed.definitions.push(Definition { sql, is_shared: false, rules: Vec::new() });
+            }
+        }
+        if !names_parent || step.verb() == "SELECT" {
+            return Ok(false);
+        }
+        // A wait that depends on the cluster's past would vanish on any new cluster.
+        let (before, _) = Meridian::start(&self.script.setup, None)?.run(&self.waiting)?;
+        let (after, _) = Meridian::start(&indexed, None)?.run(&self.waiting)?;
+        Ok(before.outcomes[self.at].ended > self.turn && after.outcomes[self.at].ended <= self.turn)
     }
 
     /// A lookup by primary key locks the key even if no row has it. The awaited key must have no
-    /// committed row, and the wait must vanish when no statement can use such a lookup.
+    /// committed row, and the wait must vanish when no statement can use such a lookup. A scan
+    /// has such a lock only after it has waited for the row's deletion.
     fn is_for_absent_key(&self, meridian: &mut Meridian) -> Result<bool> {
         if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
             return Ok(false);
+        }
+        if self.has_blocker_waited {
+            return Ok(true);
         }
         let mut scanning = self.waiting.clone();
         for step in &mut scanning.steps {

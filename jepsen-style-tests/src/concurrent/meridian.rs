@@ -11,12 +11,12 @@ use kv::mutant::Mutant;
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
-use txn::db::TxnOptions;
+use txn::db::{ContendedLock, TxnOptions};
 
 use super::checks;
 use super::connection::Connection;
 use super::driver::Driver;
-use super::script::{ROLE, Rule, SESSIONS, Schedule, Setup};
+use super::script::{ROLE, Rule, SESSIONS, Schedule, Setup, Step};
 use super::trace::{Failure, Problem, Rows, Trace, WaitGraph, deadlocked};
 use crate::nemesis::{FaultKind, FaultPlan, Limits};
 use crate::rng::SeedRng;
@@ -233,7 +233,13 @@ impl Clients {
                     let end = Instant::now() + gap;
                     while driver.receive(end - Instant::now()).await {}
                 }
-                None => self.settle(&mut driver).await,
+                None => {
+                    self.settle(&mut driver).await;
+                    // A failed transaction releases its locks on other nodes after its answer.
+                    if driver.has_new_failure() && schedule.steps.iter().any(Step::avoids_waits) {
+                        sleep(RETRY).await;
+                    }
+                }
             }
         }
         let is_clean = driver.is_idle()
@@ -274,34 +280,44 @@ impl Clients {
         }
     }
 
+    /// Lists the blocked requests, each with its session.
+    fn blocked(&self, driver: &Driver<'_>) -> Vec<(usize, ContendedLock)> {
+        let nodes = self.cluster.ids().into_iter().filter_map(|id| self.cluster.node(id));
+        let mut waits: Vec<ContendedLock> =
+            nodes.flat_map(|(node, _)| node.db().contended_locks()).collect();
+        waits.retain(|wait| !wait.lock.granted);
+        // A statement that runs on its row's leaseholder may wait under no session's process ID.
+        let mut unlisted: Vec<usize> = driver.busy().into_keys().collect();
+        unlisted.retain(|it| {
+            waits.iter().all(|wait| driver.session_of(wait.lock.connection) != Some(*it))
+        });
+        let mut blocked = Vec::new();
+        for wait in waits {
+            let session = driver.session_of(wait.lock.connection).or_else(|| unlisted.pop());
+            blocked.extend(session.map(|session| (session, wait)));
+        }
+        blocked
+    }
+
     async fn note_absent_keys(&self, driver: &Driver<'_>) {
         let Some(waits) = &self.absent_key_waits else { return };
-        let nodes = self.cluster.ids().into_iter().filter_map(|id| self.cluster.node(id));
-        let listed: Vec<_> = nodes.map(|(node, _)| (node.db().contended_locks(), node)).collect();
-        for (locks, node) in listed {
-            for lock in locks.into_iter().map(|it| it.lock).filter(|lock| !lock.granted) {
-                let at =
-                    driver.session_of(lock.connection).and_then(|it| driver.busy().remove(&it));
-                let mut reader = node.db().begin(TxnOptions::default());
-                if matches!(reader.get(lock.key).await, Ok(None)) {
-                    waits.borrow_mut().extend(at.map(|at| (at, driver.turn())));
-                }
+        let Some((node, _)) = self.cluster.node(NodeId(1)) else { return };
+        for (session, wait) in self.blocked(driver) {
+            let at = driver.busy().remove(&session);
+            let mut reader = node.db().begin(TxnOptions::default());
+            if matches!(reader.get(wait.lock.key).await, Ok(None)) {
+                waits.borrow_mut().extend(at.map(|at| (at, driver.turn())));
             }
         }
     }
 
     fn wait_graph(&self, driver: &Driver<'_>) -> WaitGraph {
         let mut graph = WaitGraph::new();
-        let nodes = self.cluster.ids().into_iter().filter_map(|id| self.cluster.node(id));
-        for wait in nodes.flat_map(|(node, _)| node.db().contended_locks()) {
-            if let Some(session) = driver.session_of(wait.lock.connection)
-                && !wait.lock.granted
-            {
-                let blockers = graph.entry(session).or_default();
-                blockers.extend(wait.blockers.iter().filter_map(|pid| driver.session_of(*pid)));
-                blockers.sort_unstable();
-                blockers.dedup();
-            }
+        for (session, wait) in self.blocked(driver) {
+            let blockers = graph.entry(session).or_default();
+            blockers.extend(wait.blockers.iter().filter_map(|pid| driver.session_of(*pid)));
+            blockers.sort_unstable();
+            blockers.dedup();
         }
         graph
     }

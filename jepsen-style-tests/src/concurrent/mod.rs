@@ -62,7 +62,7 @@ impl Series {
         let nodes = self.nodes.unwrap_or(if is_single { 1 } else { 3 });
         let rng = SeedRng::stream(self.seed, "layout", round);
         let layout = Layout::generate(&rng, nodes, self.has_faults);
-        let schema = Schema::generate(&SeedRng::stream(self.seed, "schema", round));
+        let schema = Schema::generate(&SeedRng::stream(self.seed, "schema", round), self.compares);
         let rng = SeedRng::stream(self.seed, "schedule", number);
         let mode = match rng.percent(75) && self.compares {
             _ if self.has_faults => Mode::Faults,

@@ -42,12 +42,14 @@ pub(super) struct Table {
 pub(super) struct Schema {
     pub(super) tables: Vec<Table>,
     pub(super) has_policies: bool,
+    /// Results must not depend on plans.
+    is_compared: bool,
     pub(super) definitions: Vec<Definition>,
 }
 
 impl Schema {
-    pub(super) fn generate(rng: &SeedRng) -> Schema {
-        let mut schema = Schema { has_policies: rng.percent(20), ..Schema::default() };
+    pub(super) fn generate(rng: &SeedRng, is_compared: bool) -> Schema {
+        let mut schema = Schema { has_policies: rng.percent(20), is_compared, ..Schema::default() };
         schema.define("CREATE TABLE log (what int, n int)".into(), Vec::new());
         let pause = "CREATE FUNCTION pause() RETURNS bool LANGUAGE plpgsql AS \
                      $$ BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN true; END $$";
@@ -107,10 +109,19 @@ impl Schema {
             .filter(|(_, key)| !key.contains("ref"))
             .collect();
         let count = if targets.is_empty() { 0 } else { 1 + usize::from(rng.percent(40)) };
+        // The effect of two foreign keys on one row would depend on the order of the parents' rows,
+        // unless they act alike and change no column.
+        let mut first: Option<((&str, &str), &str)> = None;
         for column in ["ref", "u"].into_iter().take(count).filter(|it| *it != "u" || !is_unique) {
-            let (parent, key) = *rng.pick(&targets);
+            let mut target = *rng.pick(&targets);
+            let (mut delete, mut update) = (*rng.pick(&ACTIONS), *rng.pick(&ACTIONS));
+            if self.is_compared && count == 2 && !is_unique {
+                let action = if delete.starts_with("SET") { "NO ACTION" } else { delete };
+                (target, delete) = *first.get_or_insert((target, action));
+                update = "NO ACTION";
+            }
+            let ((parent, key), timing) = (target, timing(rng));
             let own = key.replace('u', column).replace("id", column);
-            let (delete, update, timing) = (rng.pick(&ACTIONS), rng.pick(&ACTIONS), timing(rng));
             parts.push(format!(
                 "FOREIGN KEY ({own}) REFERENCES {parent} ({key}) \
                  ON DELETE {delete} ON UPDATE {update}{timing}"

@@ -120,6 +120,11 @@ impl Step {
         self.sql == "COMMIT" || self.sql == "ROLLBACK"
     }
 
+    /// Returns true if the statement skips or refuses a locked row.
+    pub(super) fn avoids_waits(&self) -> bool {
+        self.sql.contains("SKIP LOCKED") || self.sql.contains("NOWAIT")
+    }
+
     /// Names the kind of statement, by which findings are grouped.
     pub(super) fn shape(&self) -> String {
         let clauses = ["DO NOTHING", "DO UPDATE", "ctid", "LATERAL", "SKIP LOCKED", "NOWAIT"];

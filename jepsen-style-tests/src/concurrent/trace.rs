@@ -92,7 +92,7 @@ pub(super) struct Outcome {
     /// The turn in which its answer arrived.
     pub(super) ended: usize,
     pub(super) answer: Answer,
-    /// The sessions that it waited for at the end of each turn.
+    /// The sessions that it waited for at the end of each turn, as far as they are known.
     pub(super) blockers: BTreeMap<usize, Vec<usize>>,
 }
 

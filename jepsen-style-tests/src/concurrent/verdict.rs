@@ -112,6 +112,14 @@ impl Judge<'_> {
                 used.insert(Allowance::ShorterWait);
                 break Verdict::Alike(used);
             }
+            // PostgreSQL ignores SKIP LOCKED and NOWAIT when FOR KEY SHARE follows a row that one
+            // transaction has updated twice, so it has no answer for this turn.
+            if own.ended < other.ended
+                && self.steps[at].avoids_waits()
+                && self.steps[at].sql.contains("FOR KEY SHARE")
+            {
+                break Verdict::Undefined(at);
+            }
             if let Some(step) = self.undefined_step(&amendments, &theirs, turn, &differing) {
                 break Verdict::Undefined(step);
             }
@@ -217,13 +225,17 @@ impl Judge<'_> {
             let difference = judge.first_difference(trace);
             difference.map_or((usize::MAX, 0), |(turn, steps)| (turn, usize::MAX - steps.len()))
         };
-        let (mut best, mut most, mut racy) = (None, progress(self, theirs), None);
+        let (mut best, mut most, mut undecided) = (None, progress(self, theirs), None);
         for delays in choices {
             let mut amended = amendments.clone();
             amended.delays.extend(delays);
             let trace = self.replay(&amended, None)?;
-            if trace.race.is_some() {
-                racy = Some((amended, trace));
+            // A replay cannot show who met the locks that a delayed statement held while it waited.
+            let hides_locks = self.first_difference(&trace).is_some_and(|(first, steps)| {
+                first < turn && self.undefined_step(&amended, &trace, first, &steps).is_some()
+            });
+            if trace.race.is_some() || hides_locks {
+                undecided = Some((amended, trace));
             } else if progress(self, &trace) > most {
                 most = progress(self, &trace);
                 best = Some((amended, trace));
@@ -232,7 +244,7 @@ impl Judge<'_> {
                 break;
             }
         }
-        Ok(best.or(racy))
+        Ok(best.or(undecided))
     }
 
     /// Verifies an [`Allowance::ShorterWait`].
@@ -300,9 +312,8 @@ impl Judge<'_> {
         differing.iter().rev().copied().find(|at| {
             let (step, both) = (&self.steps[*at], [&ours[*at], &theirs.outcomes[*at]]);
             let mut blockers = both.iter().filter_map(|it| it.blockers.get(&turn)).flatten();
-            let hides_blocker = step.sql.contains("SKIP LOCKED")
-                || step.sql.contains("NOWAIT")
-                || ours[*at].blockers.get(&turn).is_some_and(Vec::is_empty);
+            let hides_blocker =
+                step.avoids_waits() || ours[*at].blockers.get(&turn).is_some_and(Vec::is_empty);
             let is_victim = both.iter().any(|it| it.ended == turn && it.code() == DEADLOCK);
             blockers.any(|session| *session == PAUSER || has_unknown_locks(*session))
                 || hides_blocker
