@@ -336,6 +336,8 @@ pub(crate) struct Shared {
     pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
     /// The timestamp at which the first of those scans began.
     pub(crate) watched_since: Option<txn::Timestamp>,
+    /// The statement has deleted a row that an exclusion constraint covers.
+    pub(crate) frees_exclusion: bool,
     /// The statement has returned rows.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
@@ -389,6 +391,7 @@ impl Shared {
             found_key: None,
             watched: Vec::new(),
             watched_since: None,
+            frees_exclusion: false,
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,

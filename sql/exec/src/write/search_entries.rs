@@ -16,6 +16,7 @@ pub(super) fn replace(
     (table, index): (&TableDescriptor, &IndexDescriptor),
     [old, new, successor]: [Option<&[Datum]>; 3],
 ) -> SqlResult<()> {
+    run.shared.frees_exclusion |= new.is_none() && index.is_exclusion();
     let mut removes = true;
     if let (Some(old), Some(new)) = (old, new) {
         let is_same = |id: ColumnId| table.position(id).is_some_and(|at| old[at] == new[at]);
