@@ -135,6 +135,16 @@ impl Txn {
         OuterReads(self.state.reads.clone())
     }
 
+    /// Returns the reads that the commit depends on below SERIALIZABLE.
+    pub fn firm_reads(&self) -> OuterReads {
+        OuterReads(self.firm.clone())
+    }
+
+    /// Returns to an earlier [`Txn::firm_reads`]. Later reads must have led only to an error.
+    pub fn restore_firm_reads(&mut self, earlier: OuterReads) {
+        self.firm = earlier.0;
+    }
+
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         self.state.reads = outer.0;

@@ -786,6 +786,7 @@ impl StatementContext<'_> {
             self.open.txn.get_many_for_update(&names).await.or_sql()?;
         }
         let table = own(table);
+        let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
         for keys in keys.chunks(BATCH_ROWS) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -804,6 +805,10 @@ impl StatementContext<'_> {
             for key in keys {
                 if self.ask_with(&text, &types, key, false).await?.len() > 1 {
                     self.await_removal(&columns, &types, key, "limit 2 for share").await?;
+                    // The transaction may continue from a savepoint, without the duplicate.
+                    if let Some(firm) = firm {
+                        self.open.txn.restore_firm_reads(firm);
+                    }
                     let name = &index.name;
                     let text = format!("duplicate key value violates unique constraint \"{name}\"");
                     let detail = format!("{} already exists.", self.shown(&columns, key));
