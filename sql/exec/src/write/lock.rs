@@ -87,7 +87,9 @@ pub(super) fn locks_for_removal(node: &Node) -> bool {
 impl Run<'_> {
     /// Returns the savepoint to which the statement may release its locks (L2).
     fn restart_point(&self) -> Option<txn::db::Savepoint> {
-        self.shared.start.filter(|_| self.txn.failed_attempts() < MAX_YIELDING_ATTEMPTS)
+        self.shared.start.filter(|_| {
+            !self.shared.has_output && self.txn.failed_attempts() < MAX_YIELDING_ATTEMPTS
+        })
     }
 
     /// True if L3 applies to a write.
@@ -174,7 +176,7 @@ impl Run<'_> {
         &mut self,
         keys: &[Bytes],
         lock: RowLock,
-        tentative: Option<&mut TentativeLocks>,
+        mut tentative: Option<&mut TentativeLocks>,
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         if self.txn.mutation(Mutant::UniqueKeyUnlocked) {
             return self.txn.get_many(keys).await;
@@ -183,6 +185,23 @@ impl Run<'_> {
         let is_raised = lock.strength == WRITE.strength && !self.shared.strongly_locked.is_empty();
         let lock =
             if is_raised { RowLock { strength: LockStrength::Update, ..lock } } else { lock };
+        // The rest of the statement must not see a writer that it has waited for (`read::locking`).
+        if self.shared.has_ctes && self.txn.has_snapshot() && lock.policy == WaitPolicy::Block {
+            let at_once = RowLock { policy: WaitPolicy::Error, ..lock };
+            match self.request_locks(keys, at_once, tentative.as_deref_mut()).await {
+                Err(TxnError::Locked) => drop(self.txn.look_at_many(keys, lock).await?),
+                values => return values,
+            }
+        }
+        self.request_locks(keys, lock, tentative).await
+    }
+
+    async fn request_locks(
+        &mut self,
+        keys: &[Bytes],
+        lock: RowLock,
+        tentative: Option<&mut TentativeLocks>,
+    ) -> Result<Vec<Option<Bytes>>, TxnError> {
         let has_flushed = self.shared.pending.has_written_through();
         if let ([key], None, false) = (keys, &tentative, has_flushed) {
             return self.txn.get_locked(key.clone(), lock).await.map(|value| vec![value]);
