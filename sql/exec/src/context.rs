@@ -338,7 +338,7 @@ pub(crate) struct Shared {
     pub(crate) watched_since: Option<txn::Timestamp>,
     /// The statement has deleted a row that an exclusion constraint covers.
     pub(crate) frees_exclusion: bool,
-    /// The statement has returned rows.
+    /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
     pub(crate) hides_rows: bool,

@@ -132,6 +132,7 @@ pub async fn run(
         }
         if count > 0 {
             flush_if_full(txn, sink).await?;
+            execution.shared.has_output = !sink.can_discard();
         }
     }
     Ok(execution.affected())

@@ -123,7 +123,9 @@ pub(super) async fn row(
     }
     let mut kept_rows = Vec::new();
     for (partner, slots) in lineage::volatile_partners(input) {
-        match slots.into_iter().map(|slot| Some(row[slot?].clone())).collect::<Option<Row>>() {
+        let shown: Option<Row> = slots.into_iter().map(|slot| Some(row[slot?].clone())).collect();
+        // A lateral partner may hold conditions on the locked row.
+        match shown.filter(|_| !partner.is_correlated()) {
             Some(values) => kept_rows.push((std::ptr::from_ref(partner).addr(), values)),
             None if run.shared.is_streaming() => {}
             None => return restart(run).await,
