@@ -345,7 +345,7 @@ pub(crate) struct Shared {
     /// See [`sql_plan::Plan::rereads_ctid`].
     pub(crate) rereads_ctid: bool,
     /// The tables whose updated rows are locked FOR UPDATE from the start (L3 of `write::lock`).
-    pub(crate) strongly_locked: Vec<sql_catalog::descriptor::TableId>,
+    pub(crate) strongly_locked: Vec<TableId>,
     /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
     pub(crate) rekeyed: Vec<bytes::Bytes>,
     /// The input of the running write locks its rows FOR UPDATE.
@@ -414,11 +414,7 @@ impl Shared {
     }
 
     /// Returns the lock to take on a table's rows in place of the plan's.
-    pub(crate) fn lock_of(
-        &self,
-        table: sql_catalog::descriptor::TableId,
-        lock: sql_plan::RowLock,
-    ) -> sql_plan::RowLock {
+    pub(crate) fn lock_of(&self, table: TableId, lock: sql_plan::RowLock) -> sql_plan::RowLock {
         let is_raised =
             lock == sql_plan::RowLock::NO_KEY_UPDATE && self.strongly_locked.contains(&table);
         if is_raised { sql_plan::RowLock::UPDATE } else { lock }
