@@ -336,14 +336,16 @@ pub(crate) struct Shared {
     pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
     /// The timestamp at which the first of those scans began.
     pub(crate) watched_since: Option<txn::Timestamp>,
-    /// The statement has returned rows.
+    /// The statement has deleted a row that an exclusion constraint covers.
+    pub(crate) frees_exclusion: bool,
+    /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
     pub(crate) hides_rows: bool,
     /// See [`sql_plan::Plan::rereads_ctid`].
     pub(crate) rereads_ctid: bool,
     /// The tables whose updated rows are locked FOR UPDATE from the start (L3 of `write::lock`).
-    pub(crate) strongly_locked: Vec<sql_catalog::descriptor::TableId>,
+    pub(crate) strongly_locked: Vec<TableId>,
     /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
     pub(crate) rekeyed: Vec<bytes::Bytes>,
     /// The input of the running write locks its rows FOR UPDATE.
@@ -389,6 +391,7 @@ impl Shared {
             found_key: None,
             watched: Vec::new(),
             watched_since: None,
+            frees_exclusion: false,
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,
@@ -411,11 +414,7 @@ impl Shared {
     }
 
     /// Returns the lock to take on a table's rows in place of the plan's.
-    pub(crate) fn lock_of(
-        &self,
-        table: sql_catalog::descriptor::TableId,
-        lock: sql_plan::RowLock,
-    ) -> sql_plan::RowLock {
+    pub(crate) fn lock_of(&self, table: TableId, lock: sql_plan::RowLock) -> sql_plan::RowLock {
         let is_raised =
             lock == sql_plan::RowLock::NO_KEY_UPDATE && self.strongly_locked.contains(&table);
         if is_raised { sql_plan::RowLock::UPDATE } else { lock }

@@ -132,6 +132,7 @@ pub async fn run(
         }
         if count > 0 {
             flush_if_full(txn, sink).await?;
+            execution.shared.has_output = !sink.can_discard();
         }
     }
     Ok(execution.affected())
@@ -556,6 +557,12 @@ impl Execution {
         };
         moves::check_watched(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
+        // Exclusion checks wait only for intents (C2 of `exclusion`). Above READ COMMITTED, readers
+        // that pass those could fail the commit.
+        let is_read_committed = run.txn.isolation() == txn::db::Isolation::ReadCommitted;
+        if run.shared.frees_exclusion && is_read_committed && !ctx.may_repeat {
+            Box::pin(run.txn.write_through([])).await.or_sql()?;
+        }
         if let Some(start) = run.shared.start.take() {
             run.txn.release(start).or_sql()?;
         }
