@@ -47,7 +47,6 @@ impl Binder<'_> {
                     let (name, place) = (name::fold(name), self.origin.source_map.of_ident(name));
                     self.origin.record_field(place, &expr, &name);
                     expr = self.field_by_name(expr, &name).map_err(|error| error.at_if(place))?;
-                    self.record_taken_field(&expr);
                     chain = &chain[1..];
                 }
                 AccessExpr::Dot(_) => {

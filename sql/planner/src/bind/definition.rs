@@ -115,6 +115,10 @@ pub(crate) struct Recorder {
     constants: BTreeMap<u32, (Arc<str>, Vec<SqlType>)>,
     resolutions: BTreeMap<u32, Resolution>,
     aliases: Vec<FunctionAlias>,
+    /// The names and sources of the columns of functions in FROM.
+    function_columns: BTreeSet<(String, TableId, ColumnId)>,
+    /// The sources of the columns that whole-row references cover.
+    in_whole_rows: BTreeSet<(TableId, ColumnId)>,
     joins: joins::EnclosingJoins,
     result: BoundDefinition,
 }
@@ -156,17 +160,6 @@ impl Binder<'_> {
         self.origin.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
     }
 
-    /// Records a field that was taken from a function's whole row, whose type is only `record`.
-    pub(crate) fn record_taken_field(&mut self, field: &Expr) {
-        if self.origin.recorder.is_some()
-            && let Some(level) = self.levels.last()
-        {
-            let entry = level.scope.entries.iter().find(|entry| entry.expr == *field);
-            let source = entry.and_then(|entry| entry.source);
-            self.origin.record_column(source.filter(|_| is_field(source)));
-        }
-    }
-
     /// Keeps the column names of a FROM item on their columns when the row type of one of its
     /// functions changes. `rows` has each function's result type and first column.
     pub(crate) fn record_alias(
@@ -179,9 +172,12 @@ impl Binder<'_> {
         let Some(recorder) = self.origin.recorder() else { return };
         for (row, start) in rows {
             let SqlType::Composite(ty) = row.underlying() else { continue };
-            let entries = scope.entries.iter_mut().skip(*start).take(ty.get().fields.len());
-            for (entry, at) in entries.zip(0..) {
-                entry.source.get_or_insert((TableId(FIELD_SOURCE | ty.oid()), ColumnId(at)));
+            let (source, ty) = (TableId(FIELD_SOURCE | ty.oid()), ty.get());
+            let entries = scope.entries.iter_mut().skip(*start).zip(ty.fields.iter());
+            for ((entry, field), at) in entries.zip(0..) {
+                entry.source.get_or_insert((source, ColumnId(at)));
+                let names = [entry.name.clone(), field.name.to_string()];
+                recorder.function_columns.extend(names.map(|name| (name, source, ColumnId(at))));
             }
         }
         let joins = recorder.joins.at(depth);
@@ -460,22 +456,32 @@ impl Origin {
         self.record(position, || Resolution::Function(Provider::Core.qualifier(), name.to_owned()));
     }
 
-    /// Records that the definition reads one field of a composite value, or all of them.
-    fn record_fields(&mut self, row: SqlType, name: Option<&str>) {
-        if let Some(recorder) = self.recorder()
-            && let SqlType::Composite(ty) = row.underlying()
-        {
-            for (at, field) in ty.get().fields.iter().enumerate() {
-                if name.is_none_or(|name| field.name == name) {
-                    recorder.result.fields.insert((ty.oid(), at));
-                }
+    /// Records that the columns with these sources form a whole row.
+    pub(crate) fn record_whole_row(&mut self, sources: &[Option<(TableId, ColumnId)>]) {
+        if let Some(recorder) = self.recorder() {
+            recorder.in_whole_rows.extend(sources.iter().flatten().copied());
+        }
+    }
+
+    /// Records that the definition reads a field of a composite value.
+    pub(crate) fn record_read_field(&mut self, row: SqlType, name: &str) {
+        let Some(recorder) = self.recorder() else { return };
+        if let SqlType::Composite(ty) = row.underlying() {
+            let at = ty.get().fields.iter().position(|field| field.name == name);
+            recorder.result.fields.extend(at.map(|at| (ty.oid(), at)));
+            return;
+        }
+        // A function's whole row is only a `record`, so any such row with this field may be meant.
+        for (known, ty, at) in &recorder.function_columns {
+            if known == name && recorder.in_whole_rows.contains(&(*ty, *at)) {
+                recorder.result.fields.insert((ty.0 & !FIELD_SOURCE, usize::from(at.0)));
             }
         }
     }
 
     /// Records the use of a field, and its new name if it is about to be renamed.
     pub(crate) fn record_field(&mut self, position: Option<u32>, row: &Expr, name: &str) {
-        self.record_fields(row.ty(), Some(name));
+        self.record_read_field(row.ty(), name);
         if let Some(Recorder {
             reading: ConstantMode::Stored(Some(UserType::Composite(new))), ..
         }) = self.recorder.as_deref()
@@ -493,7 +499,6 @@ impl Origin {
 
     /// Records the fields that `(row).*` selects, since the row's type may gain more.
     pub(crate) fn record_star(&mut self, item: &ast::Expr, row: SqlType) {
-        self.record_fields(row, None);
         if let ast::Expr::CompoundFieldAccess { root, access_chain } = item
             && matches!(
                 **root,
@@ -590,6 +595,8 @@ pub(super) fn recording<'a>(
         constants: BTreeMap::new(),
         resolutions: BTreeMap::new(),
         aliases: Vec::new(),
+        function_columns: BTreeSet::new(),
+        in_whole_rows: BTreeSet::new(),
         joins: joins::EnclosingJoins::default(),
         result: BoundDefinition::default(),
     }));

@@ -173,7 +173,7 @@ impl Binder<'_> {
         let mut outputs = Vec::with_capacity(fields.len());
         for (at, (name, ty)) in fields.into_iter().enumerate() {
             let expr = field_at(&mut self.budget, &row, at, ty)?;
-            self.record_taken_field(&expr);
+            self.origin.record_read_field(row.ty(), &name);
             let source = source_of(&self.levels, &expr);
             let (fields, expr) = (record_fields(&self.levels, &expr), self.settle(expr, position)?);
             outputs.push(Output { expr, name, source, position, fields });

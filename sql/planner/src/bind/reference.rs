@@ -212,6 +212,7 @@ impl Binder<'_> {
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
+        self.origin.record_whole_row(&sources);
         // A function's whole row follows its type, and depends on no single field.
         sources.retain(|source| !super::definition::is_field(*source));
         if let (Some(table), Some(current)) =
