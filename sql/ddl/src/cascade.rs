@@ -34,7 +34,8 @@ use crate::object_address::{ObjectAddress, Part, defined_at, foreign_key, trigge
 use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
 use crate::{
-    bodies, definition, field_users, level, object_locks, publications, rights, rows, type_users,
+    bodies, definition, field_users, level, lost_fields, object_locks, publications, rights, rows,
+    type_users,
 };
 
 /// Maximum lines in an error detail.
@@ -97,6 +98,7 @@ impl Cascade for StatementContext<'_> {
                 notices.push(summary.detail(many[..many.len().min(MAX_LINES)].join("\n")));
             }
         }
+        Box::pin(lost_fields::check(&mut self.open.txn, &named, &gone)).await?;
         self.remove_all(&gone).await?;
         Ok(notices)
     }

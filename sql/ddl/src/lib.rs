@@ -53,6 +53,7 @@ pub mod definition;
 
 mod bodies;
 mod field_users;
+mod lost_fields;
 mod relocate;
 
 mod table;

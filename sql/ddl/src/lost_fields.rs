@@ -1,0 +1,60 @@
+//! Keeps a cascade from deleting data that does not depend on the dropped object.
+//!
+//! If the type of one field is dropped, PostgreSQL drops that field. A cascade here would drop each
+//! column of the composite type, with the values of all other fields.
+
+use sql_catalog::descriptor::table_of_row_type;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::SqlType;
+use txn::db::Txn;
+
+use crate::object_address::{ObjectAddress, Part};
+use crate::rows;
+
+/// Fails with 0A000 if dropping `gone` for the sake of `named` would delete such values.
+pub(crate) async fn check(
+    txn: &mut Txn,
+    named: &[ObjectAddress],
+    gone: &[ObjectAddress],
+) -> SqlResult<()> {
+    for address in gone.iter().skip(named.len()) {
+        let ObjectAddress::Part(table, Part::Column(id)) = address else { continue };
+        let Some(at) = table.position(*id) else { continue };
+        let column = &table.columns[at];
+        if column.generated.is_none()
+            && !has_object(gone, table.id.0)
+            && loses_only_a_field(column.ty, named, gone)
+            && rows::has_more_rows_than(txn, table, 0).await?
+        {
+            let what =
+                format!("a cascade to one field of column \"{}.{}\"", table.name, column.name);
+            return Err(SqlError::unsupported(what)
+                .hint("Drop that attribute, or the whole column, first."));
+        }
+    }
+    Ok(())
+}
+
+fn has_object(all: &[ObjectAddress], id: u32) -> bool {
+    all.iter().any(|it| matches!(it, ObjectAddress::Object(object) if object.id.0 == id))
+}
+
+/// Returns whether PostgreSQL would keep a type that the cascade has reached.
+fn loses_only_a_field(ty: SqlType, named: &[ObjectAddress], gone: &[ObjectAddress]) -> bool {
+    let is_named = |schema: &str| {
+        has_object(named, ty.oid())
+            || named.iter().any(|it| matches!(it, ObjectAddress::Schema(name, _) if name == schema))
+    };
+    match ty.uncollated() {
+        SqlType::Array(element) => loses_only_a_field(element.scalar(), named, gone),
+        SqlType::Domain(domain) => {
+            let domain = domain.get();
+            !is_named(&domain.identity.schema) && loses_only_a_field(domain.over, named, gone)
+        }
+        SqlType::Composite(row) => match table_of_row_type(row.oid()) {
+            Some((table, _)) => !has_object(gone, table),
+            None => !is_named(&row.get().identity.schema),
+        },
+        _ => false,
+    }
+}
