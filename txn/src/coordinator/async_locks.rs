@@ -338,7 +338,10 @@ impl Txn {
         has_row: bool,
     ) {
         let Some((RowLock { strength, .. }, replication)) = lock else { return };
-        self.locks.note_granted(key, strength);
+        // Nobody can reference a row that this transaction goes on to insert, so its removal needs
+        // no request for a stronger lock.
+        let is_new = !has_row && strength == LockStrength::NoKeyUpdate;
+        self.locks.note_granted(key, if is_new { LockStrength::Update } else { strength });
         self.note_locked_row(key, lock.filter(|_| has_row));
         // The refresh checks FOR KEY SHARE (V5 of `isolation`), and a single node loses no lock.
         if has_row
