@@ -89,9 +89,9 @@ gates! {
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
     Regions = 3, "regions, survival goals and voter constraints";
     ReadLeases = 3, "current reads on replicas that hold a read lease";
-    StoredLocks = 4, "unlimited row locks, and intents with the strength of their locks";
+    StoredLocks = 4, "intents with the strength of their locks, and checks of lost locks";
     MovedRows = 4, "locks that follow a row whose key changes";
-    NameOrder = 4, "name resolution in the order of the search path";
+    NameOrder = 4, "names in the order of the search path, and a lock for each publication";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }
 
