@@ -33,7 +33,8 @@ async fn statistics_objects_are_stored_once_the_upgrade_is_finalized() {
     assert_eq!(ok(&mut client, count).await[0], "0");
     ok(&mut client, "alter statistics s rename to r; drop statistics r").await;
     version.activate(ClusterVersion::NEWEST);
-    assert_eq!(state(&mut client, "drop statistics s").await, "42704");
+    assert_eq!(ok(&mut client, count).await[0], "0");
+    ok(&mut client, "drop statistics s").await;
     ok(&mut client, create).await;
     assert_eq!(ok(&mut client, count).await[0], "1");
 }
