@@ -88,7 +88,8 @@ fn compute_once(input: Node, parts: &mut [Expr], facts: &Facts<'_>) -> Node {
 fn must_wait_for_row(plan: &Node, slots: &[usize], input: &Node, facts: &Facts<'_>) -> bool {
     let has_effects = plan.effects() > Effects::None
         || facts.has_cte_effects && plan.contains(&|node| matches!(node, Node::CteScan(_)));
-    has_effects && !slots.iter().any(|slot| may_be_key(*slot, input))
+    // A condition that reads no column is tested once, before any row.
+    has_effects && !slots.is_empty() && !slots.iter().any(|slot| may_be_key(*slot, input))
 }
 
 /// False if no index or partition key can find rows by the value in this slot.
