@@ -1,4 +1,4 @@
-//! Refuses an ALTER TABLE ONLY that would declare something that the table's rows need not obey.
+//! Keeps ALTER TABLE ONLY from declaring something that the table's rows need not obey.
 
 use sql_parse::{AlterAction, ConstraintKind};
 use sql_statement::context::StatementContext;
@@ -8,8 +8,9 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
 use crate::errors::{invalid_table, not_supported, wrong_type};
+use crate::recursion::Alter;
 
-/// Checks an action on a table that has children.
+/// Checks an action on a table that has children, and extends a NOT NULL to its partitions.
 pub(super) async fn check(
     cx: &mut StatementContext<'_>,
     table: &Table,
@@ -36,17 +37,23 @@ pub(super) async fn check(
         }
         _ => return Ok(()),
     };
-    for child in &table.family.children {
-        let Some(child) = Catalog::of(cx).table_by_id(child.table).await? else { continue };
-        let is_nullable = |name: &&String| column(&child, name).is_ok_and(|it| !it.not_null);
-        if let Some(name) = required.iter().find(is_nullable) {
-            let child = &child.name;
-            return Err(invalid_table("constraint must be added to child tables too")
-                .detail(format!(
-                    "Column \"{name}\" of relation \"{child}\" is not already NOT NULL."
-                ))
-                .hint("Do not specify the ONLY keyword."));
+    let mut is_extended = false;
+    let partitions = Catalog::of(cx).tables_below(table.id).await?;
+    for id in partitions {
+        for name in required {
+            let Some(partition) = Catalog::of(cx).table_by_id(id).await? else { continue };
+            if column(&partition, name).is_ok_and(|it| !it.not_null) {
+                let action =
+                    AlterAction::SetNotNull { column: name.clone(), not_null: true, name: None };
+                let old = cx.begin_change(id).await?;
+                cx.alter(old, &action, &mut Vec::new()).await?;
+                is_extended = true;
+            }
         }
+    }
+    if is_extended {
+        let refusal = invalid_table("constraint must be added to child tables too");
+        cx.tolerate(refusal.detail("The partitions' columns become NOT NULL as well."));
     }
     Ok(())
 }
