@@ -119,13 +119,14 @@ async fn locks_keep_out_what_they_do_in_postgresql() {
     let writes = [
         "update t set n = 9 where a = 1",
         "update t set b = b where a = 1",
+        "update t set b = -b where a = 1",
         "delete from t where a = 1",
     ];
     for (held, others, waiting) in [
-        ("for key share", "   x", " xx"),
-        ("for share", "  xx", "xxx"),
-        ("for no key update", " xxx", "xxx"),
-        ("for update", "xxxx", "xxx"),
+        ("for key share", "   x", "  xx"),
+        ("for share", "  xx", "xxxx"),
+        ("for no key update", " xxx", "xxxx"),
+        ("for update", "xxxx", "xxxx"),
     ] {
         ok(&mut one, &format!("begin; select a from t where a = 1 {held}")).await;
         for (lock, expected) in locks.iter().zip(others.chars()) {
