@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
@@ -95,9 +96,11 @@ impl Txn {
     /// Divides reads into those that cover no unsent write, and the rest (W2).
     fn unwritten_and_written(&self, reads: Reads) -> [Reads; 2] {
         let (mut unwritten, mut written) = (Reads::default(), Reads::default());
-        let keys_in = |span: &Span, limit: usize| -> Vec<_> {
-            let writes = self.buffer.range(&span.start, &span.end, u32::MAX);
-            writes.take(limit).map(|(key, _)| key.clone()).collect()
+        // This reads no value, because a blind update's is sealed (B2 of `provisional`).
+        let keys_in = |span: &Span, limit: usize| -> Vec<Bytes> {
+            let next = |from: &Bytes| self.buffer.first_key_in(from, &span.end, u32::MAX).cloned();
+            let keys = std::iter::successors(next(&span.start), |key| next(&successor(key)));
+            keys.take(limit).collect()
         };
         let mut cuts_left = MAX_CUTS;
         for span in reads.spans {
