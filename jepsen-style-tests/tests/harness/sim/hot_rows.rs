@@ -151,3 +151,26 @@ async fn a_dependent_of_a_joint_commit_survives_a_power_loss_only_with_it() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_block_commits_on_a_provisional_version() {
+    in_the_world(async {
+        let (cluster, node) = (start(1, true).await, NodeId(1));
+        let mut predecessor = WireClient::open(&cluster, node).await.unwrap();
+        let mut slow = WireClient::open(&cluster, node).await.unwrap();
+        succeed(&mut slow, "UPDATE accounts SET balance = 0; UPDATE branches SET balance = 0")
+            .await;
+        succeed(&mut slow, "BEGIN").await;
+        sleep(SYNC * 5).await;
+        cluster.disk(node).set_stalled(Some(Stall::All));
+        assert!(timeout(SYNC, predecessor.query(ADD)).await.is_err());
+        timeout(SYNC, succeed(&mut slow, ADD)).await.expect("the row is released");
+        cluster.disk(node).set_stalled(None);
+        // The late write moves the commit while the version is still unconfirmed.
+        sleep(Duration::from_millis(300)).await;
+        succeed(&mut slow, "UPDATE accounts SET balance = 1 WHERE id = 0; COMMIT").await;
+        assert_eq!(balance(&mut slow).await, 2);
+        cluster.stop().await;
+    })
+    .await;
+}
