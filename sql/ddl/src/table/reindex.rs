@@ -143,7 +143,7 @@ async fn select(
             cx.check_owns(&table)?;
             if !table.is_stored() && !table.is_virtual() {
                 let text = format!("\"{}\" is not a table or materialized view", table.name);
-                cx.tolerate(wrong_type(text));
+                return Err(wrong_type(text));
             }
             let mut tables = vec![table.clone()];
             if table.is_partitioned() {
