@@ -46,7 +46,7 @@ fn has_markers(txn: &Txn) -> bool {
 /// Records that the statement moves the row with this key (M1).
 pub(crate) fn record(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
     match marker(key).filter(|_| has_markers(run.txn)) {
-        Some(marker) => run.shared.pending.set(marker, None),
+        Some(marker) => run.shared.pending.delete_marker(&marker),
         None => Ok(()),
     }
 }

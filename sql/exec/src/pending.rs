@@ -11,6 +11,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Savepoint, Txn, TxnError};
+use txn::rows::RowsBuilder;
 
 use crate::bulk::SortedWriter;
 
@@ -24,6 +25,8 @@ const KEPT_PART: usize = 4;
 /// A statement's buffered writes. A value of `None` is a deletion.
 pub(crate) struct Pending {
     entries: BTreeMap<Bytes, Option<Bytes>>,
+    /// Deletions that nothing looks up, packed until the writes leave the buffer.
+    markers: Option<RowsBuilder>,
     bytes: usize,
     held: Reservation,
     /// Results of locking reads, which the locks keep valid. Cleared per batch to save memory.
@@ -101,6 +104,7 @@ impl Pending {
         let [held, known_held, contested_held, own_held] = [(); 4].map(|()| pool.reserve());
         Pending {
             entries: BTreeMap::new(),
+            markers: None,
             bytes: 0,
             held,
             known: BTreeMap::new(),
@@ -154,6 +158,7 @@ impl Pending {
 
     /// Lends the buffered writes to a trigger or function. `table` is the table being written.
     pub(crate) fn lend(&mut self, table: Option<TableId>) -> BufferedWrites {
+        self.unpack_markers();
         BufferedWrites {
             entries: std::mem::take(&mut self.entries),
             through: self.through.take(),
@@ -218,6 +223,21 @@ impl Pending {
         Ok(())
     }
 
+    /// Deletes the marker of a moved row, whose own writes are buffered too.
+    pub(crate) fn delete_marker(&mut self, key: &[u8]) -> SqlResult<()> {
+        self.held.grow(key.len())?;
+        self.bytes += key.len();
+        self.markers.get_or_insert_default().push(key, &[]);
+        Ok(())
+    }
+
+    fn unpack_markers(&mut self) {
+        if let Some(markers) = self.markers.take() {
+            let markers = markers.finish();
+            self.entries.extend(markers.iter().map(|(key, _)| (Bytes::copy_from_slice(key), None)));
+        }
+    }
+
     /// Releases a row's key: deletes it, or leaves it to the row that has contested it.
     pub(crate) fn give_up(&mut self, key: Bytes) -> SqlResult<()> {
         if self.contested.remove(&key).is_none() {
@@ -279,6 +299,7 @@ impl Pending {
     }
 
     fn take_entries(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {
+        self.unpack_markers();
         self.bytes = 0;
         self.held.clear();
         std::mem::take(&mut self.entries)
