@@ -57,6 +57,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Longest wait for one replica's answer to a lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a failure to send to a node explains the failure of later calls.
+const UNREACHABLE_FOR: Duration = Duration::from_secs(5);
 /// Redirects followed without a pause.
 const REDIRECTS_MAX: usize = 3;
 /// How long a damaged leaseholder has to find a successor, and in how many attempts at least.
@@ -93,8 +95,8 @@ struct Inner<P: Protocol> {
 struct State {
     directory: Directory,
     lease_holders: BTreeMap<RangeId, NodeId>,
-    /// Since when nothing could be sent to these nodes, by the monotonic clock.
-    out_of_reach: BTreeMap<NodeId, Duration>,
+    /// The monotonic times of the first and the latest consecutive failure to send to each node.
+    out_of_reach: BTreeMap<NodeId, (Duration, Duration)>,
     commits: CommitSampler,
     /// The ranges that are not checked again for a nearer replica before this monotonic time.
     rechecked: (Duration, BTreeSet<RangeId>),
@@ -435,7 +437,8 @@ impl<P: Protocol> Router<P> {
                 .await
             {
                 let paused = self.pause(&mut pause, deadline).await;
-                paused.map_err(|_| self.unavailable(&self.meta()))?;
+                // This lookup has just tried every replica, which confirms earlier failures.
+                paused.map_err(|_| self.unavailable(&self.meta(), Duration::ZERO))?;
             }
         }
     }
@@ -491,12 +494,14 @@ impl<P: Protocol> Router<P> {
         known.iter().filter(is_there).map(NodeDescriptor::id).take(OTHERS_MAX).collect()
     }
 
-    /// The error for a range that no replica served before the deadline.
-    fn unavailable(&self, range: &RangeDescriptor) -> SendError {
+    /// The error for a range that no replica served between `began` and the deadline.
+    fn unavailable(&self, range: &RangeDescriptor, began: Duration) -> SendError {
         let (known, mut nodes) = (self.0.shared.nodes(), self.nearest_first(range));
         nodes.sort_unstable();
         let replicas = list(&nodes);
-        nodes.retain(|node| self.state().out_of_reach.contains_key(node));
+        // A node that returns without leases gets no request that would clear its failure.
+        let is_recent = |(_, latest): &(Duration, Duration)| *latest + UNREACHABLE_FOR >= began;
+        nodes.retain(|node| self.state().out_of_reach.get(node).is_some_and(is_recent));
         let cause = match nodes.is_empty() {
             true => "its nodes are reachable, but none served the request".to_owned(),
             false => format!("cannot reach {}", with_addresses(&known, nodes)),
@@ -586,6 +591,7 @@ impl<P: Protocol> Router<P> {
         let mut pause = PAUSE_MIN;
         // When a leaseholder first reported lost data, and how often one has.
         let mut damaged = (Duration::MAX, 0);
+        let began = env.clock.monotonic();
         loop {
             self.ensure_running()?;
             // Relay only to a likely leaseholder, not to a guess.
@@ -667,7 +673,7 @@ impl<P: Protocol> Router<P> {
             {
                 return Err(SendError::Moved);
             }
-            self.pause(&mut pause, deadline).await.map_err(|_| self.unavailable(range))?;
+            self.pause(&mut pause, deadline).await.map_err(|_| self.unavailable(range, began))?;
         }
     }
 

@@ -57,7 +57,8 @@ impl<P: Protocol> Router<P> {
             return direct;
         }
         let now = self.0.env.clock.monotonic();
-        let since = *self.state().out_of_reach.entry(node).or_insert(now);
+        let renew = |(_, latest): &mut (Duration, Duration)| *latest = now;
+        let since = self.state().out_of_reach.entry(node).and_modify(renew).or_insert((now, now)).0;
         if now < since + DETOUR_AFTER || self.0.env.mutation(Mutant::NoDetours) {
             return direct;
         }
