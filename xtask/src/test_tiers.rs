@@ -60,10 +60,6 @@ pub(crate) fn run_binary(args: &[String]) -> Result<()> {
     let target = file.rsplit_once('-').map_or(&*file, |(target, _hash)| target);
     let suite = format!("{}/{target}", std::env::var("CARGO_PKG_NAME")?);
     let tests = list(binary, &[])?;
-    // A program without tests can have the name of its package's library, whose rules it would fail.
-    if tests.is_empty() {
-        return Ok(());
-    }
     let mut selected = select(RULES, &suite, &tests, Tier::parse(tier)?)?;
     // The arguments may contain filters of their own.
     let wanted = list(binary, args)?;
