@@ -375,8 +375,8 @@ impl EngineArgs {
     /// Combines these flags, the machine's defaults and the range settings.
     pub(crate) fn with_ranges(&self, ranges: RangeArgs) -> node::real::process::RangeOptions {
         let mut engine = node::real::machine::engine_options();
-        engine.cache_bytes = self.block_cache.unwrap_or(engine.cache_bytes);
-        engine.row_cache_bytes = self.row_cache.unwrap_or(engine.row_cache_bytes);
+        engine.caches.blocks = self.block_cache.unwrap_or(engine.caches.blocks);
+        engine.caches.rows = self.row_cache.unwrap_or(engine.caches.rows);
         engine.compaction_threads =
             self.compaction_threads.map_or(engine.compaction_threads, usize::from);
         node::real::process::RangeOptions { engine, ..ranges.into() }

@@ -3,7 +3,7 @@
 //! It replicates write batches and knows nothing of versions, transactions or SQL.
 //! The modules in reading order, each depending only on earlier ones:
 //!
-//! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), `torn` (repair of torn files),
+//! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), [`torn`] (repair of torn files),
 //!   [`clock`], cluster [`version`]s, live settings ([`tuning`]), and deliberate bugs for testing
 //!   ([`mutant`]). A large cluster arranges its nodes in a [`tree`].
 //! - Storage: the [`engine`] holds applied state and the Raft [`log`] holds entries. [`failure`]
@@ -28,7 +28,7 @@ pub mod ids;
 pub mod keys;
 pub mod mutant;
 mod sync;
-mod torn;
+pub mod torn;
 pub mod tuning;
 pub mod version;
 

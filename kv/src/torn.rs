@@ -19,7 +19,7 @@ use nix::unistd::{Whence, lseek};
 const LOCK_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A locked file.
-pub(crate) struct Lock(File);
+pub struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
@@ -29,7 +29,7 @@ impl Drop for Lock {
 }
 
 /// Locks a store's lock file, if it exists, so that active writes are not mistaken for a torn tail.
-pub(crate) fn lock(path: &Path) -> io::Result<Option<Lock>> {
+pub fn lock(path: &Path) -> io::Result<Option<Lock>> {
     let file = match OpenOptions::new().read(true).write(true).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
@@ -46,7 +46,7 @@ pub(crate) fn lock(path: &Path) -> io::Result<Option<Lock>> {
 }
 
 /// Reads a file that nothing writes, without the hole at its end. A new journal is a hole of 64 MiB.
-pub(crate) fn read_sparse(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_sparse(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let mut end = 0;
     loop {
@@ -65,7 +65,7 @@ pub(crate) fn read_sparse(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Durably truncates a file containing `bytes` to length `valid`. First syncs the tail to a `.torn`
 /// file, replacing any earlier one.
-pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
+pub fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
     let end = valid + end_of_data(&bytes[valid..]);
     let copy = path.with_extension("torn");
     let mut kept = File::create(&copy)?;
@@ -90,7 +90,7 @@ pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
 /// Rewrites and syncs a file whose contents may be only in the page cache. After a failed sync,
 /// Linux marks such pages clean, so another sync alone would not write them. The first `synced`
 /// bytes are known to be durable.
-pub(crate) fn rewrite_and_sync(path: &Path, bytes: &[u8], synced: usize) -> io::Result<()> {
+pub fn rewrite_and_sync(path: &Path, bytes: &[u8], synced: usize) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     file.write_all_at(bytes.get(synced..end_of_data(bytes)).unwrap_or_default(), synced as u64)?;
     file.sync_all()?;
@@ -101,7 +101,7 @@ pub(crate) fn rewrite_and_sync(path: &Path, bytes: &[u8], synced: usize) -> io::
 }
 
 /// Length without the zeros at the end. By blocks, since the files are mostly pre-allocated zeros.
-pub(crate) fn end_of_data(bytes: &[u8]) -> usize {
+pub fn end_of_data(bytes: &[u8]) -> usize {
     const ZEROS: [u8; 4096] = [0; 4096];
     let block = bytes.chunks(ZEROS.len()).rposition(|block| block != &ZEROS[..block.len()]);
     let Some(start) = block.map(|block| block * ZEROS.len()) else { return 0 };

@@ -9,8 +9,9 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 22] = [
+const CRATES: [&str; 23] = [
     "kv",
+    "kv/fjall",
     "txn",
     "node",
     "jepsen-style-tests",

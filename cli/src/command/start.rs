@@ -115,7 +115,7 @@ async fn serve(
     launch: LaunchArgs,
     is_in_memory: bool,
 ) -> anyhow::Result<ExitCode> {
-    options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
+    options.range_options.engine.caches.columns = limits.sql_memory / CACHE_PART;
     let store = options.store.clone();
     let security = options.security.clone();
     let tls = security.as_ref().map(|security| security.tls.clone());

@@ -119,7 +119,7 @@ impl EngineBatch {
     }
 
     /// Estimates the cost of a bulk load in bytes. Returns `None` for other batches.
-    pub(super) fn bulk_weight(&self) -> Option<usize> {
+    pub fn bulk_weight(&self) -> Option<usize> {
         let points = self.ops.iter().map(|op| match op {
             EngineOp::Put(key, value) => ENTRY_WEIGHT + key.len() + value.len(),
             EngineOp::Delete(key) => ENTRY_WEIGHT + key.len(),
@@ -128,7 +128,7 @@ impl EngineBatch {
     }
 
     /// Returns true if the batch writes a sorted run.
-    pub(super) fn has_run(&self) -> bool {
+    pub fn has_run(&self) -> bool {
         self.bulk.iter().any(|(_, op)| op.is_run())
     }
 
@@ -139,7 +139,7 @@ impl EngineBatch {
 
     /// Returns the bulk operations in key order, unless they cannot be written in that order, or
     /// one of them overlaps a change to a single key.
-    pub(super) fn sorted_bulk(&self) -> Option<Vec<Group<'_>>> {
+    pub fn sorted_bulk(&self) -> Option<Vec<Group<'_>>> {
         let groups = Group::all(self.bulk.iter().map(|(_, op)| op))?;
         let is_apart = |group: &Group<'_>| self.ops.iter().all(|op| !group.span.contains(op.key()));
         groups.iter().all(is_apart).then_some(groups)
@@ -197,7 +197,9 @@ impl EngineBatch {
     }
 }
 
-pub(super) fn check_key(key: &[u8]) -> Result<(), EngineError> {
+/// Refuses a key that an engine cannot store.
+#[inline]
+pub fn check_key(key: &[u8]) -> Result<(), EngineError> {
     match key.len() {
         1..=MAX_KEY_LEN => Ok(()),
         len => Err(EngineError::Io(format!("a key of {len} bytes cannot be stored"))),

@@ -85,9 +85,9 @@ impl BulkOp {
 }
 
 /// Operations whose spans overlap each other, and those of no other group of their batch.
-pub(super) struct Group<'b> {
+pub struct Group<'b> {
     /// The union of their spans.
-    pub(super) span: Range<Bytes>,
+    pub span: Range<Bytes>,
     /// Each with its position among the batch's bulk operations.
     ops: Vec<(usize, &'b BulkOp)>,
 }
@@ -116,7 +116,7 @@ impl<'b> Group<'b> {
     }
 
     /// As [`BulkOp::expand`]. Of several runs that have a key, the batch's last one wins.
-    pub(super) fn expand(
+    pub fn expand(
         &self,
         view: &dyn EngineSnapshot,
         mut write: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), EngineError>,

@@ -15,27 +15,9 @@
 
 mod batch;
 mod bulk;
+mod cache_budget;
 mod change_run;
 mod copy;
-pub mod fjall;
-mod fjall_block;
-mod fjall_checkpoint;
-mod fjall_compactor;
-mod fjall_hot;
-mod fjall_ingest;
-mod fjall_journal;
-mod fjall_links;
-mod fjall_manifest;
-mod fjall_pressure;
-mod fjall_reclaim;
-mod fjall_repair;
-mod fjall_rows;
-mod fjall_scan;
-mod fjall_spans;
-mod fjall_suspects;
-mod fjall_table;
-mod fjall_tiers;
-mod read_pool;
 mod run;
 
 use std::io;
@@ -45,11 +27,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-pub use batch::{EngineBatch, EngineOp};
-pub use bulk::BulkOp;
+pub use batch::{EngineBatch, EngineOp, check_key};
+pub use bulk::{BulkOp, Group};
+pub use cache_budget::CacheBudget;
 pub use change_run::{ChangeRun, ChangeRunBuilder};
 pub use copy::{CopySource, FailedCopy};
-pub use read_pool::ReadPool;
 pub use run::{Run, RunBuilder};
 
 /// Maximum key length, enforced by both engines because fjall's journal silently truncates lengths

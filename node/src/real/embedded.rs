@@ -223,6 +223,7 @@ fn check_directory(store: &Path) -> Result<(), EmbeddedError> {
 
 fn options(store: &Path, is_in_memory: bool) -> io::Result<ProcessOptions> {
     let mut engine = machine::engine_options();
+    engine.caches.columns = DEFAULT_NODE_BYTES / CACHE_PART;
     engine.has_assertions = cfg!(debug_assertions);
     Ok(ProcessOptions {
         store: store.to_owned(),
@@ -232,7 +233,6 @@ fn options(store: &Path, is_in_memory: bool) -> io::Result<ProcessOptions> {
         locality: Locality::default(),
         range_options: RangeOptions {
             engine,
-            column_cache_bytes: DEFAULT_NODE_BYTES / CACHE_PART,
             skips_fsync: is_in_memory,
             ..RangeOptions::default()
         },

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv::engine::EngineError;
-use kv::engine::fjall::FjallEngine;
 pub use kv::ids::RangeId;
 pub use kv::inspect::{InspectError, StoreView};
 use kv::log::LogError;
 use kv::log::raft_engine::RaftEngineLog;
+use kv_fjall::FjallEngine;
 pub use txn::mvcc::describe;
 
 /// An error opening a store for inspection.

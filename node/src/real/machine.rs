@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use kv::engine::fjall::FjallOptions;
+use kv::engine::CacheBudget;
+use kv_fjall::FjallOptions;
 
 /// Assumed where the memory size is unknown.
 pub(super) const FALLBACK_MEMORY: u64 = 8 << 30;
@@ -11,11 +12,8 @@ pub(super) const FALLBACK_MEMORY: u64 = 8 << 30;
 /// Returns the engine options for a node that has this machine or container to itself.
 pub fn engine_options() -> FjallOptions {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
-    let memory = memory().unwrap_or(FALLBACK_MEMORY);
-    // The caches hold decoded data. The page cache holds the compressed files in the rest.
     FjallOptions {
-        cache_bytes: (memory / 32).max(64 << 20),
-        row_cache_bytes: (memory / 256).clamp(16 << 20, 1 << 30),
+        caches: CacheBudget::of(memory().unwrap_or(FALLBACK_MEMORY)),
         compaction_threads: (cores / 4).clamp(1, 4),
         ..FjallOptions::default()
     }

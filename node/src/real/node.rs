@@ -7,7 +7,6 @@ use std::time::Duration;
 use std::{fs, io};
 
 use kv::clock::{Clock, TimeSource, WatermarkStore};
-use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{Engine, EngineError};
 use kv::env::Env;
 use kv::failure::Failure;
@@ -19,6 +18,7 @@ use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join, read_ident};
 use kv::range::nodes::MembershipStatus;
 use kv::store::OpenError;
 use kv::version::{FINALIZE_COMMAND, NodeVersion};
+use kv_fjall::{FjallEngine, FjallOptions};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv::engine::fjall::FjallOptions;
 use kv::env::{Rng, TaskScope};
 use kv::failure::Failure;
 use kv::ids::NodeId;
@@ -17,6 +16,7 @@ use kv::placement::Policy;
 use kv::rpc::NodeReport;
 use kv::store::StoreConfig;
 use kv::tuning::LoadSplit;
+use kv_fjall::FjallOptions;
 use sql::cluster_settings::{LOG_LEVEL, MAX_CONNECTIONS};
 use tokio::io::DuplexStream;
 use tokio::net::TcpListener;
@@ -106,8 +106,6 @@ pub struct RangeOptions {
     pub garbage_age: Duration,
     /// Replica placement policy.
     pub placement: Policy,
-    /// Capacity of this node's column cache.
-    pub column_cache_bytes: usize,
     /// Caches and threads of this node's storage engine.
     pub engine: FjallOptions,
     /// See [`NodeConfig::skips_fsync`].
@@ -120,13 +118,11 @@ impl Default for RangeOptions {
     fn default() -> Self {
         let StoreConfig { range_bytes_max, .. } = StoreConfig::recommended();
         let (garbage_age, placement) = (GarbageConfig::default().age, Policy::default());
-        let column_cache_bytes = txn::concurrency::CacheConfig::default().column_bytes;
         RangeOptions {
             range_bytes_max,
             range_requests_max: None,
             garbage_age,
             placement,
-            column_cache_bytes,
             engine: FjallOptions::default(),
             skips_fsync: false,
             link_delay: None,
@@ -143,7 +139,7 @@ impl RangeOptions {
         }
         let garbage = GarbageConfig::with_age(self.garbage_age);
         let mut txn = txn::db::Config::default();
-        txn.memory.column_bytes = self.column_cache_bytes;
+        txn.memory.column_bytes = self.engine.caches.columns;
         txn.memory.scan_tasks =
             std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
         NodeConfig {

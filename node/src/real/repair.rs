@@ -4,12 +4,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineError};
 use kv::lineage::Lineage;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{LogError, RaftLog};
 use kv::store::{LogReset, OpenError};
+use kv_fjall::FjallEngine;
 
 /// Why a store was not repaired.
 #[derive(Debug, thiserror::Error)]

@@ -24,7 +24,8 @@ use kv::keys;
 
 use crate::sync::{Mutex, MutexGuard};
 
-const SPANS_MAX: usize = 4_096;
+/// A span with ordinary keys takes about 128 bytes.
+const SPANS_MAX: usize = kv::engine::CacheBudget::HINTS / 128;
 const KEY_BYTES_MAX: usize = 1 << 10;
 
 /// A span that contains only deleted keys.
@@ -84,9 +85,6 @@ impl DeadSpans {
             return;
         }
         let mut spans = self.spans();
-        if spans.len() >= SPANS_MAX {
-            spans.clear();
-        }
         cut(&mut spans, &start, &end);
         let mut next = start.clone();
         spans.insert(start, Dead { end, ts, since: ts });
@@ -137,6 +135,10 @@ fn overlapping<'s>(
 
 /// Subtracts a half-open span from `spans`.
 fn cut(spans: &mut Spans, start: &[u8], end: &[u8]) {
+    // Writes add spans too, by dividing them.
+    if spans.len() >= SPANS_MAX {
+        spans.clear();
+    }
     let found: Vec<_> =
         overlapping(spans, start, end).map(|(from, dead)| (from.clone(), dead.clone())).collect();
     for (from, dead) in found {
@@ -177,6 +179,15 @@ mod tests {
 
     use super::*;
     use crate::testing::TestRng;
+
+    #[test]
+    fn writes_into_a_dead_span_keep_the_cache_bounded() {
+        let (dead, ts) = (DeadSpans::default(), Timestamp::ZERO);
+        dead.add(DeadSpan { start: "a".into(), end: "z".into(), ts }, ts);
+        let keys: Vec<Bytes> = (0..2 * SPANS_MAX).map(|n| format!("k{n:05}").into()).collect();
+        dead.revive(keys.iter());
+        assert!(dead.spans().len() <= SPANS_MAX);
+    }
 
     const KEYS: u64 = 12;
 

@@ -9,10 +9,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{BulkOp, ChangeRunBuilder, Engine, EngineBatch, EngineSnapshot, RunBuilder};
 use kv::env::Rng;
 use kv::keys::{self, Space};
+use kv_fjall::{FjallEngine, FjallOptions};
 use kv_sim::rng::Seeded;
 
 type Model = BTreeMap<Bytes, Bytes>;

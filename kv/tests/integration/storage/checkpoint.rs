@@ -5,8 +5,8 @@
 use std::fs;
 
 use bytes::Bytes;
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch};
+use kv_fjall::FjallEngine;
 
 #[test]
 fn a_complete_or_interrupted_checkpoint_keeps_every_batch() {

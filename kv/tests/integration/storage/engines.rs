@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineOp, EngineSnapshot, MAX_KEY_LEN};
 use kv::env::Rng;
 use kv::keys::{Space, engine_key};
+use kv_fjall::FjallEngine;
 use kv_sim::disk::SimDisk;
 use kv_sim::engine::SimEngine;
 use kv_sim::rng::Seeded;

@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, RwLock, mpsc};
 
 use bytes::{Buf, Bytes};
-use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{Engine, EngineBatch, EngineSnapshot};
 use kv::env::Rng;
 use kv::keys::{Space, engine_key};
+use kv_fjall::{FjallEngine, FjallOptions};
 use kv_sim::rng::Seeded;
 
 use crate::common::now;
@@ -118,8 +118,7 @@ fn maintain(engine: &FjallEngine, applied: mpsc::Receiver<u64>) {
 #[test]
 fn concurrent_snapshots_match_the_model() {
     let options = FjallOptions {
-        cache_bytes: 16 << 10,
-        row_cache_bytes: 16 << 10,
+        caches: kv::engine::CacheBudget { blocks: 16 << 10, rows: 16 << 10, columns: 0 },
         memtable_bytes: 64 << 10,
         open_files: 10,
         ..FjallOptions::default()

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineSnapshot};
 use kv::env::Rng;
+use kv_fjall::FjallEngine;
 use kv_sim::rng::Seeded;
 
 type Model = BTreeMap<Bytes, Bytes>;

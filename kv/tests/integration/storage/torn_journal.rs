@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineError};
+use kv_fjall::FjallEngine;
 
 const SYNCED: usize = 50;
 const PAGE: usize = 4096;

@@ -4,13 +4,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineError, EngineSnapshot};
 use kv::ids::{NodeId, RangeId};
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{INITIAL_INDEX, INITIAL_TERM, LogError, RaftLog};
 use kv::range::bootstrap::{IdentError, read_ident};
 use kv::range::state::RangeState;
+use kv_fjall::FjallEngine;
 
 use super::Report;
 use crate::real::os_rng;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
-use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch};
 use kv::ids::NodeId;
 use kv::keys::{self, Space};
@@ -14,6 +13,7 @@ use kv::log::raft_engine::RaftEngineLog;
 use kv::range::bootstrap::{self, DATA_PREFIX, META_RANGE, SYSTEM_PREFIX, StoreIdent};
 use kv::range::state::RangeState;
 use kv::version::ClusterVersion;
+use kv_fjall::FjallEngine;
 use sql::catalog::decode_table;
 use sql::catalog::descriptor::TableDescriptor;
 use sql::error::{SqlError, SqlResult};

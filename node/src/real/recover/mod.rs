@@ -12,12 +12,12 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kv::engine::fjall::FjallEngine;
 use kv::ids::NodeId;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{SYSTEM_PREFIX, StoreIdent};
 use kv::store::salvage::{NewStore, Survey};
+use kv_fjall::FjallEngine;
 use sql::catalog::salvage::{SalvagedCatalog, is_needed};
 pub use txn::salvage::Mode;
 use txn::salvage::{Copied, Cut};

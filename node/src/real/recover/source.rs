@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv::clock::Timestamp;
-use kv::engine::fjall::FjallEngine;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{LogError, RaftLog};
 use kv::store::salvage::Survivor;
 use kv::version::ClusterVersion;
+use kv_fjall::FjallEngine;
 
 use super::{Result, refuse, within};
 use crate::real::os_rng;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{BulkOp, Engine, EngineBatch, EngineError, FileChoice, RunBuilder};
 use kv::keys::{Space, engine_key, engine_span};
+use kv_fjall::{FjallEngine, FjallOptions};
 
 use super::{Numbers, copy, newest_journal, sync};
 
@@ -23,8 +23,7 @@ const THREADS: usize = 16;
 
 fn open(dir: &Path) -> Result<FjallEngine, EngineError> {
     let options = FjallOptions {
-        cache_bytes: 0,
-        row_cache_bytes: 0,
+        caches: kv::engine::CacheBudget { blocks: 0, rows: 0, columns: 0 },
         ingest_bytes_min: 0,
         block_bytes: 512,
         ..FjallOptions::default()

@@ -3,21 +3,21 @@
 //! - F1. `apply` writes one fjall batch to the journal buffer without fsync. The Raft log makes
 //!   commands durable and replays any that the journal loses.
 //! - F2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
-//!   (`fjall_journal`).
-//! - F3. A torn journal tail is truncated on open (`fjall_repair`). Other damage to a journal or a
-//!   manifest (`fjall_manifest`) prevents opening. Tables are repaired in place (`fjall_table`).
+//!   (`journal`).
+//! - F3. A torn journal tail is truncated on open (`repair`). Other damage to a journal or a
+//!   manifest (`manifest`) prevents opening. Tables are repaired in place (`table`).
 //! - F4. With one keyspace, batches become durable in order. The journal lock makes each memtable
 //!   end at a batch boundary, and flushes run one at a time and take all sealed memtables. Tables
 //!   therefore hold a prefix of the batches.
 //! - F5. While a batch is applied, readers get the preceding snapshot. fjall publishes a batch by
 //!   advancing a sequence number, but a flush or compaction can also advance it mid-batch.
-//! - F6. Memtables and journals are bounded (`fjall_pressure`).
-//! - F7. A large bulk load bypasses both and is durable at once (`fjall_ingest`).
+//! - F6. Memtables and journals are bounded (`pressure`).
+//! - F7. A large bulk load bypasses both and is durable at once (`ingest`).
 //!
 //! Hazards, from the source of fjall 3.1.13:
 //!
 //! - fjall syncs a journal (`SyncAll`) before sealing it, and the directory after creating the
-//!   next. Only the newest journal can have a torn tail, unless the disk was full (`fjall_repair`).
+//!   next. Only the newest journal can have a torn tail, unless the disk was full (`repair`).
 //! - A flush first syncs the journal, or seals it above 64 MB. Both block `apply`. Recovery skips
 //!   batches at or below the tables' highest sequence number, and new numbers start above both, so
 //!   a truncated journal is consistent with newer tables.
@@ -45,26 +45,28 @@ use fjall::{
     Readable, Slice,
 };
 use futures::future::BoxFuture;
+use kv::engine::{
+    CacheBudget, DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot,
+    EngineStats, FileCheck, FileChoice, FoundValue, RecordLoss, Visit,
+};
+use kv::keys::{Space, successor};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::check::Repairs;
-use super::fjall_compactor::{self, Compactor};
-use super::fjall_hot::{HotKeys, Part};
-use super::fjall_journal::JournalSync;
-use super::fjall_links::LastBatch;
-use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
-use super::fjall_reclaim::{self, SnapshotEpochs};
-use super::fjall_repair::{LINK_KEY, repair, repair_tables};
-use super::fjall_rows::RowCache;
-use super::fjall_scan::Sources;
-use super::fjall_spans::SpanCache;
-use super::fjall_suspects::Suspects;
-use super::read_pool::{ReadPool, pooled, pooled_scan};
-use super::{
-    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, EngineStats,
-    FileCheck, FileChoice, FoundValue, RecordLoss, Visit, fjall_checkpoint, fjall_ingest,
-};
-use crate::keys::{Space, successor};
+use crate::compactor::{self, Compactor};
+use crate::error::failure;
+use crate::hot::{HotKeys, Part};
+use crate::journal::JournalSync;
+use crate::links::LastBatch;
+use crate::pressure::{MEMTABLE_BYTES, Pressure};
+use crate::read_pool::{ReadPool, pooled, pooled_scan};
+use crate::reclaim::{self, SnapshotEpochs};
+use crate::repair::{LINK_KEY, repair, repair_tables};
+use crate::rows::RowCache;
+use crate::scan::Sources;
+use crate::spans::SpanCache;
+use crate::suspects::Suspects;
+use crate::{checkpoint, ingest};
 
 const KEYSPACE: &str = "meridian";
 /// Shorter values are copied, which is cheaper than reference counting and releases their block.
@@ -80,10 +82,8 @@ const PROBE_BYTES: usize = 4 << 20;
 /// Tuning options.
 #[derive(Clone, Debug)]
 pub struct FjallOptions {
-    /// Bytes of the block cache.
-    pub cache_bytes: u64,
-    /// Bytes of the row cache and the span cache, which gets a quarter.
-    pub row_cache_bytes: u64,
+    /// The sizes of the caches.
+    pub caches: CacheBudget,
     /// Runs the point reads and seeks that the row cache does not answer.
     pub read_pool: Option<Arc<dyn ReadPool>>,
     /// Total journal size at which fjall flushes so that it can delete the oldest journal.
@@ -101,15 +101,14 @@ pub struct FjallOptions {
     pub block_bytes: u32,
     /// Whether data blocks are compressed with LZ4. Also fixed when a store is created.
     pub is_compressed: bool,
-    /// lsm-tree may have been built with debug assertions (`fjall_compactor`).
+    /// lsm-tree may have been built with debug assertions (`compactor`).
     pub has_assertions: bool,
 }
 
 impl Default for FjallOptions {
     fn default() -> Self {
         Self {
-            cache_bytes: 192 << 20,
-            row_cache_bytes: 64 << 20,
+            caches: CacheBudget::of(8 << 30),
             read_pool: None,
             journal_bytes: 512 << 20,
             memtable_bytes: MEMTABLE_BYTES,
@@ -173,15 +172,16 @@ impl FjallEngine {
             }
             opened => opened?,
         };
-        let space = db.keyspace(KEYSPACE, || keyspace_options(options))?;
+        let space = db.keyspace(KEYSPACE, || keyspace_options(options)).map_err(failure)?;
         let (hot, ages, suspects) =
             (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
         let threads = options.compaction_threads;
         let compactor =
             Compactor::start(&db, &space, &ages, &suspects, threads, options.has_assertions)?;
         let (applying, visible) = (Mutex::new(LastBatch::recovered(sequence)), Mutex::default());
-        let rows = Arc::new(RowCache::new(options.row_cache_bytes / 4 * 3));
-        let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
+        let rows = Arc::new(RowCache::new(options.caches.rows / 4 * 3));
+        let pressure =
+            Pressure::new(&db, options.memtable_bytes, options.journal_bytes).map_err(failure)?;
         let journal = JournalSync::default();
         let engine = Self {
             path,
@@ -198,20 +198,20 @@ impl FjallEngine {
             suspects,
             repairs: Repairs::default(),
             rows,
-            spans: Arc::new(SpanCache::new(options.row_cache_bytes / 4)),
+            spans: Arc::new(SpanCache::new(options.caches.rows / 4)),
             visible,
             checkpoints: AtomicBool::new(false),
             pool: options.read_pool.clone(),
         };
         if engine.space.approximate_len() == 0 {
-            let last = EngineOp::Put(Bytes::from_static(fjall_reclaim::LAST_KEY), Bytes::new());
+            let last = EngineOp::Put(Bytes::from_static(reclaim::LAST_KEY), Bytes::new());
             engine.commit(engine.journal_batch(&[last]), &mut engine.applying())?;
         }
         engine.correct_metadata()?;
         Ok(engine)
     }
 
-    /// Makes the engine empty a large journal when it is dropped (`fjall_checkpoint`).
+    /// Makes the engine empty a large journal when it is dropped (`checkpoint`).
     pub fn checkpoint_on_close(&self) {
         self.checkpoints.store(true, Ordering::Relaxed);
     }
@@ -298,11 +298,11 @@ impl FjallEngine {
 
     /// Applies a batch by ingestion if that is possible and worthwhile (F7).
     fn try_ingest(&self, batch: &EngineBatch) -> Result<bool, EngineError> {
-        if !fjall_ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min) {
+        if !ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min) {
             return Ok(false);
         }
         let Some(bulk) = batch.sorted_bulk() else { return Ok(false) };
-        fjall_ingest::await_room(&self.space, batch);
+        ingest::await_room(&self.space, batch);
         let mut last = self.applying();
         if !last.is_empty {
             // An ingestion is not in the journal, so no link would cover the batch before it.
@@ -310,14 +310,14 @@ impl FjallEngine {
         }
         // Unlike an ingestion, this call fails if the database is poisoned.
         let ready = self.db.persist(PersistMode::Buffer);
-        let ready = ready.and_then(|()| fjall_ingest::prepare(&self.db, &self.space));
+        let ready = ready.and_then(|()| ingest::prepare(&self.db, &self.space));
         if !ready.map_err(|error| self.explain(error))? {
             return Ok(false);
         }
         let before = self.present();
         let batches = before.batches + 1;
         self.rows.invalidate(batches, |invalidate| {
-            fjall_ingest::write(&self.space, &*before, batch, &bulk, |key| {
+            ingest::write(&self.space, &*before, batch, &bulk, |key| {
                 self.note_progress();
                 invalidate(key);
             })
@@ -331,14 +331,14 @@ impl FjallEngine {
     /// Starts a reclamation. Fills a journal that is large beside the tables, since fjall deletes
     /// only full journals.
     fn begin_reclaim(&self) -> Result<(), EngineError> {
-        self.fill_journal(fjall_reclaim::notable_journal_bytes(&self.space))?;
+        self.fill_journal(reclaim::notable_journal_bytes(&self.space))?;
         self.space.rotate_memtable().map(drop).map_err(|error| self.explain(error))
     }
 
     /// Makes the next flush seal the journal, if it has more than `used_min` bytes.
     fn fill_journal(&self, used_min: u64) -> Result<(), EngineError> {
         let free = self.space().map_or(0, |space| space.free);
-        let mut padding = fjall_reclaim::journal_padding(&self.path, used_min, free)?;
+        let mut padding = reclaim::journal_padding(&self.path, used_min, free)?;
         padding.try_for_each(|batch| self.apply(batch))
     }
 
@@ -363,7 +363,7 @@ impl FjallEngine {
     /// Converts a write error, probing the disk for the cause if the database is poisoned.
     fn explain(&self, error: fjall::Error) -> EngineError {
         if !matches!(error, fjall::Error::Poisoned) {
-            return error.into();
+            return failure(error);
         }
         match self.probe() {
             Err(error) => error.into(),
@@ -392,14 +392,14 @@ impl FjallEngine {
 
 impl Drop for FjallEngine {
     fn drop(&mut self) {
-        if !*self.checkpoints.get_mut() || !fjall_checkpoint::is_due(&self.path) {
+        if !*self.checkpoints.get_mut() || !checkpoint::is_due(&self.path) {
             return;
         }
         let Ok(mut last) = self.applying.lock() else { return };
         // fjall would not flush an empty memtable, and so would keep its sealed journals.
         let written = self.commit_empty(&mut last);
         if let Err(error) =
-            written.and_then(|_| fjall_checkpoint::write(&self.path, &self.db, &self.space))
+            written.and_then(|_| checkpoint::write(&self.path, &self.db, &self.space))
         {
             tracing::warn!(%error, "cannot empty the journal: the next start replays it");
         }
@@ -475,7 +475,7 @@ impl Engine for FjallEngine {
         let free = self.space().map_or(u64::MAX, |space| space.free);
         let is_busy = || self.compactor.is_busy();
         let _turn = self.compactor.share_turn();
-        let step = || fjall_reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
+        let step = || reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
         let done = self.compactor.leveled(step);
         let explain = |error| match error {
             fjall::Error::Poisoned => self.explain(error),
@@ -507,12 +507,12 @@ fn open_database(
 ) -> Result<(Option<u64>, Database), EngineError> {
     let sequence = repair(path)?;
     let builder = Database::builder(path)
-        .cache_size(options.cache_bytes)
+        .cache_size(options.caches.blocks)
         .max_journaling_size(options.journal_bytes)
         .max_cached_files(Some(options.open_files))
         // With more, the first worker spins on a core while the others compact.
         .worker_threads(1);
-    Ok((sequence, builder.open()?))
+    Ok((sequence, builder.open().map_err(failure)?))
 }
 
 fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
@@ -520,7 +520,7 @@ fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_size_policy(BlockSizePolicy::all(options.block_bytes))
         .data_block_compression_policy(CompressionPolicy::all(codec))
-        .compaction_strategy(fjall_compactor::idle_strategy())
+        .compaction_strategy(compactor::idle_strategy())
 }
 
 /// Keeps only the last operation per key. Operations in a fjall batch share a sequence number and
@@ -593,7 +593,7 @@ impl FjallSnapshot {
                 bytes <= NEIGHBOUR_BYTES && self.rows.add_neighbour(self.batches, key, value);
             Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
-        let failed = |error: lsm_tree::Error| fjall::Error::from(error).into();
+        let failed = |error: lsm_tree::Error| failure(error);
         // A damaged block must fail only the reads that need it.
         drop(sources.visit_first(&span, NEIGHBOURS, self.pool.as_deref(), failed, &mut add));
     }
@@ -739,20 +739,6 @@ fn to_bytes(slice: Slice) -> Bytes {
     if slice.len() < COPY_BELOW { Bytes::copy_from_slice(&slice) } else { Bytes::from_owner(slice) }
 }
 
-impl From<fjall::Error> for EngineError {
-    fn from(error: fjall::Error) -> Self {
-        use fjall::LsmError;
-        match error {
-            fjall::Error::Io(error) | fjall::Error::Storage(LsmError::Io(error)) => error.into(),
-            fjall::Error::Poisoned | fjall::Error::KeyspaceDeleted | fjall::Error::Locked => {
-                EngineError::Io(format!("{error:?}"))
-            }
-            // Checksums, headers, tags, compression: the bytes are not those that were written.
-            other => EngineError::Corrupt(format!("{other:?}")),
-        }
-    }
-}
-
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "fjall's worker is a real thread")]
 mod tests {
@@ -800,7 +786,7 @@ mod tests {
             let mut journal = vec![0; 64 << 10];
             io::Read::read_exact(&mut File::open(dir.path().join("0.jnl")).unwrap(), &mut journal)
                 .unwrap();
-            (engine.space.approximate_len(), crate::torn::end_of_data(&journal))
+            (engine.space.approximate_len(), kv::torn::end_of_data(&journal))
         };
         let (before, after) = (sizes(0..10), sizes(10..110));
         // fjall frames a batch with 26 bytes, and an entry with 21.

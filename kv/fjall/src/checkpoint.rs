@@ -12,9 +12,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fjall::{Database, Keyspace, PersistMode};
+use kv::engine::EngineError;
 
-use super::EngineError;
-use super::fjall_repair::journals;
+use crate::error::failure;
+use crate::repair::journals;
 
 /// A smaller journal is replayed within milliseconds, which is not worth a table.
 const JOURNAL_BYTES_MIN: u64 = 1 << 20;
@@ -23,7 +24,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(1);
 
 /// Returns whether the journals are large enough for a checkpoint.
-pub(super) fn is_due(dir: &Path) -> bool {
+pub(crate) fn is_due(dir: &Path) -> bool {
     let files = journals(dir).into_iter().flatten().flat_map(|(_, path)| path.metadata());
     // The files are sparse.
     files.map(|file| file.blocks() * 512).sum::<u64>() >= JOURNAL_BYTES_MIN
@@ -31,20 +32,20 @@ pub(super) fn is_due(dir: &Path) -> bool {
 
 /// Flushes the memtable and replaces the journal. The database must never be written again,
 /// because fjall keeps the deleted file open.
-pub(super) fn write(dir: &Path, db: &Database, space: &Keyspace) -> Result<(), EngineError> {
-    space.rotate_memtable()?;
+pub(crate) fn write(dir: &Path, db: &Database, space: &Keyspace) -> Result<(), EngineError> {
+    space.rotate_memtable().map_err(failure)?;
     let begun = Instant::now();
     // fjall deletes the sealed journals after the flush.
     while space.sealed_memtable_count() > 0 || db.journal_count() > 1 {
         // This fails if the flush has failed.
-        db.persist(PersistMode::Buffer)?;
+        db.persist(PersistMode::Buffer).map_err(failure)?;
         if begun.elapsed() > FLUSH_TIMEOUT {
             return Ok(());
         }
         std::thread::sleep(POLL);
     }
-    // A journal with a successor must be complete (R2 of `fjall_repair`).
-    db.persist(PersistMode::SyncAll)?;
+    // A journal with a successor must be complete (R2 of `repair`).
+    db.persist(PersistMode::SyncAll).map_err(failure)?;
     let old = journals(dir)?;
     let Some((newest, _)) = old.last() else { return Ok(()) };
     File::create_new(dir.join(format!("{}.jnl", newest + 1)))?.sync_all()?;

@@ -3,7 +3,7 @@
 //! A scan of the engine seeks in every sorted run, and passes over every write since the last flush,
 //! so rows that were updated ten times cost ten times as much, as do resolved intents. This cache
 //! keeps such spans as sorted chunks and updates them in place. Batches are numbered as in
-//! `fjall_rows`.
+//! `rows`.
 //!
 //! - P1. A chunk has all entries of its span, and is valid from its batch to the present. A
 //!   snapshot ignores chunks newer than itself.
@@ -17,11 +17,12 @@ use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kv::engine::{EngineError, EngineOp, Visit};
+use kv::keys::successor;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::rows::{Rows, fits};
-use super::{EngineError, EngineOp, Visit};
-use crate::keys::{Space, successor};
+use self::rows::Rows;
+use crate::rows::{fits, is_cached};
 
 /// Rows of a new chunk at most. A chunk that grows to twice as many is dropped.
 const CHUNK_ROWS: usize = 128;
@@ -43,7 +44,7 @@ const MISSES: usize = 4_096;
 const MISSES_PER_ADMISSION: u64 = 8;
 
 /// A cache for scans of newest versions and intents.
-pub(super) struct SpanCache(Mutex<State>);
+pub(crate) struct SpanCache(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -107,13 +108,9 @@ impl Chunk {
     }
 }
 
-fn is_cached(key: &[u8]) -> bool {
-    key.first().is_some_and(|space| [Space::Data as u8, Space::Lock as u8].contains(space))
-}
-
 impl SpanCache {
     /// Creates a cache with a capacity of `bytes`.
-    pub(super) fn new(bytes: u64) -> Self {
+    pub(crate) fn new(bytes: u64) -> Self {
         let (capacity, misses) = (bytes as usize, vec![0; MISSES]);
         SpanCache(Mutex::new(State { capacity, misses, ..State::default() }))
     }
@@ -130,7 +127,7 @@ impl SpanCache {
     }
 
     /// Updates the cache before any snapshot can see `batch`.
-    pub(super) fn write(&self, batch: u64, ops: &[EngineOp]) {
+    pub(crate) fn write(&self, batch: u64, ops: &[EngineOp]) {
         self.state(batch - 1).batch = batch;
         // Release the lock regularly, so that a large batch does not block scans.
         for ops in ops.chunks(RECENT_WRITES) {
@@ -141,7 +138,7 @@ impl SpanCache {
     }
 
     /// Visits a span as of `batch`. `read` visits the uncached parts, in the same direction.
-    pub(super) fn visit(
+    pub(crate) fn visit(
         &self,
         batch: u64,
         mut rest: Range<Bytes>,

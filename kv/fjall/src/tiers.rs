@@ -22,7 +22,7 @@ use fjall::{AbstractTree, Keyspace, SeqNo};
 use lsm_tree::compaction::PullDown;
 
 /// The size of level 1. Each further level is ten times as large.
-pub(super) const L1_BYTES: u64 = 64 << 20;
+pub(crate) const L1_BYTES: u64 = 64 << 20;
 /// The most bytes of all tiers. Level 0 cannot be compacted while they are folded.
 const TIERS_BYTES: u64 = 4 * L1_BYTES;
 /// After a fold, level 1 must shrink to this size before it gets a tier. Otherwise a few tables
@@ -32,7 +32,7 @@ const BASE_BYTES_MAX: u64 = L1_BYTES / 2 * 3;
 const TIERS_MAX: usize = 4;
 
 /// The sizes of a tree's levels.
-pub(super) struct Shape {
+pub(crate) struct Shape {
     l0_tables: usize,
     l0_bytes: u64,
     /// The size of the tables in level 0 that belong to a load.
@@ -43,7 +43,7 @@ pub(super) struct Shape {
 
 impl Shape {
     /// Ingested tables belong to a load if their sequence number is below `load_end`.
-    pub(super) fn of(space: &Keyspace, load_end: SeqNo) -> Shape {
+    pub(crate) fn of(space: &Keyspace, load_end: SeqNo) -> Shape {
         let version = space.tree.current_version();
         let first = version.l0();
         let further = (0_u8..).zip(version.iter_levels()).skip(1);
@@ -90,14 +90,14 @@ impl Shape {
     }
 
     /// Estimates the older data that the next compaction of a load rewrites.
-    pub(super) fn rewritten_bytes(&self) -> u64 {
+    pub(crate) fn rewritten_bytes(&self) -> u64 {
         let top = self.levels.first().filter(|_| self.next_tier().is_none());
         top.map_or(0, |(_, bytes)| *bytes)
     }
 
     /// Returns the step that must precede or replace the compaction of level 0, which is due at
     /// `due_tables`. See T1 for the caller's duty.
-    pub(super) fn step(&self, due_tables: u8) -> Option<PullDown> {
+    pub(crate) fn step(&self, due_tables: u8) -> Option<PullDown> {
         if self.l0_tables < usize::from(due_tables) {
             return None;
         }
@@ -120,7 +120,7 @@ mod tests {
     use fjall::{Database, KeyspaceCreateOptions};
 
     use super::*;
-    use crate::engine::fjall_compactor::idle_strategy;
+    use crate::compactor::idle_strategy;
 
     #[test]
     fn tiers_spare_older_tables_and_hide_their_versions_until_they_are_folded() {

@@ -16,7 +16,7 @@
 //!   process's syncs failed.
 //! - R5. fjall's checksum omits a batch's sequence number, and recovery skips or reorders a batch
 //!   whose number is wrong. Numbers must therefore ascend, and where that leaves room for a wrong
-//!   one, the next batch repeats it under [`LINK_KEY`] (`fjall_links`). Batches of earlier releases
+//!   one, the next batch repeats it under [`LINK_KEY`] (`links`). Batches of earlier releases
 //!   have no link. A wrong number in the last batch either drops it, like a torn tail, or repeats
 //!   it, which changes nothing.
 //!
@@ -45,15 +45,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Buf;
+use kv::engine::EngineError;
+use kv::keys::Space;
+use kv::torn::{cut, end_of_data, lock, read_sparse, rewrite_and_sync};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{EngineError, fjall_manifest, fjall_table};
-use crate::keys::Space;
-use crate::torn::{cut, end_of_data, lock, read_sparse, rewrite_and_sync};
+use crate::error::failure;
+use crate::{manifest, table};
 
 const TRAILER: &[u8] = b"FJL\x03";
 /// See R5. The value is empty in a store's first batch.
-pub(super) const LINK_KEY: &[u8] = &[Space::Store as u8, b'~', b'j'];
+pub(crate) const LINK_KEY: &[u8] = &[Space::Store as u8, b'~', b'j'];
 /// No store reaches this sequence number, and fjall panics on one twice as high.
 const SEQUENCE_MAX: u64 = 1 << 62;
 
@@ -83,13 +85,13 @@ struct Chain {
 
 /// Checks the files in `dir`, if any, and truncates the newest journal if it is torn. Returns the
 /// sequence number of the last batch.
-pub(super) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
+pub(crate) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
     let mut journals = journals(dir)?;
     if journals.is_empty() {
         return Ok(None);
     }
     let _lock = lock(&dir.join("lock"))?;
-    fjall_manifest::verify(dir)?;
+    manifest::verify(dir)?;
     let mut newest = None;
     while newest.is_none()
         && let Some((number, path)) = journals.pop()
@@ -112,22 +114,22 @@ pub(super) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
         }
         rewrite_and_sync(&path, &bytes[..examined.valid], 0)?;
     }
-    for keyspace in fjall_manifest::keyspaces(dir)? {
-        fjall_table::rewrite_damaged(&keyspace, false)?;
+    for keyspace in manifest::keyspaces(dir)? {
+        table::rewrite_damaged(&keyspace, false)?;
     }
-    fjall_manifest::make_worker_idle(dir)?;
+    manifest::make_worker_idle(dir).map_err(failure)?;
     Ok(chain.last)
 }
 
 /// Rewrites the tables that keep fjall from opening the store.
-pub(super) fn repair_tables(dir: &Path) -> Result<(), EngineError> {
+pub(crate) fn repair_tables(dir: &Path) -> Result<(), EngineError> {
     let _lock = lock(&dir.join("lock"))?;
-    let keyspaces = fjall_manifest::keyspaces(dir)?;
-    keyspaces.iter().try_for_each(|keyspace| fjall_table::rewrite_damaged(keyspace, true))
+    let keyspaces = manifest::keyspaces(dir)?;
+    keyspaces.iter().try_for_each(|keyspace| table::rewrite_damaged(keyspace, true))
 }
 
 /// Checks the journals of an open store, which has written out its batches through `written`.
-pub(super) fn verify(dir: &Path, written: Option<u64>) -> Result<(), EngineError> {
+pub(crate) fn verify(dir: &Path, written: Option<u64>) -> Result<(), EngineError> {
     let mut chain = Chain::default();
     for (number, path) in journals(dir)? {
         let bytes = match fs::read(&path) {
@@ -148,7 +150,7 @@ fn damaged(journal: &Path, offset: usize) -> EngineError {
 }
 
 /// The journals of the store, oldest first.
-pub(super) fn journals(dir: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
+pub(crate) fn journals(dir: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     let mut found = Vec::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),

@@ -1,10 +1,12 @@
-//! Compares scans through the span cache with a model, and their cost with that of `fjall_hot`.
+//! Compares scans through the span cache with a model, and their cost with that of `hot`.
 
-use super::rows::ROW_BYTES_MAX;
+use kv::env::Rng;
+use kv::keys::Space;
+use kv_sim::rng::Seeded;
+
 use super::*;
-use crate::engine::fjall_hot::{HotKeys, Part};
-use crate::env::Rng;
-use crate::sim::rng::Seeded;
+use crate::hot::{HotKeys, Part};
+use crate::rows::ROW_BYTES_MAX;
 
 const KEYS: u64 = 400;
 

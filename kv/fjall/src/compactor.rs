@@ -6,7 +6,7 @@
 //!
 //! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
 //! therefore wait for three times as many tables, and merge them into a level of their own if they
-//! can (`fjall_tiers`).
+//! can (`tiers`).
 //!
 //! HAZARD: with debug assertions, lsm-tree 3.1.10 panics if its leveled strategy picks a level above
 //! an empty one. This workspace turns them off, but a program that embeds a store has its own
@@ -21,13 +21,13 @@ use std::time::{Duration, Instant};
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace};
+use kv::engine::EngineError;
 use lsm_tree::compaction::MoveDown;
 
-use super::EngineError;
-use super::fjall_manifest::IDLE;
-use super::fjall_reclaim::{SnapshotEpochs, delete_obsolete};
-use super::fjall_suspects::Suspects;
-use super::fjall_tiers::{L1_BYTES, Shape};
+use crate::manifest::IDLE;
+use crate::reclaim::{SnapshotEpochs, delete_obsolete};
+use crate::suspects::Suspects;
+use crate::tiers::{L1_BYTES, Shape};
 
 /// Tables in level 0 that start a compaction.
 const L0_TABLES: u8 = 4;
@@ -47,12 +47,12 @@ fn strategy(tables: u8) -> Arc<Leveled> {
 }
 
 /// The strategy with the limits of [`IDLE`].
-pub(super) fn idle_strategy() -> Arc<Leveled> {
+pub(crate) fn idle_strategy() -> Arc<Leveled> {
     Arc::new(Leveled::default().with_l0_threshold(IDLE.0).with_table_target_size(IDLE.1))
 }
 
 /// The running threads. Dropping this waits for their current compactions.
-pub(super) struct Compactor {
+pub(crate) struct Compactor {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -65,7 +65,7 @@ struct Shared {
     last_ingestion: Mutex<Option<Instant>>,
     /// The sequence number after the last ingestion of a run.
     load_end: AtomicU64,
-    /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `fjall_tiers`).
+    /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `tiers`).
     turn: RwLock<()>,
     /// Held by a leveled compaction, if lsm-tree has debug assertions.
     serial: Option<Mutex<()>>,
@@ -75,7 +75,7 @@ struct Shared {
 }
 
 impl Compactor {
-    pub(super) fn start(
+    pub(crate) fn start(
         db: &Database,
         space: &Keyspace,
         epochs: &Arc<SnapshotEpochs>,
@@ -106,7 +106,7 @@ impl Compactor {
     }
 
     /// Wakes the threads after an ingestion.
-    pub(super) fn note_ingestion(&self, has_run: bool) {
+    pub(crate) fn note_ingestion(&self, has_run: bool) {
         if has_run {
             self.shared.load_end.store(self.shared.db.visible_seqno(), Ordering::SeqCst);
         }
@@ -116,31 +116,31 @@ impl Compactor {
     }
 
     /// Lets the caller run compactions of its own while it holds the guard.
-    pub(super) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
+    pub(crate) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
         self.shared.turn.read().expect("lock poisoned")
     }
 
     /// Runs at most one leveled compaction of the caller, which shares the turn.
-    pub(super) fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
+    pub(crate) fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
         self.shared.leveled(run)
     }
 
     /// Returns true while one of the threads, or fjall's worker, compacts.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.shared.running.load(Ordering::SeqCst) + self.shared.db.active_compactions() > 0
     }
 
     /// Returns true if compactions are too far behind for further ingestions.
-    pub(super) fn is_congested(&self) -> bool {
+    pub(crate) fn is_congested(&self) -> bool {
         self.level0_runs() >= L0_RUNS_CONGESTED
     }
 
-    pub(super) fn level0_runs(&self) -> usize {
+    pub(crate) fn level0_runs(&self) -> usize {
         self.shared.space.tree.l0_run_count()
     }
 
     /// Fails once a compaction has failed.
-    pub(super) fn check(&self) -> Result<(), EngineError> {
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
         self.shared.failure.get().cloned().map_or(Ok(()), Err)
     }
 }

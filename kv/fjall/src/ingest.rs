@@ -11,12 +11,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
+use kv::engine::{EngineBatch, EngineError, EngineOp, EngineSnapshot, Group, check_key};
+use kv::keys::Space;
 
-use super::batch::check_key;
-use super::bulk::Group;
-use super::fjall_tiers::Shape;
-use super::{EngineBatch, EngineError, EngineOp, EngineSnapshot};
-use crate::keys::Space;
+use crate::error::failure;
+use crate::tiers::Shape;
 
 /// See N3.
 const MARKER: &[u8] = &[Space::Store as u8, b'~'];
@@ -38,7 +37,7 @@ const ROOM_POLL: Duration = Duration::from_millis(5);
 const ROOM_POLLS_MAX: usize = 64;
 
 /// Returns true if ingesting the batch costs less than the journal and the memtable would.
-pub(super) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: usize) -> bool {
+pub(crate) fn is_worthwhile(space: &Keyspace, batch: &EngineBatch, bytes_min: usize) -> bool {
     let Some(weight) = batch.bulk_weight() else { return false };
     // Every few ingestions cause a compaction of level 0, however small they are.
     weight >= bytes_min
@@ -54,7 +53,7 @@ fn has_room(space: &Keyspace) -> bool {
 /// Waits briefly for the flush or compaction that keeps a run from being ingested. Only leaseholders
 /// delay runs, and the journal would cost a follower that is behind several times as much.
 #[expect(clippy::disallowed_methods, reason = "the real engine waits for a real thread")]
-pub(super) fn await_room(space: &Keyspace, batch: &EngineBatch) {
+pub(crate) fn await_room(space: &Keyspace, batch: &EngineBatch) {
     let weight = batch.bulk_weight().filter(|_| batch.has_run()).unwrap_or(0);
     for _ in 0..ROOM_POLLS_MAX.min(weight / WEIGHT_PER_POLL) {
         if has_room(space) {
@@ -65,7 +64,7 @@ pub(super) fn await_room(space: &Keyspace, batch: &EngineBatch) {
 }
 
 /// Returns true if an ingestion would be quick. Otherwise the batch must use the journal.
-pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
+pub(crate) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
     if !has_room(space) {
         return Ok(false);
     }
@@ -79,7 +78,7 @@ pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
 
 /// Ingests a batch with its [`EngineBatch::sorted_bulk`], and passes each key to `on_write`. The
 /// caller excludes other writers, and `view` shows the current state.
-pub(super) fn write(
+pub(crate) fn write(
     space: &Keyspace,
     view: &dyn EngineSnapshot,
     batch: &EngineBatch,
@@ -87,9 +86,9 @@ pub(super) fn write(
     mut on_write: impl FnMut(&[u8]),
 ) -> Result<(), EngineError> {
     // The ingestion would flush at its end (N2), in one long step with the syncs of its own files.
-    space.tree.flush_active_memtable(0).map_err(fjall::Error::from)?;
-    // `Keyspace::start_ingestion` would request a compaction each time (`fjall_compactor`).
-    let mut tables = space.tree.ingestion().map_err(fjall::Error::from)?;
+    space.tree.flush_active_memtable(0).map_err(failure)?;
+    // `Keyspace::start_ingestion` would request a compaction each time (`compactor`).
+    let mut tables = space.tree.ingestion().map_err(failure)?;
     let mut write = |key: &[u8], value: Option<&[u8]>| -> Result<(), EngineError> {
         check_key(key)?;
         on_write(key);
@@ -97,7 +96,7 @@ pub(super) fn write(
             Some(value) => tables.write(key, value),
             None => tables.write_tombstone(key),
         };
-        Ok(written.map_err(fjall::Error::from)?)
+        written.map_err(failure)
     };
     let points = batch.ops().iter().map(|op| match op {
         EngineOp::Put(key, value) => (&key[..], Some(&value[..])),
@@ -113,5 +112,5 @@ pub(super) fn write(
         group.expand(view, &mut write)?;
     }
     points.try_for_each(|(key, value)| write(key, value))?;
-    Ok(tables.finish().map_err(fjall::Error::from)?)
+    tables.finish().map_err(failure)
 }

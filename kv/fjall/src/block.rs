@@ -17,11 +17,11 @@ use lsm_tree::table::Block;
 use lsm_tree::{SeqNo, Slice, ValueType};
 
 /// The end of a data block, which locates its other parts from its start.
-pub(super) const TRAILER_BYTES: usize = 31;
+pub(crate) const TRAILER_BYTES: usize = 31;
 const END_OF_ENTRIES: u8 = 0xff;
 
 /// A position in a data block. Its methods return `None` if the block is malformed.
-pub(super) struct BlockCursor {
+pub(crate) struct BlockCursor {
     data: Slice,
     at: usize,
     restart_interval: u8,
@@ -62,7 +62,7 @@ fn little_endian(bytes: &[u8]) -> usize {
 impl BlockCursor {
     /// Starts at the first entry, or less than a restart interval before the first key that is at
     /// least `from`.
-    pub(super) fn new(block: Block, from: Option<&[u8]>) -> Option<Self> {
+    pub(crate) fn new(block: Block, from: Option<&[u8]>) -> Option<Self> {
         let data: &[u8] = &block.data;
         let trailer: &[u8; TRAILER_BYTES] = data.last_chunk()?;
         let (restart_interval, width) = (trailer[0], usize::from(trailer[1]));
@@ -97,7 +97,7 @@ impl BlockCursor {
     /// Moves to the next entry, and overwrites `key` with its key. Returns its sequence number, or
     /// `Some(None)` at the end.
     #[inline]
-    pub(super) fn advance(&mut self, key: &mut Vec<u8>) -> Option<Option<SeqNo>> {
+    pub(crate) fn advance(&mut self, key: &mut Vec<u8>) -> Option<Option<SeqNo>> {
         let data: &[u8] = &self.data;
         let kind = *data.get(self.at)?;
         if kind == END_OF_ENTRIES {
@@ -127,7 +127,7 @@ impl BlockCursor {
     }
 
     /// Returns the value of the entry, unless it is a tombstone.
-    pub(super) fn value(&self) -> Option<&[u8]> {
+    pub(crate) fn value(&self) -> Option<&[u8]> {
         self.value.clone().map(|value| &self.data[value])
     }
 }

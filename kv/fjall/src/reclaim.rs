@@ -20,13 +20,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
+use kv::engine::{EngineBatch, EngineError};
+use kv::keys;
 
-use super::fjall_repair::journals;
-use super::{EngineBatch, EngineError};
-use crate::keys;
+use crate::repair::journals;
 
 /// Sorts after every other key, and is never deleted.
-pub(super) const LAST_KEY: &[u8] = &[0xff; 32];
+pub(crate) const LAST_KEY: &[u8] = &[0xff; 32];
 /// The size of the tables into which a reclamation cuts level 0.
 const L0_OUTPUT_BYTES: u64 = 1 << 20;
 /// The size of its other tables. One step reads at most 50 times as much.
@@ -44,7 +44,7 @@ const JOURNAL_BYTES_MIN: u64 = 2 << 20;
 const PADDING_BYTES: usize = 60_000;
 
 /// Snapshot epochs. Each snapshot holds a reference to its epoch.
-pub(super) struct SnapshotEpochs(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
+pub(crate) struct SnapshotEpochs(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
 
 impl Default for SnapshotEpochs {
     fn default() -> Self {
@@ -58,12 +58,12 @@ impl SnapshotEpochs {
     }
 
     /// Pins the current epoch. Call this before taking a snapshot.
-    pub(super) fn enter(&self) -> Arc<()> {
+    pub(crate) fn enter(&self) -> Arc<()> {
         self.ages().back().map(|(_, age)| age.clone()).unwrap_or_default()
     }
 
     /// Starts an epoch. Returns the first sequence number of the oldest epoch still in use.
-    pub(super) fn turn(&self, now: SeqNo) -> SeqNo {
+    pub(crate) fn turn(&self, now: SeqNo) -> SeqNo {
         let mut ages = self.ages();
         ages.push_back((now, Arc::default()));
         while ages.len() > 1 && ages.front().is_some_and(|(_, age)| Arc::strong_count(age) == 1) {
@@ -74,12 +74,12 @@ impl SnapshotEpochs {
 }
 
 /// The journal size that is a notable part of the store.
-pub(super) fn notable_journal_bytes(space: &Keyspace) -> u64 {
+pub(crate) fn notable_journal_bytes(space: &Keyspace) -> u64 {
     JOURNAL_BYTES_MIN.max(space.disk_space() / 32)
 }
 
 /// Returns batches without effect that fill the journal, if it has more than `used_min` bytes.
-pub(super) fn journal_padding(
+pub(crate) fn journal_padding(
     dir: &Path,
     used_min: u64,
     free_bytes: u64,
@@ -97,7 +97,7 @@ pub(super) fn journal_padding(
 
 /// Runs one compaction step. Returns false when finished. `is_busy` reports other compactions,
 /// whose tables this step cannot use.
-pub(super) fn step(
+pub(crate) fn step(
     db: &Database,
     space: &Keyspace,
     ages: &SnapshotEpochs,
@@ -155,7 +155,7 @@ fn strategies(levels: &[usize], has_room: bool) -> Vec<Leveled> {
 }
 
 /// Drops the tree's versions that no snapshot uses, and with them their tables and memtables.
-pub(super) fn delete_obsolete(
+pub(crate) fn delete_obsolete(
     db: &Database,
     space: &Keyspace,
     ages: &SnapshotEpochs,

@@ -9,7 +9,7 @@ pub trait ReadPool: Debug + Send + Sync {
 }
 
 /// Runs `read` through the pool, if there is one.
-pub(super) fn pooled<T>(pool: Option<&dyn ReadPool>, mut read: impl FnMut() -> T) -> T {
+pub(crate) fn pooled<T>(pool: Option<&dyn ReadPool>, mut read: impl FnMut() -> T) -> T {
     let Some(pool) = pool else { return read() };
     let mut result = None;
     pool.run(&mut || result = Some(read()));
@@ -17,7 +17,7 @@ pub(super) fn pooled<T>(pool: Option<&dyn ReadPool>, mut read: impl FnMut() -> T
 }
 
 /// The items that `next` yields. The first call, which seeks, runs through the pool.
-pub(super) fn pooled_scan<T>(
+pub(crate) fn pooled_scan<T>(
     mut pool: Option<&dyn ReadPool>,
     mut next: impl FnMut() -> Option<T>,
 ) -> impl Iterator<Item = T> {

@@ -2,11 +2,11 @@
 
 use fjall::config::{BlockSizePolicy, HashRatioPolicy, PartitioningPolicy, RestartIntervalPolicy};
 use fjall::{Database, KeyspaceCreateOptions, Readable, Snapshot};
+use kv::env::Rng;
+use kv_sim::rng::Seeded;
 
 use super::*;
-use crate::engine::fjall_compactor::idle_strategy;
-use crate::env::Rng;
-use crate::sim::rng::Seeded;
+use crate::compactor::idle_strategy;
 
 const KEYS: u64 = 900;
 

@@ -15,18 +15,17 @@ use std::ops::Range;
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use kv::engine::EngineOp;
+use kv::keys::Space;
 use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 use xxhash_rust::xxh3::xxh3_64;
-
-use super::EngineOp;
-use crate::keys::Space;
 
 const SHARDS: usize = 16;
 /// Stripes per shard.
 const STRIPES: usize = 64;
 /// Maximum size of a cached key and value. For larger rows, the lookup cost is minor.
-const ROW_BYTES_MAX: usize = 1 << 10;
+pub(crate) const ROW_BYTES_MAX: usize = 1 << 10;
 /// Approximate overhead per entry.
 const ENTRY_BYTES: u64 = 96;
 const CACHE_LINE: usize = 64;
@@ -36,7 +35,7 @@ const INVALIDATED_TOGETHER: usize = 64;
 const READ_TOGETHER: usize = 32;
 
 /// A sharded cache of current row values.
-pub(super) struct RowCache([RwLock<Shard>; SHARDS]);
+pub(crate) struct RowCache([RwLock<Shard>; SHARDS]);
 
 struct Shard {
     /// Rows by key hash. A collision keeps only one row.
@@ -55,7 +54,7 @@ struct Row {
 
 impl RowCache {
     /// Creates a cache with a capacity of `bytes`.
-    pub(super) fn new(bytes: u64) -> Self {
+    pub(crate) fn new(bytes: u64) -> Self {
         let bytes = bytes / SHARDS as u64;
         let rows = (bytes / (2 * ENTRY_BYTES)) as usize;
         RowCache(std::array::from_fn(|_| {
@@ -76,7 +75,7 @@ impl RowCache {
     }
 
     /// Updates the cache before `batch` is applied (K1).
-    pub(super) fn write(&self, batch: u64, ops: &[EngineOp]) {
+    pub(crate) fn write(&self, batch: u64, ops: &[EngineOp]) {
         for op in ops.iter().filter(|op| is_cached(op.key())) {
             let hash = xxh3_64(op.key());
             let (mut shard, stripe) = self.place(hash);
@@ -99,7 +98,7 @@ impl RowCache {
 
     /// Like [`RowCache::write`], for the keys that `write` passes to its argument. Their new values
     /// are not worth caching. No snapshot may see `batch` before this returns.
-    pub(super) fn invalidate<T>(
+    pub(crate) fn invalidate<T>(
         &self,
         batch: u64,
         write: impl FnOnce(&mut dyn FnMut(&[u8])) -> T,
@@ -126,7 +125,7 @@ impl RowCache {
     }
 
     /// Like [`RowCache::invalidate`], for all keys.
-    pub(super) fn invalidate_all(&self, batch: u64) {
+    pub(crate) fn invalidate_all(&self, batch: u64) {
         for shard in &self.0 {
             let mut shard = shard.write().expect("lock poisoned");
             shard.written.fill(batch);
@@ -137,7 +136,7 @@ impl RowCache {
     /// Returns a buffer of the cached values as of `batch`, and each key's place in it.
     ///
     /// The lookups run in short loops with no lock between them, so that their memory stalls overlap.
-    pub(super) fn get_cached(
+    pub(crate) fn get_cached(
         &self,
         batch: u64,
         keys: &[&[u8]],
@@ -170,7 +169,7 @@ impl RowCache {
     }
 
     /// Returns the value as of `batch`, calling `read` on a miss.
-    pub(super) fn get<E>(
+    pub(crate) fn get<E>(
         &self,
         batch: u64,
         key: &[u8],
@@ -193,18 +192,18 @@ impl RowCache {
     }
 
     /// True if the rows that follow a missed one should be cached too. They never evict any.
-    pub(super) fn wants_neighbours(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn wants_neighbours(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
         let hash = xxh3_64(key);
         let shard = self.shard(shard_of(hash));
         key[0] == Space::Data as u8
-            && key.len() + value.len() <= ROW_BYTES_MAX
+            && fits(key, value)
             && shard.has_room()
             // An old snapshot cannot fill the cache (K3), and would try again at each read.
             && shard.written[stripe_of(hash)] <= batch
     }
 
     /// Caches a row as of `batch` that nobody has asked for. Returns false if it was not added.
-    pub(super) fn add_neighbour(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn add_neighbour(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
         let hash = xxh3_64(key);
         let (mut shard, _) = self.place(hash);
         shard.has_room()
@@ -235,15 +234,20 @@ fn stripe_of(hash: u64) -> usize {
 }
 
 /// Returns true for newest versions and intents, the targets of point lookups.
-fn is_cached(key: &[u8]) -> bool {
+pub(crate) fn is_cached(key: &[u8]) -> bool {
     key.first().is_some_and(|space| [Space::Data as u8, Space::Lock as u8].contains(space))
+}
+
+/// Returns false if an entry is too large to be cached.
+pub(crate) fn fits(key: &[u8], value: &[u8]) -> bool {
+    key.len() + value.len() <= ROW_BYTES_MAX
 }
 
 impl Row {
     /// Returns `None` if the row is too large.
     fn new(since: u64, key: &[u8], value: Option<&[u8]>) -> Option<Row> {
         let (has_value, value) = (value.is_some(), value.unwrap_or_default());
-        (key.len() + value.len() <= ROW_BYTES_MAX).then(|| {
+        fits(key, value).then(|| {
             let bytes = [key, value].concat().into();
             Row { since, bytes, key_len: key.len() as u16, has_value }
         })
@@ -281,8 +285,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::env::Rng;
-    use crate::sim::rng::Seeded;
+    use kv::env::Rng;
+    use kv_sim::rng::Seeded;
 
     #[test]
     fn a_bulk_load_removes_all_its_keys_and_older_readers_do_not_restore_them() {

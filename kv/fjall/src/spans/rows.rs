@@ -1,8 +1,5 @@
 //! The entries of a chunk, in one buffer.
 
-/// Maximum size of a cached key and value.
-pub(super) const ROW_BYTES_MAX: usize = 1 << 10;
-
 /// Entries in the order of their slots. A replaced entry stays in the buffer until that is full.
 #[derive(Clone, Default)]
 pub(super) struct Rows {
@@ -18,13 +15,8 @@ struct Slot {
     value_len: u16,
 }
 
-/// Returns false if an entry is too large to be cached.
-pub(super) fn fits(key: &[u8], value: &[u8]) -> bool {
-    key.len() + value.len() <= ROW_BYTES_MAX
-}
-
 impl Rows {
-    /// Copies entries that [fit](fits), with room for `spare` further bytes.
+    /// Copies entries that [fit](crate::rows::fits), with room for `spare` further bytes.
     pub(super) fn of<'e>(
         entries: impl Iterator<Item = (&'e [u8], &'e [u8])> + Clone,
         spare: usize,
@@ -83,7 +75,7 @@ impl Rows {
         Slot { start, key_len: key.len() as u16, value_len: value.len() as u16 }
     }
 
-    /// Adds an entry that [fits] at the end.
+    /// Adds an entry that fits at the end.
     pub(super) fn push(&mut self, key: &[u8], value: &[u8]) {
         let slot = self.append(key, value);
         self.slots.push(slot);
@@ -93,7 +85,7 @@ impl Rows {
         self.slots.reverse();
     }
 
-    /// Gives a key a value that [fits], or removes it. The entries must be ascending.
+    /// Gives a key a value that fits, or removes it. The entries must be ascending.
     pub(super) fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
         let at = self.position(key);
         if let Some(old) = self.slots.get(at).filter(|slot| self.entry(slot).0 == key) {

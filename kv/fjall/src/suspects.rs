@@ -6,12 +6,13 @@ use std::ops::Bound;
 use std::sync::{Mutex, MutexGuard};
 
 use fjall::{AbstractTree, Keyspace};
+use kv::engine::EngineError;
 use lsm_tree::{Table, TableId};
 
-use super::EngineError;
+use crate::error::failure;
 
 /// The suspect tables of a keyspace.
-pub(super) struct Suspects {
+pub(crate) struct Suspects {
     space: Keyspace,
     state: Mutex<State>,
 }
@@ -25,7 +26,7 @@ struct State {
 }
 
 impl Suspects {
-    pub(super) fn new(space: &Keyspace) -> Self {
+    pub(crate) fn new(space: &Keyspace) -> Self {
         Suspects { space: space.clone(), state: Mutex::default() }
     }
 
@@ -34,7 +35,7 @@ impl Suspects {
     }
 
     /// Converts the error of a read from `first` through `last`.
-    pub(super) fn read_failed(
+    pub(crate) fn read_failed(
         &self,
         error: fjall::Error,
         first: &[u8],
@@ -44,14 +45,14 @@ impl Suspects {
     }
 
     /// Converts the error of a compaction, which may have read any table.
-    pub(super) fn compaction_failed(&self, error: fjall::Error) -> EngineError {
+    pub(crate) fn compaction_failed(&self, error: fjall::Error) -> EngineError {
         let error = self.suspect(error, (Bound::Unbounded, Bound::Unbounded));
         self.state().is_blocked |= error.is_confined();
         error
     }
 
     fn suspect(&self, error: fjall::Error, keys: (Bound<&[u8]>, Bound<&[u8]>)) -> EngineError {
-        let what = match error.into() {
+        let what = match failure(error) {
             EngineError::Corrupt(what) => what,
             other => return other,
         };
@@ -67,7 +68,7 @@ impl Suspects {
     }
 
     /// Removes and returns the likeliest table that is still in use.
-    pub(super) fn take(&self) -> Option<Table> {
+    pub(crate) fn take(&self) -> Option<Table> {
         let version = self.space.tree.current_version();
         let mut state = self.state();
         let mut ids = std::iter::from_fn(|| state.tables.pop_front());
@@ -75,12 +76,12 @@ impl Suspects {
     }
 
     /// Lets compactions try again after a repair.
-    pub(super) fn repaired(&self) {
+    pub(crate) fn repaired(&self) {
         self.state().is_blocked = false;
     }
 
     /// Returns true while a compaction would only fail again.
-    pub(super) fn blocks_compaction(&self) -> bool {
+    pub(crate) fn blocks_compaction(&self) -> bool {
         let mut state = self.state();
         state.is_blocked &= !state.tables.is_empty();
         state.is_blocked

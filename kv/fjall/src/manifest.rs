@@ -11,19 +11,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Buf;
+use kv::engine::EngineError;
 use lsm_tree::{AbstractTree, Config, Guard, SeqNo, SequenceNumberCounter};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::EngineError;
-
 /// Level 0 tables and table size of a strategy that never merges, for fjall's worker.
-pub(super) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
+pub(crate) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
 const CURRENT: &str = "current";
 /// The keyspace in which fjall stores the options of the others.
 const OPTIONS_KEYSPACE: &str = "keyspaces/0";
 
 /// The directories of the store's keyspaces. One without a manifest was never completed.
-pub(super) fn keyspaces(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn keyspaces(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(dir.join("keyspaces")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -34,7 +33,7 @@ pub(super) fn keyspaces(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Fails unless every manifest matches its checksum.
-pub(super) fn verify(dir: &Path) -> Result<(), EngineError> {
+pub(crate) fn verify(dir: &Path) -> Result<(), EngineError> {
     for keyspace in keyspaces(dir)? {
         let current = fs::read(keyspace.join(CURRENT))?;
         let mut rest = &current[..];
@@ -59,7 +58,7 @@ pub(super) fn verify(dir: &Path) -> Result<(), EngineError> {
 /// Gives fjall's worker the strategy that never merges, in a store that was created with another.
 /// fjall has no call that changes a stored option. Earlier releases compact on their own threads
 /// too, so they work with either.
-pub(super) fn make_worker_idle(dir: &Path) -> Result<(), fjall::Error> {
+pub(crate) fn make_worker_idle(dir: &Path) -> Result<(), fjall::Error> {
     let path = dir.join(OPTIONS_KEYSPACE);
     if !path.join(CURRENT).exists() {
         return Ok(());

@@ -13,21 +13,20 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kv::engine::{CacheBudget, EngineOp};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::EngineOp;
+use crate::pressure::MEMTABLE_BYTES;
 
 /// Writes that make a key hot. Scanning this many costs about as much as a lookup.
 const WRITES: u32 = 64;
 const PLACES: usize = 4_096;
-/// Maximum number and length of hot keys.
-const KEYS_MAX: usize = 256;
+/// Maximum number and length of the hot keys of each of the two periods.
+const KEYS_MAX: usize = CacheBudget::HINTS / 2 / KEY_BYTES_MAX;
 const KEY_BYTES_MAX: usize = 1 << 10;
-/// Maximum memtable size before fjall flushes.
-const MEMTABLE_BYTES: usize = 64 << 20;
 
 #[derive(Default)]
-pub(super) struct HotKeys(Mutex<Counts>);
+pub(crate) struct HotKeys(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
@@ -41,7 +40,7 @@ struct Counts {
 
 /// A part of a scan.
 #[derive(Debug, PartialEq)]
-pub(super) enum Part {
+pub(crate) enum Part {
     Span(Range<Bytes>),
     Key(Bytes),
 }
@@ -52,7 +51,7 @@ impl HotKeys {
     }
 
     /// Counts the writes in `ops`.
-    pub(super) fn note(&self, ops: &[EngineOp]) {
+    pub(crate) fn note(&self, ops: &[EngineOp]) {
         let mut counts = self.counts();
         let Counts { places, hot, before, bytes } = &mut *counts;
         places.resize(PLACES, (0, 0));
@@ -75,7 +74,7 @@ impl HotKeys {
                 hot.insert(Bytes::copy_from_slice(key));
             }
         }
-        if *bytes >= MEMTABLE_BYTES {
+        if *bytes as u64 >= MEMTABLE_BYTES {
             *bytes = 0;
             *before = std::mem::take(hot);
             places.clear();
@@ -83,7 +82,7 @@ impl HotKeys {
     }
 
     /// The parts of a scan, ascending.
-    pub(super) fn parts(&self, range: Range<Bytes>) -> Vec<Part> {
+    pub(crate) fn parts(&self, range: Range<Bytes>) -> Vec<Part> {
         if range.start >= range.end {
             return Vec::new();
         }
@@ -99,7 +98,7 @@ impl HotKeys {
             if from < key {
                 parts.push(Part::Span(from..key.clone()));
             }
-            from = crate::keys::successor(&key);
+            from = kv::keys::successor(&key);
             parts.push(Part::Key(key));
         }
         if from < range.end {

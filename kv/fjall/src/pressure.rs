@@ -13,11 +13,10 @@ use std::io;
 use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace};
-
-use super::EngineOp;
+use kv::engine::EngineOp;
 
 /// The memtable size above which fjall requests a rotation. Existing stores have it on disk.
-pub(super) const MEMTABLE_BYTES: u64 = 64 << 20;
+pub(crate) const MEMTABLE_BYTES: u64 = 64 << 20;
 /// Sealed memtables at which writes slow down.
 const SEALED_THROTTLE: usize = 2;
 /// Sealed memtables at which fjall halts writes.
@@ -34,13 +33,13 @@ const ENTRY_OVERHEAD: usize = 64;
 const JOURNAL_LIMIT_FACTOR: u64 = 4;
 
 /// The limits of one database.
-pub(super) struct Pressure {
+pub(crate) struct Pressure {
     memtable_bytes: u64,
     journal_limit: u64,
 }
 
 impl Pressure {
-    pub(super) fn new(
+    pub(crate) fn new(
         db: &Database,
         memtable_bytes: u64,
         journal_bytes: u64,
@@ -52,7 +51,7 @@ impl Pressure {
 
     /// Delays a batch while flushes are behind.
     #[expect(clippy::disallowed_methods, reason = "the real engine waits for a real thread")]
-    pub(super) fn throttle(&self, space: &Keyspace, ops: &[EngineOp]) {
+    pub(crate) fn throttle(&self, space: &Keyspace, ops: &[EngineOp]) {
         let sealed = space.sealed_memtable_count();
         if sealed < SEALED_THROTTLE {
             return;
@@ -71,7 +70,7 @@ impl Pressure {
     }
 
     /// Seals the active memtable if it is full. Fails if the journals exceed their hard limit.
-    pub(super) fn seal_if_full(&self, db: &Database, space: &Keyspace) -> fjall::Result<()> {
+    pub(crate) fn seal_if_full(&self, db: &Database, space: &Keyspace) -> fjall::Result<()> {
         if space.tree.active_memtable().size() <= self.memtable_bytes {
             return Ok(());
         }

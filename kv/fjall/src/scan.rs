@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, Keyspace};
+use kv::engine::{EngineError, Visit};
 use lsm_tree::file_accessor::FileAccessor;
 use lsm_tree::table::block::BlockType;
 use lsm_tree::table::block::decoder::ParsedItem;
@@ -22,15 +23,14 @@ use lsm_tree::table::util::load_block;
 use lsm_tree::table::{Block, BlockHandle, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{Error, InternalValue, Memtable, SeqNo, Slice, Table, TreeId};
 
-use super::fjall_block::BlockCursor;
-use super::read_pool::{ReadPool, pooled};
-use super::{EngineError, Visit};
+use crate::block::BlockCursor;
+use crate::read_pool::{ReadPool, pooled};
 
 /// Returns the tables of each sorted run that overlap a span, the last one first.
 type Runs = dyn Fn(&Range<Bytes>) -> Vec<Vec<Table>> + Send + Sync;
 
 /// The memtable and the tables of a snapshot.
-pub(super) struct Sources {
+pub(crate) struct Sources {
     memtable: Arc<Memtable>,
     /// A closure, because lsm-tree does not export the type of a version.
     runs: Box<Runs>,
@@ -43,7 +43,7 @@ pub(super) struct Sources {
 impl Sources {
     /// Captures the sources of a snapshot that was just taken at `seqno` (W1). Returns `None` while
     /// a memtable awaits its flush, because lsm-tree gives no access to it.
-    pub(super) fn capture(space: &Keyspace, seqno: SeqNo) -> Option<Self> {
+    pub(crate) fn capture(space: &Keyspace, seqno: SeqNo) -> Option<Self> {
         let tree = &space.tree;
         // In this order, each earlier memtable is known to be in the tables. If this one is flushed
         // meanwhile, its entries appear twice, which is harmless (W2).
@@ -61,7 +61,7 @@ impl Sources {
     }
 
     /// Calls `visit` for each entry of a span until it breaks. The seeks run through `pool`.
-    pub(super) fn visit(
+    pub(crate) fn visit(
         &self,
         span: &Range<Bytes>,
         pool: Option<&dyn ReadPool>,
@@ -73,7 +73,7 @@ impl Sources {
 
     /// Like [`Sources::visit`], but also breaks after `steps` stored entries, which include
     /// tombstones and replaced values.
-    pub(super) fn visit_first(
+    pub(crate) fn visit_first(
         &self,
         span: &Range<Bytes>,
         mut steps: usize,

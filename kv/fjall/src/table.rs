@@ -27,6 +27,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
+use kv::engine::EngineError;
+use kv::keys::successor;
 use lsm_tree::coding::Decode;
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::block::{BlockType, Header};
@@ -36,9 +38,8 @@ use lsm_tree::table::{
 use lsm_tree::{Cache, Checksum, CompressionType, InternalValue, Table, TableId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::EngineError;
-use super::fjall_block::TRAILER_BYTES;
-use crate::keys::successor;
+use crate::block::TRAILER_BYTES;
+use crate::error::failure;
 
 const HEADER: usize = Header::serialized_len();
 /// The end of a file: magic (4), version, checksum type, then the checksum (16), offset (8) and
@@ -55,14 +56,14 @@ const CORRECTED_BYTES_MAX: usize = 32 << 10;
 const SEARCHES_MAX: usize = 8;
 
 /// A table file's contents under repair.
-pub(super) struct Repair {
-    pub(super) bytes: Vec<u8>,
+pub(crate) struct Repair {
+    pub(crate) bytes: Vec<u8>,
     /// The parts that were reconstructed.
-    pub(super) corrected: Vec<Range<usize>>,
+    pub(crate) corrected: Vec<Range<usize>>,
     /// The placeholders, each with the engine keys that it loses.
-    pub(super) discarded: Vec<(Range<usize>, Range<Bytes>)>,
+    pub(crate) discarded: Vec<(Range<usize>, Range<Bytes>)>,
     /// The tail is damaged and was not in memory.
-    pub(super) is_unrepaired: bool,
+    pub(crate) is_unrepaired: bool,
     searches_left: usize,
 }
 
@@ -136,12 +137,12 @@ fn full_filter(size: usize) -> Option<Vec<u8>> {
 }
 
 /// Where the tail begins: the part of a table that fjall reads only when it opens it.
-pub(super) fn tail_start(table: &Table) -> u64 {
+pub(crate) fn tail_start(table: &Table) -> u64 {
     *table.regions.filter_tli.unwrap_or(table.regions.metadata).offset()
 }
 
 /// Returns true if `tail` holds the table's intact tail.
-pub(super) fn is_tail(table: &Table, tail: &[u8]) -> bool {
+pub(crate) fn is_tail(table: &Table, tail: &[u8]) -> bool {
     let start = tail_start(table) as usize;
     let has = |handle: &BlockHandle| {
         let at = extent(handle);
@@ -172,7 +173,7 @@ fn data_end(file: &[u8]) -> Option<usize> {
 }
 
 /// Reads a file from `offset` to its end.
-pub(super) fn read_from(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read_from(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let mut bytes = vec![0; file.metadata()?.len().saturating_sub(offset) as usize];
     file.read_exact_at(&mut bytes, offset)?;
@@ -191,7 +192,7 @@ impl Repair {
     }
 
     /// Repairs an open table in memory. `tail` is its tail, if that was read while intact.
-    pub(super) fn of(table: &Table, tail: Option<&[u8]>) -> Result<Repair, EngineError> {
+    pub(crate) fn of(table: &Table, tail: Option<&[u8]>) -> Result<Repair, EngineError> {
         let mut repair = Repair::read(&table.path)?;
         repair.check_tail(table, tail);
         let done = repair.check_data(table).and_then(|()| repair.check_filters(table));
@@ -280,7 +281,7 @@ impl Repair {
     }
 
     /// Decodes an intact block.
-    pub(super) fn block(&self, at: Range<usize>, codec: CompressionType) -> Option<Block> {
+    pub(crate) fn block(&self, at: Range<usize>, codec: CompressionType) -> Option<Block> {
         Block::from_reader(&mut self.bytes.get(at)?, codec).ok()
     }
 
@@ -368,7 +369,7 @@ impl Repair {
     }
 
     /// Durably writes parts of the repaired contents to the file.
-    pub(super) fn write<'a>(
+    pub(crate) fn write<'a>(
         &self,
         path: &Path,
         mut parts: impl Iterator<Item = &'a Range<usize>>,
@@ -383,7 +384,7 @@ impl Repair {
 /// Rewrites the tables of a closed keyspace that fjall could not open, from their data blocks.
 /// Unless `is_thorough`, it verifies only their tables of contents, which lsm-tree would use to
 /// size an allocation before it verifies them.
-pub(super) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), EngineError> {
+pub(crate) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), EngineError> {
     let entries = match fs::read_dir(keyspace.join("tables")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
@@ -402,7 +403,7 @@ pub(super) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), 
         let is_intact =
             has_contents(&read_from(&path, offset)?, offset) && (!is_thorough || opens());
         // A failure is left to fjall, which knows if the file is only an unfinished output.
-        if !is_intact && rewrite(keyspace, &path, id)? {
+        if !is_intact && rewrite(keyspace, &path, id).map_err(failure)? {
             tracing::warn!(file = %path.display(), "rewrote a damaged table file without loss");
         }
     }

@@ -12,16 +12,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::{AbstractTree, PersistMode};
+use kv::engine::{Engine, EngineError, FileCheck, FileChoice, RecordLoss};
+use kv::keys::Space;
 use lsm_tree::table::BlockOffset;
 use lsm_tree::{Table, TableId};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{FjallEngine, VisibleState};
-use crate::engine::fjall_table::{Repair, is_tail, read_from, tail_start};
-use crate::engine::{
-    Engine, EngineError, FileCheck, FileChoice, RecordLoss, fjall_manifest, fjall_repair,
-};
-use crate::keys::Space;
+use crate::table::{Repair, is_tail, read_from, tail_start};
+use crate::{manifest, repair};
 
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 
@@ -187,11 +186,11 @@ impl FjallEngine {
         {
             // Keeps flushes and compactions from replacing the manifest.
             let _versions = self.space.tree.get_version_history_lock();
-            fjall_manifest::verify(&self.path)?;
+            manifest::verify(&self.path)?;
         }
         let written = self.applying().sequence;
         self.db.persist(PersistMode::Buffer).map_err(|error| self.explain(error))?;
-        fjall_repair::verify(&self.path, written)
+        repair::verify(&self.path, written)
     }
 
     /// Verifies the files that only a restart reads. Their contents are in memory, so it suffices

@@ -1,4 +1,4 @@
-//! Decides which batches repeat their predecessor's sequence number (R5 of `fjall_repair`).
+//! Decides which batches repeat their predecessor's sequence number (R5 of `repair`).
 //!
 //! A link costs an entry in the journal and in the memtable, which is a quarter of a short batch.
 //!
@@ -15,11 +15,11 @@
 const STEADY_MIN: u8 = 2;
 
 /// The newest batch in the journal.
-pub(super) struct LastBatch {
+pub(crate) struct LastBatch {
     /// Its sequence number.
-    pub(super) sequence: Option<u64>,
+    pub(crate) sequence: Option<u64>,
     /// It has only a link.
-    pub(super) is_empty: bool,
+    pub(crate) is_empty: bool,
     /// The number of journals just after it was written.
     journals: usize,
     /// Batches in a row that had the next number and saw the same number of journals.
@@ -28,7 +28,7 @@ pub(super) struct LastBatch {
 
 impl LastBatch {
     /// The last batch that opening the store found.
-    pub(super) fn recovered(sequence: Option<u64>) -> Self {
+    pub(crate) fn recovered(sequence: Option<u64>) -> Self {
         LastBatch { sequence, is_empty: false, journals: 0, steady: 0 }
     }
 
@@ -37,12 +37,12 @@ impl LastBatch {
     }
 
     /// Returns true if a batch that will probably have the number `next` must carry a link (L1).
-    pub(super) fn needs_link(&self, next: u64) -> bool {
+    pub(crate) fn needs_link(&self, next: u64) -> bool {
         self.steady < STEADY_MIN || !self.is_followed_by(Some(next))
     }
 
     /// Notes that another batch was written.
-    pub(super) fn advance(&mut self, sequence: Option<u64>, journals: usize) {
+    pub(crate) fn advance(&mut self, sequence: Option<u64>, journals: usize) {
         let is_steady = self.is_followed_by(sequence) && journals == self.journals;
         let steady = if is_steady { self.steady.saturating_add(1) } else { 0 };
         *self = LastBatch { sequence, is_empty: false, journals, steady };

@@ -8,17 +8,18 @@ use std::io;
 use std::path::Path;
 use std::sync::Mutex;
 
-use super::EngineError;
-use super::fjall_repair::journals;
+use kv::engine::EngineError;
+
+use crate::repair::journals;
 
 /// The number and descriptor of the newest journal. The descriptor stays open between syncs,
 /// because Linux reports a write-back error to each descriptor that was open when it occurred.
 #[derive(Default)]
-pub(super) struct JournalSync(Mutex<Option<(u64, File)>>);
+pub(crate) struct JournalSync(Mutex<Option<(u64, File)>>);
 
 impl JournalSync {
     /// Calls `fsync` on the newest journal in `dir`. The caller has written out fjall's buffer.
-    pub(super) fn sync(
+    pub(crate) fn sync(
         &self,
         dir: &Path,
         fsync: impl FnOnce(&File) -> io::Result<()>,

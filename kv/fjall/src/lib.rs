@@ -1,0 +1,33 @@
+//! kv-fjall: the [`kv::engine`] of a real node. `docs/internals/storage.md` lists its workarounds.
+//!
+//! The modules in reading order: helpers, file formats, writes and compaction, reads, the engine.
+
+mod error;
+mod read_pool;
+
+mod block;
+mod manifest;
+mod table;
+
+mod repair;
+
+mod checkpoint;
+mod journal;
+mod links;
+mod pressure;
+mod reclaim;
+mod suspects;
+mod tiers;
+
+mod compactor;
+mod ingest;
+
+mod hot;
+mod rows;
+mod scan;
+mod spans;
+
+mod engine;
+
+pub use engine::{FjallEngine, FjallOptions};
+pub use read_pool::ReadPool;
