@@ -83,3 +83,32 @@ async fn a_small_snapshot_waits_for_no_regular_sync() {
     })
     .await;
 }
+
+/// A node that returns without leases gets no request that would show that it is back.
+#[tokio::test(start_paused = true)]
+async fn an_error_names_only_a_node_that_was_recently_unreachable() {
+    in_the_world(async {
+        let cluster = cluster().await;
+        let (gone, (gateway, _)) = (holder(&cluster).await, cluster.node(NodeId(4)).unwrap());
+        let router = gateway.router();
+        let range = router.covering(KEY).await.unwrap();
+        let missed_deadline = async || {
+            router.describe(&range).await.unwrap();
+            let now = gateway.env().clock.monotonic();
+            let sent = router.send(range.clone(), Default::default(), true, now).await;
+            // The failure has evicted the leaseholder, and a later search would ask every node.
+            router.describe(&range).await.unwrap();
+            sent.map(drop).unwrap_err().to_string()
+        };
+        cluster.crash(gone).await;
+        let error = missed_deadline().await;
+        assert!(error.contains(&format!("cannot reach {gone}")), "{error}");
+        sleep(NEWS).await;
+        cluster.restart(gone);
+        sleep(Duration::from_secs(6)).await;
+        let error = missed_deadline().await;
+        assert!(error.ends_with("none served the request"), "{error}");
+        cluster.stop().await;
+    })
+    .await;
+}
