@@ -223,3 +223,28 @@ fn span_cache_and_hot_keys_serve_different_scans() {
     assert_eq!(Workload { has_writer: true, ..hot }.costs(), [10_003, 4, 4]);
     assert_eq!(Workload { value_bytes: 2 << 10, ..hot }.costs(), [10_003, 4, 4]);
 }
+
+/// Why point reads have a cache of their own.
+#[test]
+fn scattered_point_reads_would_miss_more_often_than_in_the_row_cache() {
+    const BYTES: u64 = 64 << 10;
+    let (spans, rows, rng) =
+        (SpanCache::new(BYTES), crate::rows::RowCache::new(BYTES), Seeded::new(1));
+    let (value, mut span_misses, mut row_misses) = (Bytes::from(vec![7; 100]), 0, 0);
+    for _ in 0..5_000 {
+        let key = Bytes::from(vec![Space::Data as u8, rng.below(250) as u8, 1]);
+        let ignore = &mut |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
+        let read = spans.visit(0, key.clone()..successor(&key), false, ignore, |_, visit| {
+            span_misses += 1;
+            visit(&key, &value).map(drop)
+        });
+        read.unwrap();
+        let read = rows.get(0, &key, || {
+            row_misses += 1;
+            Ok::<_, ()>(Some(value.clone()))
+        });
+        read.unwrap();
+    }
+    eprintln!("misses: {span_misses} by spans, {row_misses} by rows");
+    assert!(span_misses > 3 * row_misses);
+}
