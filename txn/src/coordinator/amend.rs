@@ -69,7 +69,7 @@ impl Txn {
         refused.append(&mut pending);
         refused.sort_unstable_by(|one, other| one.key.cmp(&other.key));
         self.sender.env.clock.reach(written).await;
-        if !self.state.is_historical {
+        if !self.state.is_historical() {
             self.commit_after(written);
         }
         Ok((written, refused))

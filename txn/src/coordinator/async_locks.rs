@@ -346,7 +346,7 @@ impl Txn {
         // The refresh checks FOR KEY SHARE (V5 of `isolation`), and a single node loses no lock.
         if has_row
             && replication == Replication::Never
-            && self.locks.are_protected
+            && self.protects_locks()
             && self.state.meta.stores_locks
             && strength != LockStrength::KeyShare
             && !self.mutation(Mutant::CommitOverLostLocks)
@@ -438,7 +438,7 @@ impl Txn {
 
     /// True if an abort would fail only the current statement (A5).
     pub(super) fn outlives_aborts(&self) -> bool {
-        !self.flushed && !self.commit.has_begun && self.has_only_pending_locks()
+        !self.flushed && self.phase.is_open() && self.has_only_pending_locks()
     }
 
     /// Returns whether `error` is such an abort, and if so leaves the new ID to the next statement.

@@ -158,9 +158,9 @@ impl Txn {
     /// effect, if that is a case for [`Txn::commit`].
     pub fn commit_reads(&mut self) -> bool {
         let ts = self.read_ts();
-        let is_done = matches!(self.phase, Phase::Open)
+        let is_done = self.phase.is_open()
             && self.has_only_read()
-            && !(self.has_writes() || self.commit.has_begun || self.commit.waits)
+            && !(self.has_writes() || self.commit.waits)
             && self.commit.check_deadline(ts).is_ok();
         if is_done {
             observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
@@ -240,7 +240,7 @@ impl Txn {
 
     /// The horizon to which a stable snapshot must catch up at `now` in order to stay stable.
     pub(super) async fn catch_up_horizon(&self, now: Timestamp) -> Option<Timestamp> {
-        if !self.is_stable() || !self.has_read() || self.state.is_historical {
+        if !self.is_stable() || !self.has_read() || self.state.is_historical() {
             return None;
         }
         Some(Box::pin(self.horizon(self.sender.env.clock.uncertainty_limit(now))).await)
@@ -250,7 +250,7 @@ impl Txn {
     pub(super) fn is_pinned_by_unrecorded_reads(&self) -> bool {
         self.certainty.is_read_only
             && self.is_stable()
-            && !self.state.is_historical
+            && !self.state.is_historical()
             && (!self.state.is_uncertain() || self.state.has_observed_region())
             && !self.has_read()
     }

@@ -1,14 +1,9 @@
 //! The commit protocols.
 //!
-//! A transaction without writes has nothing to commit. One confined to a single range commits in
-//! one batch and one replicated command (one-phase commit). On a single node, so does one over
-//! several ranges, with a command for each (`server::joint`). Otherwise the coordinator writes
-//! intents on each range and a record at the anchor. With few buffered writes it sends both
-//! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the
-//! intents and is the commit point (two-phase commit). Span deletions have no intents and require a
-//! one-phase commit.
+//! `Txn::choose_protocol` picks one of the four in `Protocol`. Span deletions have no intents and
+//! require a one-phase commit.
 //!
-//! - M1. `phase` is `Committing` from before a commit is sent until its outcome is known. Even if
+//! - M1. `phase` is `InDoubt` from before a commit is sent until its outcome is known. Even if
 //!   this future is dropped, the gateway therefore lets the record decide (C3 of `cleanup`) and
 //!   never assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all
 //!   responses arrive, the client has no acknowledgement and the record may still be aborted.
@@ -102,8 +97,6 @@ pub(super) struct CommitState {
     pub(super) deadlines: Vec<CommitDeadline>,
     /// Delay the acknowledgement until all clocks have passed the commit timestamp.
     pub(super) waits: bool,
-    /// If a later call finds the phase still `Open`, the commit's future was dropped.
-    pub(super) has_begun: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
     /// See [`Txn::call_row_at_commit`].
@@ -130,6 +123,19 @@ impl CommitState {
     }
 }
 
+/// The ways to commit.
+enum Protocol {
+    /// Without writes, it is enough that all reads are valid at one timestamp.
+    ReadOnly,
+    /// One batch to the anchor's range, and one replicated command for each range. Only a single
+    /// node can commit several ranges so (`server::joint`).
+    OnePhase { range: RangeDescriptor, is_joint: bool },
+    /// Intents and the record, sent together (`parallel_commit`).
+    Parallel,
+    /// Intents, and then the record as the commit point.
+    TwoPhase,
+}
+
 /// The result of a commit attempt that did not fail.
 enum Attempt {
     Committed(Timestamp),
@@ -139,7 +145,7 @@ enum Attempt {
     Moved,
     /// No effect: blocked by other transactions.
     Waiting,
-    /// No effect: too large for one command.
+    /// No effect: too large for one command, or for a refresh in time.
     TooLarge,
     /// No effect, and this ID can never commit in one phase: the lease has moved since the
     /// transaction began, and the new leaseholder has no information about it.
@@ -151,11 +157,11 @@ impl Txn {
         if let Some(call) = self.commit.row_call.clone() {
             return Box::pin(self.commit_row_call(&call)).await;
         }
-        self.keep_firm_reads();
+        self.keep_validated_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
         self.await_pipelined_writes().await?;
-        self.confirm_before_commit(true).await?;
+        self.convalidated_before_commit(true).await?;
         // While the buffer has all writes, an abort need not be final (A5 of `async_locks`).
         let mut may_renew = !self.flushed;
         loop {
@@ -166,97 +172,97 @@ impl Txn {
         }
     }
 
-    async fn commit_once(&mut self) -> Result<Timestamp, TxnError> {
-        self.finish_lock_replication().await;
+    /// Chooses the protocol for a transaction that has written or locked `keys`.
+    async fn choose_protocol(
+        &self,
+        keys: &BTreeSet<Bytes>,
+        needs_intents: bool,
+        deadline: Duration,
+    ) -> Result<Protocol, TxnError> {
+        let Some((first, last)) = keys.first().zip(keys.last()) else {
+            return Ok(Protocol::ReadOnly);
+        };
+        let (config, written) = (&self.sender.config, self.buffer.len());
+        let bytes = self.buffer.bytes() + keys.iter().map(Bytes::len).sum::<usize>();
+        let is_small = written.max(keys.len() - written) <= config.one_phase_writes
+            && bytes <= config.one_phase_bytes;
+        // Intents that were already sent need a record to commit them.
+        if is_small && !needs_intents && !self.flushed {
+            let range = self.sender.lookup(&self.state.meta.anchor, deadline).await;
+            let range = range.map_err(TxnError::from_send)?;
+            let is_joint = !(range.contains_key(first)
+                && range.contains_key(last)
+                && self.erased.iter().all(|span| range.contains_span(&span.start, &span.end)));
+            let may_join = self.erased.is_empty() && self.version().is_active(Gate::JointCommit);
+            if !is_joint || may_join && self.is_on_single_node() {
+                return Ok(Protocol::OnePhase { range, is_joint });
+            }
+        }
+        if !self.erased.is_empty() {
+            return Err(TxnError::retry("a span could not be deleted as a whole"));
+        }
+        // If all writes were already sent, writing the record also takes only one round.
+        let may_stage = (1..=config.staged_writes).contains(&written);
+        Ok(if may_stage { Protocol::Parallel } else { Protocol::TwoPhase })
+    }
+
+    /// Fixes the writes (G6). Returns the keys to commit or unlock, or none without writes.
+    async fn prepare_keys(&mut self) -> Result<BTreeSet<Bytes>, TxnError> {
         if !self.has_writes() {
-            self.verify_unwritten_locks(self.state.read_ts()).await?;
-            // Without writes, it is enough that all reads are valid at one timestamp.
-            self.commit.check_deadline(self.state.read_ts())?;
-            return Ok(self.state.read_ts());
+            return Ok(BTreeSet::new());
         }
         let first = self.buffer.first_written().or(self.erased.first().map(|span| &span.start));
         if let Some(first) = first {
             self.state.anchor_at(first, &self.sender.env);
         }
         self.follow_last_write().await?;
-        let deadline = self.op_deadline();
-        // The writes are final (G6), so savepoints are no longer needed.
         self.buffer.prepare_commit();
         let mut keys = self.held_keys(true);
         keys.insert(self.state.meta.anchor.clone());
-        // Intents that were already sent need a record to commit them.
-        if !self.flushed
-            && let Some(committed) = self.try_one_phase(&keys, deadline).await?
-        {
-            return Ok(committed);
-        }
-        // A span deletion has no intent form, so there is no fallback.
-        if !self.erased.is_empty() {
-            return Err(TxnError::retry("a span could not be deleted as a whole"));
-        }
-        self.confirm_before_commit(false).await?;
-        Box::pin(self.with_intents(keys.into_iter().collect())).await
+        Ok(keys)
     }
 
-    /// Tries a one-phase commit. Returns `None`, without effect, if intents are needed.
-    async fn try_one_phase(
-        &mut self,
-        keys: &BTreeSet<Bytes>,
-        mut deadline: Duration,
-    ) -> Result<Option<Timestamp>, TxnError> {
-        let config = self.sender.config.clone();
-        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(None) };
-        let written = self.buffer.len();
-        let too_many = written.max(keys.len() - written) > config.one_phase_writes;
-        let key_bytes: usize = keys.iter().map(Bytes::len).sum();
-        if too_many || self.buffer.bytes() + key_bytes > config.one_phase_bytes {
-            return Ok(None);
-        }
-        let mut backoff = Backoff::new();
-        let mut wait = LockWait::default();
-        let mut moves = 0;
-        let (mut is_renewed, mut waits) = (false, 0);
-        while moves <= config.max_refreshes {
-            // Look the range up on every attempt, because it may have split since the last one.
-            let mut range =
-                self.sender.lookup(first, deadline).await.map_err(TxnError::from_send)?;
-            let mut erased = self.erased.iter();
-            let is_joint =
-                !range.contains_key(last) || !erased.all(|s| range.contains_span(&s.start, &s.end));
-            if is_joint {
-                let is_allowed = self.version().is_active(Gate::JointCommit);
-                if !is_allowed || !self.erased.is_empty() || !self.is_on_single_node() {
-                    return Ok(None);
+    async fn commit_once(&mut self) -> Result<Timestamp, TxnError> {
+        self.finish_lock_replication().await;
+        let keys = self.prepare_keys().await?;
+        let (mut deadline, mut backoff) = (self.op_deadline(), Backoff::new());
+        let (mut wait, mut waits, mut moves) = (LockWait::default(), 0, 0);
+        let (mut needs_intents, mut is_renewed) = (false, false);
+        loop {
+            // Choose again for every attempt, because the range may have split since the last one.
+            let attempt = match self.choose_protocol(&keys, needs_intents, deadline).await? {
+                Protocol::ReadOnly => {
+                    let ts = self.state.read_ts();
+                    self.verify_unwritten_locks(ts).await?;
+                    return self.commit.check_deadline(ts).map(|()| ts);
                 }
-                let found = self.sender.lookup(&self.state.meta.anchor, deadline).await;
-                range = found.map_err(TxnError::from_send)?;
-            }
-            let before = self.sender.env.clock.monotonic();
-            self.refresh_reads(self.state.write_ts(), deadline).await?;
-            if self.sender.env.clock.monotonic() > before + SLOW_REFRESH {
-                break;
-            }
-            self.commit.check_deadline(self.state.write_ts())?;
-            match self.one_phase((range, is_joint), keys, &mut wait, deadline).await? {
-                Attempt::Committed(ts) => return Ok(Some(ts)),
+                Protocol::OnePhase { range, is_joint } => {
+                    self.one_phase((range, is_joint), &keys, &mut wait, deadline).await?
+                }
+                other => return Box::pin(self.with_intents(other, Vec::from_iter(keys))).await,
+            };
+            match attempt {
+                Attempt::Committed(ts) => return Ok(ts),
                 Attempt::MoveTo(ts) => {
                     moves += 1;
                     self.state.forward_writes(ts);
+                    // Intents hold off the transactions that keep pushing this one.
+                    needs_intents = moves > self.sender.config.max_refreshes;
                 }
                 Attempt::Moved if backoff.pause(&self.sender.env, deadline).await => {}
                 Attempt::Moved => return Err(TxnError::Unavailable),
-                // A key-by-key deletion keeps its locks while it waits for the remaining keys.
-                Attempt::Waiting if !self.erased.is_empty() => return Ok(None),
-                // Many keys may never all be free at once. Intents hold on to the free ones.
-                Attempt::Waiting if written > 1 && waits == MAX_WAITS => return Ok(None),
                 Attempt::Waiting => {
+                    // Many keys may never all be free at once. Intents hold on to the free ones,
+                    // and so does a key-by-key deletion.
+                    needs_intents =
+                        !self.erased.is_empty() || self.buffer.len() > 1 && waits == MAX_WAITS;
                     waits += 1;
                     self.ensure_alive()?;
                     deadline = self.op_deadline();
                 }
-                Attempt::TooLarge => return Ok(None),
+                Attempt::TooLarge => needs_intents = true,
                 // The transaction has a record, through which it can still commit.
-                Attempt::Unknown if self.heartbeater.is_some() => return Ok(None),
+                Attempt::Unknown if self.heartbeater.is_some() => needs_intents = true,
                 // A fresh ID was refused too, so give up instead of looping.
                 Attempt::Unknown if is_renewed => return Err(aborted_error()),
                 // The transaction has never held a lock or intent, so nothing refers to its ID. It
@@ -267,8 +273,6 @@ impl Txn {
                 }
             }
         }
-        // Pushed repeatedly, or the refresh is too slow. Intents will hold off other transactions.
-        Ok(None)
     }
 
     /// Returns whether the transaction is known not to be aborted: it has a live record, or has
@@ -287,6 +291,12 @@ impl Txn {
         wait: &mut LockWait,
         deadline: Duration,
     ) -> Result<Attempt, TxnError> {
+        let before = self.sender.env.clock.monotonic();
+        self.refresh_reads(self.state.write_ts(), deadline).await?;
+        if self.sender.env.clock.monotonic() > before + SLOW_REFRESH {
+            return Ok(Attempt::TooLarge);
+        }
+        self.commit.check_deadline(self.state.write_ts())?;
         let puts = self.buffered_puts();
         let mut requests = Vec::with_capacity(puts.len() + self.erased.len() + 1);
         requests.extend(self.deletions());
@@ -300,35 +310,31 @@ impl Txn {
         let mut batch = BatchRequest { is_joint, ..self.state.batch(requests) };
         batch.can_forward &= !self.locks.asynchronous.has_unwritten();
         let batch = wait.complete(batch, self.wait_budget(wait)?);
-        self.phase = Phase::Committing;
+        self.phase.enter(Phase::InDoubt);
         // Not repeatable: after a lease change, a second delivery could be refused although the
         // first committed (M3).
-        match self.sender.send(range, Arc::new(batch), false, deadline).await {
+        let attempt = match self.sender.send(range, Arc::new(batch), false, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
-                if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
-                    wait.turn();
-                    self.phase = Phase::Open;
-                    return Ok(Attempt::Waiting);
-                }
                 match &answer.response.error {
+                    _ if wait.note(&answer.response, self.sender.env.clock.monotonic()) => {
+                        wait.turn();
+                        Ok(Attempt::Waiting)
+                    }
                     None => Ok(Attempt::Committed(self.recorded_ts(&answer))),
                     // No transaction has aborted this one, so the refusal comes from the low-water
                     // mark of a new lease.
                     Some(error) if error.kind() == ErrorKind::Aborted && self.is_known() => {
-                        self.phase = Phase::Open;
                         Ok(Attempt::Unknown)
                     }
-                    Some(error) => self.refused(error),
+                    Some(error) => refused(error),
                 }
             }
             Err(SendError::Unknown) => Box::pin(self.settle_one_phase()).await,
-            Err(SendError::Moved) => {
-                self.phase = Phase::Open;
-                Ok(Attempt::Moved)
-            }
-            Err(error) => self.unsent(error),
-        }
+            Err(SendError::Moved) => Ok(Attempt::Moved),
+            Err(error) => Err(TxnError::from_send(error)),
+        };
+        self.conclude(attempt)
     }
 
     /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost.
@@ -340,13 +346,10 @@ impl Txn {
             Some(TxnStatus::Committed) => Ok(Attempt::Committed(self.recorded_ts(&asked))),
             // The commit did not happen (M4), and a late delivery will fail. A batch error would
             // not prove this.
-            Some(TxnStatus::Aborted) if asked.response.error.is_none() => {
-                self.phase = Phase::Open;
-                Err(match timed_out {
-                    true => TxnError::retry("the transaction's deadline passed during its commit"),
-                    false => aborted_error(),
-                })
-            }
+            Some(TxnStatus::Aborted) if asked.response.error.is_none() => Err(match timed_out {
+                true => TxnError::retry("the transaction's deadline passed during its commit"),
+                false => aborted_error(),
+            }),
             // The leaseholder cannot rule out a commit. A retry error could make the client apply
             // the transaction twice.
             _ => Err(TxnError::Ambiguous),
@@ -360,14 +363,17 @@ impl Txn {
         self.sender.send_to_key(&anchor, Arc::new(query), true, deadline).await
     }
 
-    /// Commits with intents and a record: in parallel if few writes remain, otherwise in two
-    /// phases.
-    async fn with_intents(&mut self, mut keys: Vec<Bytes>) -> Result<Timestamp, TxnError> {
+    /// Commits with intents and a record.
+    async fn with_intents(
+        &mut self,
+        protocol: Protocol,
+        mut keys: Vec<Bytes>,
+    ) -> Result<Timestamp, TxnError> {
+        self.convalidated_before_commit(false).await?;
         self.sender.routing().note_commit(&keys);
         self.hold(&self.state.meta.anchor.clone());
         let mut staged = None;
-        // If all writes were already sent, writing the record also takes only one round.
-        if (1..=self.sender.config.staged_writes).contains(&self.buffer.len()) {
+        if let Protocol::Parallel = protocol {
             match self.stage(&keys).await {
                 Ok(ts) => staged = ts,
                 // The record may be staged, and recovery may commit it. Only the record can confirm
@@ -535,23 +541,21 @@ impl Txn {
             let end = RequestKind::EndTxn(EndTxn { resolve, ..end.clone() });
             self.state.fixed_batch(vec![request(end)])
         };
-        self.phase = Phase::Committing;
+        self.phase.enter(Phase::InDoubt);
         let anchor = self.state.meta.anchor.clone();
         // Not repeatable: a refusal of a hidden retry would look like a definite failure (M3).
-        match commit_resolving(&self.sender, (&anchor, keys), batch, false, deadline).await {
+        let sent = commit_resolving(&self.sender, (&anchor, keys), batch, false, deadline).await;
+        let attempt = match sent {
             Ok(answer) => {
                 self.state.learn(&answer);
                 match (&answer.response.error, status(&answer.response)) {
-                    (Some(error), _) => self.refused(error),
-                    (None, Some(TxnStatus::Aborted)) => {
-                        self.phase = Phase::Open;
-                        Err(aborted_error())
-                    }
+                    (Some(error), _) => refused(error),
+                    (None, Some(TxnStatus::Aborted)) => Err(aborted_error()),
                     (None, _) => Ok(Attempt::Committed(self.recorded_ts(&answer))),
                 }
             }
             Err(SendError::Unknown) if self.sender.env.mutation(Mutant::UnknownTakenForFailed) => {
-                self.unsent(SendError::Unknown).and(Err(TxnError::Unavailable))
+                Err(TxnError::from_send(SendError::Unknown))
             }
             Err(SendError::Unknown) => {
                 // A resent commit resolves no keys, so it stays valid if the range has split.
@@ -559,8 +563,9 @@ impl Txn {
                 let again = Arc::new(batch(Vec::new()));
                 self.settle_two_phase(again).await
             }
-            Err(error) => self.unsent(error),
-        }
+            Err(error) => Err(TxnError::from_send(error)),
+        };
+        self.conclude(attempt)
     }
 
     /// Settles a commit whose response was lost: queries the record, and resends the commit while
@@ -581,11 +586,9 @@ impl Txn {
                     }
                     // No delivery of this commit can succeed any more (P1 of `server::pass`).
                     Some(TxnStatus::Pending) if pushed_above(&asked) >= self.state.write_ts() => {
-                        self.phase = Phase::Open;
                         return Ok(Attempt::MoveTo(pushed_above(&asked).next()));
                     }
                     Some(TxnStatus::Aborted) => {
-                        self.phase = Phase::Open;
                         return Err(aborted_error());
                     }
                     // No record exists or can be created, which does not prove failure (M3).
@@ -616,26 +619,25 @@ impl Txn {
         }
     }
 
-    /// Handles a definite refusal of the commit.
-    fn refused(&mut self, error: &BatchError) -> Result<Attempt, TxnError> {
-        self.phase = Phase::Open;
-        if error.kind == ErrorKind::RetryAt as i32 {
-            return Ok(Attempt::MoveTo(Timestamp::from_raw(error.retry_ts)));
+    /// Ends the doubt about a commit request that has had no effect (M1).
+    fn conclude(&mut self, attempt: Result<Attempt, TxnError>) -> Result<Attempt, TxnError> {
+        if !matches!(attempt, Ok(Attempt::Committed(_)) | Err(TxnError::Ambiguous)) {
+            self.phase.enter(Phase::Preparing);
         }
-        if error.kind == ErrorKind::TooLarge as i32 {
-            return Ok(Attempt::TooLarge);
-        }
-        Err(TxnError::from_server(error))
-    }
-
-    /// Handles a commit that definitely reached no server.
-    fn unsent(&mut self, error: SendError) -> Result<Attempt, TxnError> {
-        self.phase = Phase::Open;
-        Err(TxnError::from_send(error))
+        attempt
     }
 
     fn end_txn(&self, (keys, spans): (Vec<Bytes>, Vec<Span>)) -> EndTxn {
         let deadline = self.commit.deadline().map_or(0, Timestamp::raw);
         EndTxn { commit: true, keys, deadline, spans, ..EndTxn::default() }
+    }
+}
+
+/// Interprets a definite refusal of the commit.
+fn refused(error: &BatchError) -> Result<Attempt, TxnError> {
+    match error.kind() {
+        ErrorKind::RetryAt => Ok(Attempt::MoveTo(Timestamp::from_raw(error.retry_ts))),
+        ErrorKind::TooLarge => Ok(Attempt::TooLarge),
+        _ => Err(TxnError::from_server(error)),
     }
 }

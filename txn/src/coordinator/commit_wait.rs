@@ -27,7 +27,7 @@ impl Txn {
     /// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
     /// acknowledged. Call before the transaction ends.
     pub(super) async fn commit_wait_target(&mut self, ts: Timestamp) -> Option<Timestamp> {
-        if !self.commit.waits || self.state.is_historical {
+        if !self.commit.waits || self.state.is_historical() {
             return None;
         }
         if self.has_writes() {

@@ -19,7 +19,7 @@ impl Txn {
         order: Order,
         limit: u32,
     ) -> Option<FastScan> {
-        if limit > FAST_ROWS || self.state.is_historical || self.must_end_uncertainty() {
+        if limit > FAST_ROWS || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
         }
         let (server, deadline) = (self.sender.here()?, self.op_deadline());

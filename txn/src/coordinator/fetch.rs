@@ -21,7 +21,7 @@ impl Txn {
     pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
         self.select_snapshot();
         while let Some(found) = self.fetch_locally(&mut keys) {
@@ -46,7 +46,11 @@ impl Txn {
     /// Reads and removes leading keys of one range. Returns `None` if they need an ordinary read.
     fn fetch_locally(&mut self, keys: &mut Rows) -> Option<Rows> {
         let has_intents = self.flushed || self.flight.is_some();
-        if has_intents || self.relies || self.state.is_historical || self.must_end_uncertainty() {
+        if has_intents
+            || self.statement.validates_reads
+            || self.state.is_historical()
+            || self.must_end_uncertainty()
+        {
             return None;
         }
         let (server, first) = (self.sender.here()?, Bytes::copy_from_slice(keys.iter().next()?.0));

@@ -73,12 +73,12 @@ impl Txn {
     /// [`Txn::get_many_newest_for_update`] still sees them. Used by statements that must not see
     /// their own writes and cannot hold them all back.
     pub fn pin(&mut self) {
-        self.pinned.get_or_insert(self.buffer.sequence());
+        self.statement.pinned.get_or_insert(self.buffer.sequence());
     }
 
     /// Reverses [`Txn::pin`].
     pub fn unpin(&mut self) {
-        self.pinned = None;
+        self.statement.pinned = None;
     }
 
     /// Suspends a statement so that a nested one can run without the outer one seeing its writes.
@@ -90,7 +90,7 @@ impl Txn {
 
     /// Makes all of the transaction's writes visible until [`Txn::resume`].
     pub fn lift_pin(&mut self) -> Suspended {
-        Suspended(self.pinned.take())
+        Suspended(self.statement.pinned.take())
     }
 
     /// Preserves the transaction's writes as they are now. [`Txn::resume`] with the view hides all
@@ -111,12 +111,12 @@ impl Txn {
 
     /// Returns the number of the last write that the read in progress may see.
     pub(super) fn last_visible(&self) -> u32 {
-        self.pinned.map_or(u32::MAX, |_| self.state.meta.sequence)
+        self.statement.pinned.map_or(u32::MAX, |_| self.state.meta.sequence)
     }
 
     /// Resumes a suspended statement with its earlier write visibility, until [`Txn::unpin`].
     pub fn resume(&mut self, suspended: Suspended) {
-        self.pinned = suspended.0;
+        self.statement.pinned = suspended.0;
     }
 
     /// Begins a nested statement at READ COMMITTED. It reads the latest committed data, unless
@@ -137,18 +137,18 @@ impl Txn {
 
     /// Returns the reads that the commit depends on below SERIALIZABLE.
     pub fn firm_reads(&self) -> OuterReads {
-        OuterReads(self.firm.clone())
+        OuterReads(self.validated_reads.clone())
     }
 
     /// Returns to an earlier [`Txn::firm_reads`]. Later reads must have led only to an error.
     pub fn restore_firm_reads(&mut self, earlier: OuterReads) {
-        self.firm = earlier.0;
+        self.validated_reads = earlier.0;
     }
 
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         self.state.reads = outer.0;
-        for span in self.firm.iter() {
+        for span in self.validated_reads.iter() {
             self.state.reads.insert(span.start, span.end);
         }
     }
@@ -200,7 +200,7 @@ impl Txn {
     pub(super) fn since_pin(&self, keys: &[Bytes], mut own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
         let buffered = |key: &Bytes| self.buffer.sequence_of(key).map(|at| (key.clone(), at));
         own.extend(keys.iter().filter_map(buffered));
-        let is_later = |sequence| self.pinned.is_some_and(|pinned| sequence > pinned);
+        let is_later = |sequence| self.statement.pinned.is_some_and(|pinned| sequence > pinned);
         own.into_iter().filter(|(_, sequence)| is_later(*sequence)).map(|(key, _)| key).collect()
     }
 

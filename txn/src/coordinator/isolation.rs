@@ -11,12 +11,12 @@
 //! set is refreshed first (`refresh`). No update is lost as long as locked rows are unchanged at
 //! commit.
 //!
-//! - V1. The reads that the commit depends on are called *firm*. They are refreshed to the commit
+//! - V1. The reads that the commit depends on are called *validated*. They are refreshed to the commit
 //!   timestamp, like all reads at SERIALIZABLE.
 //! - V2. A replicated lock gives the same guarantee without a refresh, since it blocks writers
 //!   until released. So does an asynchronous one, which is checked on its own (`async_locks`).
 //!   Transactions that must not fail at commit use them ([`Txn::protect_locks`]). So does READ
-//!   COMMITTED beyond [`MAX_FIRM`] keys, because merged refresh spans would cover keys that others
+//!   COMMITTED beyond [`MAX_VALIDATED`] keys, because merged refresh spans would cover keys that others
 //!   change.
 //! - V3. At READ COMMITTED, only the current statement's plain reads tie it to a timestamp, and
 //!   those of its tables have their own (`snapshot`). If a timestamp must advance past a change to
@@ -35,7 +35,7 @@
 //!   waits, and an update does if it names its FOR UPDATE lock.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
-//! empty), the reader must declare it firm with [`Txn::rely`].
+//! empty), the reader must declare it validated with [`Txn::rely`].
 //!
 //! A transaction normally advances its read timestamp when it meets a newer version. One that
 //! shares its snapshot does not: it ignores newer versions in plain reads, and fails if it locks
@@ -49,12 +49,13 @@ use kv::version::Gate;
 
 use super::buffer::Savepoint;
 use super::error::TxnError;
+use super::locks::Protection;
 use super::row_lock::{Replication, RowLock};
-use super::{Phase, Txn};
+use super::{Operation, StatementMode, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
-/// Number of firm keys beyond which READ COMMITTED replicates its locks.
-const MAX_FIRM: usize = 1_000;
+/// Number of validated keys beyond which READ COMMITTED replicates its locks.
+const MAX_VALIDATED: usize = 1_000;
 
 /// A transaction's isolation level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,7 +78,7 @@ impl Txn {
 
     /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
     pub fn set_isolation(&mut self, isolation: Isolation) {
-        if !self.state.is_historical {
+        if !self.state.is_historical() {
             self.isolation = isolation;
         }
     }
@@ -85,21 +86,22 @@ impl Txn {
     /// Sets whether new locks are replicated, so that they survive lease changes. Each locking read
     /// that takes a new lock then costs a round of consensus.
     pub fn replicate_locks(&mut self, replicate: bool) {
-        self.replicates = replicate;
+        self.locks.protection = if replicate { Protection::Replicated } else { Protection::None };
     }
 
     /// Sets whether new locks at READ COMMITTED must last until the commit, because the caller
     /// cannot retry the transaction. At other levels, the commit checks that they had no second holder.
     /// Ends the effect of [`Txn::replicate_locks`].
     pub fn protect_locks(&mut self, protect: bool) {
-        (self.locks.are_protected, self.replicates) = (protect, false);
+        self.locks.protection = if protect { Protection::UntilCommit } else { Protection::None };
     }
 
     /// Protects new locks if that takes no round of consensus. Each later statement would otherwise
     /// refresh their rows (V2).
     pub fn expect_more_statements(&mut self) {
-        self.locks.are_protected |=
-            !self.locks.are_synchronous && self.version().is_active(Gate::AsyncLocks);
+        if !self.locks.are_synchronous && self.version().is_active(Gate::AsyncLocks) {
+            self.locks.protection = self.locks.protection.max(Protection::UntilCommit);
+        }
     }
 
     /// Sets whether protected locks are replicated before they are granted. Otherwise a node failure can
@@ -122,7 +124,7 @@ impl Txn {
     /// Sets whether subsequent reads are validated at commit at every isolation level. Returns the
     /// previous setting.
     pub fn rely(&mut self, rely: bool) -> bool {
-        std::mem::replace(&mut self.relies, rely)
+        std::mem::replace(&mut self.statement.validates_reads, rely)
     }
 
     /// Like [`Txn::rely`] for one key, as if the current statement had read it.
@@ -130,7 +132,7 @@ impl Txn {
         self.deselect_snapshot();
         self.state.reads.insert(key.clone(), successor(key));
         if self.isolation != Isolation::Serializable {
-            self.firm.insert(key.clone(), successor(key));
+            self.validated_reads.insert(key.clone(), successor(key));
         }
     }
 
@@ -143,18 +145,10 @@ impl Txn {
         }
         self.ensure_open()?;
         self.check_locks().await?;
-        (self.relies, self.repeats) = (false, 0);
-        // Keep only the reads of earlier statements that the commit depends on.
-        self.snapshots.forget_reads();
-        self.state.reads = self.firm.clone();
-        let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.refresh_reads(now, deadline).await;
-        // The refresh covered only reads that the commit depends on. Repeating the statement cannot
-        // repair them, so a failure ends the transaction.
-        self.survives = false;
-        self.settle(moved)?;
+        (self.statement.validates_reads, self.repeats) = (false, 0);
+        let now = self.restart_reads().await?;
         self.state.begin_statement_at(&self.sender.env, now);
-        self.firm_before = self.firm.clone();
+        self.validated_before = self.validated_reads.clone();
         // A second node may have joined.
         self.start_replicator();
         Ok(())
@@ -162,9 +156,7 @@ impl Txn {
 
     /// Returns whether a statement can restart in this transaction after a retryable error.
     pub fn can_repeat_statement(&self) -> bool {
-        self.isolation == Isolation::ReadCommitted
-            && matches!(self.phase, Phase::Open)
-            && !self.waits.is_victim
+        self.isolation == Isolation::ReadCommitted && self.phase.is_open() && !self.waits.is_victim
     }
 
     /// Returns the number of failed attempts of the transaction and its current statement.
@@ -183,24 +175,33 @@ impl Txn {
         // The locks stay, so the next attempt cannot lose the same rows again (V3).
         self.locks.numbers.keep_since(savepoint);
         self.repeats += 1;
-        (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
+        self.statement = StatementMode::default();
         // Nothing depends on the failed attempt's reads any more.
-        self.firm = self.firm_before.clone();
-        self.snapshots.forget_reads();
-        self.state.reads = self.firm.clone();
+        self.validated_reads = self.validated_before.clone();
         // Keep the uncertainty interval and observed timestamps (V4).
+        self.restart_reads().await.map(drop)
+    }
+
+    /// Keeps only the reads that the commit depends on, and moves to the present, which it returns.
+    async fn restart_reads(&mut self) -> Result<Timestamp, TxnError> {
+        self.snapshots.forget_reads();
+        self.state.reads = self.validated_reads.clone();
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
-        // As in `begin_statement`, only firm reads were refreshed.
-        self.survives = false;
-        self.settle(moved)
+        // Repeating the statement cannot repair these reads, so a failure ends the transaction.
+        self.operation = Operation::Ordinary;
+        self.settle(moved).map(|()| now)
+    }
+
+    pub(super) fn protects_locks(&self) -> bool {
+        self.locks.protection != Protection::None
     }
 
     /// Returns how the next locks are replicated.
     pub(super) fn replication(&self) -> Replication {
         let must_last = self.isolation == Isolation::ReadCommitted
-            && (self.locks.are_protected || self.firm.len() >= MAX_FIRM);
-        if self.replicates {
+            && (self.protects_locks() || self.validated_reads.len() >= MAX_VALIDATED);
+        if self.locks.protection == Protection::Replicated {
             Replication::Sync
         } else if !must_last {
             Replication::Never
@@ -247,7 +248,7 @@ impl Txn {
         lock: Option<(RowLock, Replication)>,
         found: impl Iterator<Item = Bytes>,
     ) {
-        if let Some(lock) = lock.filter(|_| self.is_tentative) {
+        if let Some(lock) = lock.filter(|_| self.operation == Operation::Tentative) {
             return self.note_tentative(start, lock);
         }
         // An asynchronous lock replaces the refresh of its row (V2).
@@ -264,11 +265,11 @@ impl Txn {
         let by_rows = skips || (level == Isolation::ReadCommitted && lock.is_some());
         // An unreplicated lock can be lost, so the commit must validate its row (V1, V2).
         // SERIALIZABLE validates all reads anyway.
-        let is_firm = level != Isolation::Serializable && lock.is_some() && !is_replicated;
+        let is_validated = level != Isolation::Serializable && lock.is_some() && !is_replicated;
         // The loss of such a lock needs the stricter refresh (V5).
         let keeps =
             lock.is_some_and(|(lock, _)| lock.strength == LockStrength::KeyShare) && !is_replicated;
-        if by_rows || is_firm || keeps {
+        if by_rows || is_validated || keeps {
             for key in found {
                 if keeps {
                     self.locks.kept.insert(key.clone());
@@ -278,14 +279,14 @@ impl Txn {
                 if by_rows && !(is_replicated && level == Isolation::ReadCommitted) {
                     self.state.reads.insert(key.clone(), next.clone());
                 }
-                if is_firm && !self.env_loses_updates() {
-                    self.firm.insert(key, next);
+                if is_validated && !self.env_loses_updates() {
+                    self.validated_reads.insert(key, next);
                 }
             }
         }
         // A locking read protects only its rows, not the rest of the span.
-        if self.relies && lock.is_none() && level != Isolation::Serializable {
-            self.firm.insert(start.clone(), end.clone());
+        if self.statement.validates_reads && lock.is_none() && level != Isolation::Serializable {
+            self.validated_reads.insert(start.clone(), end.clone());
         }
         if lock.is_none() && self.allows_snapshots() && !self.snapshots.is_used {
             self.snapshots.unprotected.insert(start.clone(), end.clone());
@@ -295,7 +296,7 @@ impl Txn {
             self.state.reads.insert(start, end);
         }
         self.state.reads.condense_reads(config);
-        self.firm.condense_reads(config);
+        self.validated_reads.condense_reads(config);
     }
 
     fn env_loses_updates(&self) -> bool {
@@ -303,10 +304,10 @@ impl Txn {
     }
 
     /// Reduces the read set to the reads that the commit depends on.
-    pub(super) fn keep_firm_reads(&mut self) {
+    pub(super) fn keep_validated_reads(&mut self) {
         // A span deletion depends on the scan that counted its rows.
         if self.isolation != Isolation::Serializable && self.erased.is_empty() {
-            self.state.reads = std::mem::take(&mut self.firm);
+            self.state.reads = std::mem::take(&mut self.validated_reads);
         }
     }
 
@@ -315,8 +316,9 @@ impl Txn {
     pub(super) fn refusal(&mut self, error: &BatchError) -> TxnError {
         let is_of_statement = matches!(error.kind(), ErrorKind::RetryAt | ErrorKind::RefreshFailed);
         // During the commit, there is no statement left to repeat.
-        self.survives =
-            is_of_statement && self.isolation == Isolation::ReadCommitted && !self.commit.has_begun;
+        if is_of_statement && self.isolation == Isolation::ReadCommitted && self.phase.is_open() {
+            self.operation = Operation::FailedStatement;
+        }
         TxnError::from_server(error)
     }
 
@@ -350,7 +352,7 @@ impl Txn {
         }
         // The exporter's clock may be ahead. Reading in the future would push writers there.
         self.sender.env.clock.reach(ts).await;
-        self.runs = Some(self.sender.running.enter(ts));
+        self.gc_guard = Some(self.sender.running.enter(ts));
         self.state.share(ts);
         Ok(())
     }

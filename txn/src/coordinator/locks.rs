@@ -45,6 +45,16 @@ impl KeyNumbers {
     }
 }
 
+/// What the caller requires of new locks, weakest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Protection {
+    None,
+    /// See [`super::Txn::protect_locks`].
+    UntilCommit,
+    /// See [`super::Txn::replicate_locks`].
+    Replicated,
+}
+
 /// A transaction's locks, other than its intents.
 pub(super) struct HeldLocks {
     /// Locked keys, with the numbers of their locks.
@@ -59,8 +69,7 @@ pub(super) struct HeldLocks {
     /// Rows whose FOR UPDATE locks the leaseholder may not have (V6 of `isolation`).
     pub(super) exclusive: BTreeSet<Bytes>,
     pub(super) asynchronous: AsyncLocks,
-    /// See [`super::Txn::protect_locks`].
-    pub(super) are_protected: bool,
+    pub(super) protection: Protection,
     /// See [`super::Txn::set_synchronous_locks`].
     pub(super) are_synchronous: bool,
     /// See [`super::Txn::allow_unlocked_reads`].
@@ -81,7 +90,7 @@ impl HeldLocks {
             kept: BTreeSet::new(),
             exclusive: BTreeSet::new(),
             asynchronous: AsyncLocks::default(),
-            are_protected: false,
+            protection: Protection::None,
             are_synchronous: false,
             are_optional: false,
             numbers: LockNumbering::new(),

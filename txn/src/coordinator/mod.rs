@@ -22,8 +22,8 @@
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
 //!    acknowledgement.
-//! 6. `state` holds the timestamps and observed clock readings. `write_time` bounds how early a
-//!    commit may be.
+//! 6. `phase` names the states, and `state` holds the timestamps and observed clock readings.
+//!    `write_time` bounds how early a commit may be.
 //! 7. `session` provides locks that outlive transactions.
 //! 8. `sender` finds ranges, divides work among them and retries when they move.
 //!
@@ -68,6 +68,7 @@ mod leased_spans;
 mod locks;
 mod parallel_commit;
 mod passing;
+mod phase;
 mod pipeline;
 mod provisional;
 mod read;
@@ -131,29 +132,19 @@ use cleanup::{Outcome, Unresolved};
 use commit::CommitState;
 use heartbeat::{Heartbeater, aborted_error};
 use locks::HeldLocks;
+use phase::{Operation, Phase, StatementMode};
 use pipeline::{InFlightWrites, Inserts};
 use provisional::ProvisionalReads;
 use running::RunningGuard;
 use sender::Sender;
 use snapshot::Snapshots;
 use spans::SpanSet;
-use state::TxnState;
+use state::{ReadTime, TxnState};
 use wait::WaitOptions;
 use write_time::RequestTimes;
 
 /// Maximum number of ignored sequence ranges, which arise from rolling back sent writes.
 const MAX_IGNORED: usize = 10_000;
-
-/// A transaction's lifecycle state.
-enum Phase {
-    Open,
-    /// Failed, with cleanup started. Nothing was or will be committed.
-    Failed(TxnError),
-    /// A commit is on its way, and its outcome is not known.
-    Committing,
-    /// Committed or rolled back.
-    Ended,
-}
 
 /// A transaction. Dropping it rolls it back.
 pub struct Txn {
@@ -164,28 +155,20 @@ pub struct Txn {
     waits: WaitOptions,
     isolation: Isolation,
     /// The reads that the commit depends on below SERIALIZABLE (`isolation`).
-    firm: SpanSet,
-    /// `firm` at the start of the current statement.
-    firm_before: SpanSet,
+    validated_reads: SpanSet,
+    /// `validated_reads` at the start of the current statement.
+    validated_before: SpanSet,
     /// How often the present statement has been repeated.
     repeats: u32,
-    /// New reads are added to `firm`.
-    relies: bool,
-    /// The read in progress is not recorded (T1 of `tentative`).
-    is_tentative: bool,
-    /// The keys that such a read has locked so far.
+    statement: StatementMode,
+    operation: Operation,
+    /// The keys that a tentative read has locked so far.
     tentative_reads: Vec<tentative::Read>,
-    /// See [`Txn::await_writers`].
-    awaits_writers: bool,
     requests: RequestTimes,
-    /// Locks are replicated.
-    replicates: bool,
     certainty: Certainty,
     snapshots: Snapshots,
     provisional: ProvisionalReads,
     read_log: Option<Box<ReadLog>>,
-    /// The last error failed only the current statement.
-    survives: bool,
     /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
     /// Covers the keys of writes that have left the buffer, and of `stored_locks`.
@@ -196,9 +179,6 @@ pub struct Txn {
     inserts: Option<Box<Inserts>>,
     /// Intents or unlisted locks may exist: in `sent_spans`, and for the buffered writes.
     flushed: bool,
-    /// Plain reads see the transaction's own writes only up to this sequence number. See
-    /// `Txn::pin`.
-    pinned: Option<u32>,
     /// Runs from before the first lock or intent.
     heartbeater: Option<Heartbeater>,
     phase: Phase,
@@ -207,7 +187,7 @@ pub struct Txn {
     is_marked_as_writer: bool,
     deadline: Option<Duration>,
     /// Holds back garbage collection until the transaction ends.
-    runs: Option<RunningGuard>,
+    gc_guard: Option<RunningGuard>,
 }
 
 impl Txn {
@@ -223,7 +203,7 @@ impl Txn {
             isolation = Isolation::Snapshot;
         }
         observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
-        let runs = sender.running.enter(state.read_ts());
+        let gc_guard = sender.running.enter(state.read_ts());
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
         Txn {
@@ -232,32 +212,28 @@ impl Txn {
             locks: HeldLocks::new(),
             waits: WaitOptions::new(config.lock_timeout),
             isolation,
-            firm: SpanSet::default(),
-            firm_before: SpanSet::default(),
+            validated_reads: SpanSet::default(),
+            validated_before: SpanSet::default(),
             repeats: 0,
-            relies: false,
-            is_tentative: false,
+            statement: StatementMode::default(),
+            operation: Operation::Ordinary,
             tentative_reads: Vec::new(),
-            awaits_writers: false,
             requests: RequestTimes::default(),
-            replicates: false,
             certainty: Certainty::default(),
             snapshots: Snapshots::default(),
             provisional: ProvisionalReads::default(),
             read_log: None,
-            survives: false,
             erased: Vec::new(),
             sent_spans: SpanSet::default(),
             flight: None,
             inserts: None,
             flushed: false,
-            pinned: None,
             heartbeater: None,
             phase: Phase::Open,
             commit: CommitState { waits: options.commit_wait, ..CommitState::default() },
             is_marked_as_writer: false,
             deadline: options.deadline,
-            runs: Some(runs),
+            gc_guard: Some(gc_guard),
             sender,
         }
     }
@@ -274,7 +250,7 @@ impl Txn {
         }
         self.state.look_back(ts);
         self.isolation = Isolation::Snapshot;
-        self.runs = Some(self.sender.running.enter(ts));
+        self.gc_guard = Some(self.sender.running.enter(ts));
         Ok(())
     }
 
@@ -351,7 +327,7 @@ impl Txn {
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         // Other transactions rely on reading the same snapshot.
-        if self.state.is_shared {
+        if self.state.time == ReadTime::Shared {
             return Ok(false);
         }
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -361,7 +337,7 @@ impl Txn {
         let horizon = self.catch_up_horizon(now).await;
         let to = now.max(self.state.write_ts()).max(horizon.unwrap_or(now));
         let moved = self.refresh_reads(to, deadline).await;
-        self.survives = false;
+        self.operation = Operation::Ordinary;
         if moved.is_ok() && horizon.is_none() && self.isolation != Isolation::ReadCommitted {
             self.state.renew_uncertainty(&self.sender.env, now);
         }
@@ -390,7 +366,7 @@ impl Txn {
             return Ok(None);
         }
         self.ready(&key)?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         self.select_snapshot();
         let read = self.read_key(key, None).await;
         self.settle(read)
@@ -413,7 +389,7 @@ impl Txn {
         if !is_allowed || self.buffer.get(key).is_some() {
             return Ok(None);
         }
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         // The commit validates the read in place of a lock, at every level (V1 of `isolation`).
         let relied = self.rely(true);
         let read = self.fast_read(key, true);
@@ -430,7 +406,7 @@ impl Txn {
     ) -> Result<Option<Bytes>, TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         let read = self.read_key(key, Some(lock)).await;
         self.settle(read)
     }
@@ -458,7 +434,7 @@ impl Txn {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         let readable = keys.iter().filter(|key| key.len() <= MAX_KEY_BYTES);
         readable.into_iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         self.select_snapshot();
         let read = self.read_keys(keys, None, look).await;
         self.settle(read).map(|read| read.values)
@@ -482,7 +458,7 @@ impl Txn {
     ) -> Result<Vec<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         keys.iter().try_for_each(|key| self.ready(key))?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         let read = self.read_keys(keys, Some(lock), None).await;
         self.settle(read).map(|read| read.values)
     }
@@ -537,7 +513,7 @@ impl Txn {
     ) -> Result<Vec<SpanPage>, TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         let spans = spans.iter().map(|span| bound(span.start.clone())..bound(span.end.clone()));
         self.select_snapshot();
         let read = self.read_spans(spans.collect(), limit).await;
@@ -569,7 +545,7 @@ impl Txn {
     ) -> Result<Rows, TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         if lock.is_none() {
             self.select_snapshot();
         }
@@ -626,7 +602,7 @@ impl Txn {
             self.state.ignore(undone);
         }
         self.locks.release_since(savepoint, undone, &self.sender, &self.state.meta);
-        (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
+        self.statement = StatementMode::default();
         Ok(())
     }
 
@@ -654,7 +630,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn commit(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
-        self.commit.has_begun = true;
+        self.phase.enter(Phase::Preparing);
         match self.try_commit().await {
             Ok(ts) => {
                 observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
@@ -720,9 +696,9 @@ impl Txn {
         if let Phase::Failed(error) = &phase {
             self.report_failure(error);
         }
-        self.phase = phase;
+        self.phase.enter(phase);
         self.heartbeater = None;
-        self.runs = None;
+        self.gc_guard = None;
     }
 
     fn ready(&mut self, key: &Bytes) -> Result<(), TxnError> {
@@ -734,16 +710,14 @@ impl Txn {
     fn ensure_open(&mut self) -> Result<(), TxnError> {
         match &self.phase {
             // The commit was dropped after staging, so recovery may still commit it.
-            Phase::Open if self.commit.has_begun && self.commit.staged.is_some() => {
-                return Err(TxnError::Ambiguous);
-            }
+            Phase::Preparing if self.commit.staged.is_some() => return Err(TxnError::Ambiguous),
             // Intents may already exist, so neither the writes nor the protocol can change.
-            Phase::Open if self.commit.has_begun => {
+            Phase::Preparing => {
                 return self.settle(Err(TxnError::retry("the commit was interrupted")));
             }
             Phase::Open => {}
             Phase::Failed(error) => return Err(error.clone()),
-            Phase::Committing => return Err(TxnError::Ambiguous),
+            Phase::InDoubt => return Err(TxnError::Ambiguous),
             Phase::Ended => return Err(TxnError::Invalid("the transaction has ended".into())),
         }
         let alive = self.ensure_alive();
@@ -752,7 +726,7 @@ impl Txn {
 
     /// Rejects writes and locks in a historical transaction.
     fn ensure_writes(&self) -> Result<(), TxnError> {
-        match self.state.is_historical {
+        match self.state.is_historical() {
             true => Err(TxnError::ReadOnly),
             false => Ok(()),
         }
@@ -768,12 +742,10 @@ impl Txn {
     /// Fails the transaction if `result` requires a restart (G4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         self.deselect_snapshot();
-        self.provisional.is_accepted = false;
-        self.is_tentative = false;
-        let survives = std::mem::take(&mut self.survives);
+        let operation = std::mem::take(&mut self.operation);
         if let Err(error) = &result
             && error.is_retry()
-            && !survives
+            && operation != Operation::FailedStatement
             && !self.waits.survives(error)
             && !self.outlives(error)
         {
@@ -813,8 +785,7 @@ impl Txn {
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
         let (meta, spans) = (self.state.meta.clone(), self.sent_spans.clone());
-        let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::Committing)
-        {
+        let outcome = match self.commit.staged.is_some() || matches!(self.phase, Phase::InDoubt) {
             true => Outcome::InDoubt,
             false => Outcome::Aborted,
         };

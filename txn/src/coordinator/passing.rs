@@ -16,13 +16,15 @@ impl Txn {
     /// Sets whether plain reads wait until the owners of intents have finished, and returns the
     /// previous setting. Constraint checks need that to report a violation instead of a conflict.
     pub fn await_writers(&mut self, awaits: bool) -> bool {
-        std::mem::replace(&mut self.awaits_writers, awaits)
+        std::mem::replace(&mut self.statement.awaits_writers, awaits)
     }
 
     /// Returns whether the next plain read may pass intents. A read that the commit validates at
     /// every isolation level waits, because the writer's commit would invalidate it.
     pub(super) fn may_pass(&self) -> bool {
-        !self.awaits_writers && !self.relies && self.version().is_active(Gate::ReaderPush)
+        !self.statement.awaits_writers
+            && !self.statement.validates_reads
+            && self.version().is_active(Gate::ReaderPush)
     }
 
     /// Stops further pushes, and moves the commit above the last one (P3 of `server::pass`).

@@ -152,7 +152,7 @@ impl Txn {
 
     /// Waits until all in-flight writes are intents.
     pub(super) async fn await_pipelined_writes(&mut self) -> Result<(), TxnError> {
-        if self.commit.has_begun {
+        if !self.phase.is_open() {
             self.ensure_inserts_confirmed()?;
         }
         let Some(flight) = &mut self.flight else { return Ok(()) };

@@ -14,10 +14,10 @@ use bytes::Bytes;
 use kv::mutant::Mutant;
 use kv::version::Gate;
 
-use super::Txn;
 use super::error::TxnError;
 use super::row_lock::RowLock;
 use super::sender::request;
+use super::{Operation, Txn};
 use crate::api::{CheckVersion, MAX_ONE_PHASE_WRITES, Provisional, Request, RequestKind};
 
 /// The most unconfirmed versions. Further updates wait for durable ones.
@@ -26,9 +26,6 @@ const MAX_UNCONFIRMED: usize = 16;
 /// A transaction's reads of provisional versions.
 #[derive(Default)]
 pub(super) struct ProvisionalReads {
-    /// The running read may return a provisional version. `Txn::settle` clears this, so it does not
-    /// outlast a read that was dropped.
-    pub(super) is_accepted: bool,
     /// From the last response to a read.
     pub(super) offered: Option<Box<Provisional>>,
     unconfirmed: Vec<CheckVersion>,
@@ -56,13 +53,16 @@ impl Txn {
     ) -> Result<Option<Bytes>, TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         self.provisional.offered = None;
         // A read log would show the value's size. A shared snapshot cannot advance to the version.
-        self.provisional.is_accepted = self.version().is_active(Gate::EarlyRelease)
+        if self.version().is_active(Gate::EarlyRelease)
             && self.provisional.unconfirmed.len() < MAX_UNCONFIRMED
             && self.read_log.is_none()
-            && !self.state.is_shared;
+            && self.state.may_advance()
+        {
+            self.operation = Operation::Blind;
+        }
         let read = self.read_key(key.clone(), Some(lock)).await;
         let value = self.settle(read)?;
         let Some(offered) = self.provisional.offered.take() else { return Ok(value) };
@@ -77,7 +77,7 @@ impl Txn {
     }
 
     /// Confirms the versions of the keys that a read is about to return (B2).
-    pub(super) async fn confirm_before_read(
+    pub(super) async fn convalidated_before_read(
         &mut self,
         is_read: impl Fn(&Bytes) -> bool,
     ) -> Result<(), TxnError> {
@@ -92,7 +92,10 @@ impl Txn {
     }
 
     /// Confirms the versions whose check the commit cannot carry (B3).
-    pub(super) async fn confirm_before_commit(&mut self, one_phase: bool) -> Result<(), TxnError> {
+    pub(super) async fn convalidated_before_commit(
+        &mut self,
+        one_phase: bool,
+    ) -> Result<(), TxnError> {
         if !one_phase || self.buffer.len() + MAX_UNCONFIRMED > MAX_ONE_PHASE_WRITES {
             return self.confirm_all().await;
         }

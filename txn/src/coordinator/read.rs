@@ -31,7 +31,7 @@ use super::read_log::ReadLog;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
-use super::{Isolation, Txn};
+use super::{Isolation, Operation, Txn};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, RequestKind,
     Response, Scan, Span, WaitPolicy,
@@ -80,7 +80,7 @@ impl Txn {
         key: Bytes,
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
-        self.confirm_before_read(|it| *it == key).await?;
+        self.convalidated_before_read(|it| *it == key).await?;
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
@@ -123,7 +123,7 @@ impl Txn {
 
     /// Tries the local fast path for a point read. Returns `None` if a request is needed.
     pub(super) fn fast_read(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
-        if self.state.is_historical || self.is_in_flight(key) || self.must_end_uncertainty() {
+        if self.state.is_historical() || self.is_in_flight(key) || self.must_end_uncertainty() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
@@ -144,14 +144,15 @@ impl Txn {
     /// Like [`Txn::fast_read`] for as many of the ascending keys as possible, from the first on. A
     /// transaction with intents needs a request, because only a response identifies its own writes.
     fn fast_read_many(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
-        if self.flushed || self.state.is_historical || self.must_end_uncertainty() {
+        if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys);
         let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         // Such reads enter only the read set, which sorts them if it is refreshed.
-        let is_unrecorded = !self.relies && (self.snapshots.is_used || !self.allows_snapshots());
+        let is_unrecorded =
+            !self.statement.validates_reads && (self.snapshots.is_used || !self.allows_snapshots());
         if (self.isolation == Isolation::Serializable || is_unrecorded) && keys.len() > 1 {
             let read = keys.iter().map(|key| (key, b"")).collect();
             self.state.reads.insert_keys(read, &self.sender.config);
@@ -193,7 +194,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
-        self.confirm_before_read(|it| keys.contains(it)).await?;
+        self.convalidated_before_read(|it| keys.contains(it)).await?;
         if keys.iter().any(|key| self.is_in_flight(key)) {
             self.await_pipelined_writes().await?;
         }
@@ -351,7 +352,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
-        self.confirm_before_read(|it| (&start..&end).contains(&it)).await?;
+        self.convalidated_before_read(|it| (&start..&end).contains(&it)).await?;
         if self.has_in_flight(&start, &end) {
             self.await_pipelined_writes().await?;
         }
@@ -513,7 +514,7 @@ impl Txn {
         spans: Vec<Range<Bytes>>,
         limit: usize,
     ) -> Result<Vec<SpanPage>, TxnError> {
-        self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
+        self.convalidated_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         let unread = |span: Range<Bytes>| Some(span).filter(|span| span.start < span.end);
         let mut pages: Vec<_> =
             spans.iter().map(|span| (Rows::default(), unread(span.clone()))).collect();
@@ -604,8 +605,8 @@ impl Txn {
             // FOR KEY SHARE passes an update in an intent, as it would one in the writer's buffer.
             let shares_key = lock.is_some_and(|lock| lock.strength == LockStrength::KeyShare);
             let may_pass = self.may_pass() || shares_key && self.state.meta.stores_locks;
-            let batch = BatchRequest { may_pass, ..self.state.batch(requests) };
-            let batch = BatchRequest { takes_provisional: self.provisional.is_accepted, ..batch };
+            let takes_provisional = self.operation == Operation::Blind;
+            let batch = BatchRequest { may_pass, takes_provisional, ..self.state.batch(requests) };
             let batch = wait.complete(batch, self.wait_budget(&wait)?);
             let sent = self.sender.send(range.clone(), Arc::new(batch), true, deadline);
             let answer = match self.unless_aborted(sent).await? {
@@ -662,7 +663,7 @@ impl Txn {
             // Refresh only if the server asks for it. A shared snapshot must keep its timestamp.
             if error.kind != ErrorKind::RetryAt as i32
                 || moves == self.sender.config.max_refreshes
-                || self.state.is_shared
+                || !self.state.may_advance()
             {
                 return Err(self.refusal(&error));
             }

@@ -31,7 +31,7 @@ impl Txn {
     ) -> Result<(), TxnError> {
         self.verify_unwritten_locks(to).await?;
         let from = self.state.read_ts();
-        if to <= from || self.state.is_historical {
+        if to <= from || self.state.is_historical() {
             return Ok(());
         }
         if !self.state.reads.is_empty() && !self.sender.env.mutation(Mutant::SkipReadRefresh) {

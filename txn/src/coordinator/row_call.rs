@@ -83,8 +83,7 @@ impl Txn {
             && self.has_only_read()
             && self.erased.is_empty()
             && self.heartbeater.is_none()
-            && !self.state.is_historical
-            && !self.state.is_shared
+            && self.state.may_advance()
     }
 
     /// Makes `call` the transaction's commit. Reads do not see its effect.
@@ -116,7 +115,7 @@ impl Txn {
         };
         let batch = self.state.batch(vec![request(RequestKind::ModifyRow(Box::new(modify)))]);
         let earliest = self.state.write_ts();
-        self.phase = Phase::Committing;
+        self.phase.enter(Phase::InDoubt);
         let sent = self.sender.send(range, Arc::new(batch), false, self.op_deadline());
         let answer = match sent.await {
             Ok(answer) => answer,
@@ -149,7 +148,7 @@ impl Txn {
     }
 
     fn without_effect(&mut self, error: TxnError) -> Result<Timestamp, TxnError> {
-        self.phase = Phase::Open;
+        self.phase.enter(Phase::Preparing);
         Err(error)
     }
 

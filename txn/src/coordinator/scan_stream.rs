@@ -137,7 +137,7 @@ impl ScanStream {
     ) -> Result<Option<Output>, TxnError> {
         txn.ensure_open()?;
         txn.ensure_no_span_deletion()?;
-        txn.set_visible_sequence(txn.pinned);
+        txn.set_visible_sequence(txn.statement.pinned);
         // A transaction with intents would have to prove that it still has them (R3 of `read`).
         if txn.flushed || txn.flight.is_some() || !txn.version().is_active(Gate::ScanPushdown) {
             return Ok(None);

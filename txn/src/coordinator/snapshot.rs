@@ -5,10 +5,10 @@
 //! timestamp of its own, with its own uncertainty interval and read set. A lock wait, a function's
 //! statements or the statements that run while a cursor is paused therefore do not change its rows.
 //!
-//! - N1. The commit depends on no read of a statement snapshot. A read that is firm or waits for
+//! - N1. The commit depends on no read of a statement snapshot. A read that is validated or waits for
 //!   writers uses the transaction's timestamp, and so does every lock and write.
 //! - N2. A snapshot advances only by a refresh of its own reads. These include the transaction's
-//!   reads that are not firm, such as unleased descriptors, by which it decodes rows.
+//!   reads that are not validated, such as unleased descriptors, by which it decodes rows.
 //! - N3. While [`Txn::is_snapshot_behind`], a locking read may return a version that the snapshot
 //!   does not see. The caller must test that row again, or call [`Txn::advance_snapshot`].
 //! - N4. A snapshot is swapped into `TxnState` only for one read. `Txn::settle`, which every
@@ -19,7 +19,7 @@ use kv::clock::Timestamp;
 use super::error::TxnError;
 use super::spans::SpanSet;
 use super::state::ReadState;
-use super::{Isolation, Txn};
+use super::{Isolation, Operation, Txn};
 
 /// With more spans in the read set, a refresh for each of a function's statements costs too much.
 const CHEAP_REFRESH_SPANS: usize = 32;
@@ -36,7 +36,7 @@ pub(super) struct Snapshots {
     pub(super) is_used: bool,
     /// The snapshot and the transaction's own read state have changed places (N4).
     pub(super) is_selected: bool,
-    /// The reads that are neither firm nor those of a running plan, since the statement began.
+    /// The reads that are neither validated nor those of a running plan, since the statement began.
     pub(super) unprotected: SpanSet,
     /// The highest timestamp that a snapshot has had.
     newest: Timestamp,
@@ -79,7 +79,7 @@ impl Txn {
     }
 
     /// Like [`Txn::take_snapshot`], but includes all commits acknowledged so far. It refreshes no
-    /// firm read, so its cost does not grow with the locks of the enclosing statements.
+    /// validated read, so its cost does not grow with the locks of the enclosing statements.
     #[kv::boxed]
     pub async fn take_latest_snapshot(&mut self) -> Result<Option<StatementSnapshot>, TxnError> {
         self.ensure_open()?;
@@ -92,7 +92,9 @@ impl Txn {
             match txn.refresh_reads(now, deadline).await {
                 Ok(()) => txn.state.renew_uncertainty(&txn.sender.env, now),
                 // A descriptor has changed, so the snapshot stays where it is valid (N2).
-                Err(error) if error.is_retry() && txn.survives => txn.survives = false,
+                Err(_) if txn.operation == Operation::FailedStatement => {
+                    txn.operation = Operation::Ordinary;
+                }
                 Err(error) => return txn.settle(Err(error)),
             }
         }
@@ -169,7 +171,9 @@ impl Txn {
     }
 
     pub(super) fn allows_snapshots(&self) -> bool {
-        self.isolation == Isolation::ReadCommitted && !self.relies && !self.awaits_writers
+        self.isolation == Isolation::ReadCommitted
+            && !self.statement.validates_reads
+            && !self.statement.awaits_writers
     }
 
     /// Prepares for a plain read.

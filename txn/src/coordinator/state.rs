@@ -51,15 +51,22 @@ impl Observed {
     }
 }
 
+/// Whether a transaction's read timestamp may advance. It never returns to an earlier variant.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ReadTime {
+    Current,
+    /// Other transactions read the same snapshot, so a read must not advance it.
+    Shared,
+    /// The timestamp is fixed, and the transaction cannot write (T4).
+    Historical,
+}
+
 /// A transaction's timestamps and read set.
 pub(crate) struct TxnState {
     pub(crate) meta: TxnMeta,
     pub(crate) reads: SpanSet,
     pub(crate) leased: LeasedSpans,
-    /// A historical transaction, whose read timestamp is fixed (T4).
-    pub(crate) is_historical: bool,
-    /// Other transactions read the same snapshot, so a read must not advance it.
-    pub(crate) is_shared: bool,
+    pub(crate) time: ReadTime,
     observed: Observed,
     /// Identifies the uncertainty interval: the clock reading at which it began.
     interval: Timestamp,
@@ -109,8 +116,7 @@ impl TxnState {
             meta,
             reads: SpanSet::default(),
             leased: LeasedSpans::default(),
-            is_historical: false,
-            is_shared: false,
+            time: ReadTime::Current,
             observed,
             interval: now,
         }
@@ -164,14 +170,14 @@ impl TxnState {
 
     /// Reads as of `ts` from here on. It has not read or written anything yet.
     pub(crate) fn look_back(&mut self, ts: Timestamp) {
-        self.is_historical = true;
+        self.time = ReadTime::Historical;
         let meta = &mut self.meta;
         (meta.read_ts, meta.write_ts, meta.global_limit) = (ts.raw(), ts.raw(), ts.raw());
     }
 
     /// Fixes the snapshot at `ts`, with no uncertainty interval.
     pub(crate) fn share(&mut self, ts: Timestamp) {
-        self.is_shared = true;
+        self.time = self.time.max(ReadTime::Shared);
         (self.meta.read_ts, self.meta.global_limit) = (ts.raw(), ts.raw());
         self.forward_writes(ts);
     }
@@ -201,7 +207,7 @@ impl TxnState {
     /// Restarts the uncertainty interval at the local clock reading `now`, so that reads see all
     /// commits acknowledged before it. Ignored for historical (T4) and shared snapshots.
     pub(crate) fn renew_uncertainty(&mut self, env: &Env, now: Timestamp) {
-        if self.is_historical || self.is_shared {
+        if !self.may_advance() {
             return;
         }
         self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
@@ -221,6 +227,14 @@ impl TxnState {
 
     pub(crate) fn has_observed_region(&self) -> bool {
         self.observed.has_region
+    }
+
+    pub(crate) fn may_advance(&self) -> bool {
+        self.time == ReadTime::Current
+    }
+
+    pub(crate) fn is_historical(&self) -> bool {
+        self.time == ReadTime::Historical
     }
 
     pub(crate) fn is_uncertain(&self) -> bool {
@@ -271,9 +285,9 @@ impl TxnState {
         self.leased.mark(BatchRequest {
             txn: Some(self.meta.clone()),
             observed_ts: 0,
-            can_forward: self.reads.is_empty() && !self.is_historical && !self.is_shared,
+            can_forward: self.reads.is_empty() && self.may_advance(),
             packs_rows: true,
-            of_past: self.is_historical,
+            of_past: self.is_historical(),
             requests,
             observed: observed
                 .map(|(node, ts)| ObservedTs { node_id: node.0, ts: ts.raw() })

@@ -12,12 +12,12 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 
-use super::Txn;
 use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::refresh::Reads;
 use super::row_lock::{Replication, RowLock};
 use super::spans::SpanSet;
+use super::{Operation, Txn};
 
 /// Locks that await [`Txn::keep_locks`] or [`Txn::give_up_locks`].
 pub struct TentativeLocks {
@@ -50,7 +50,7 @@ impl Txn {
         self.ensure_writes()?;
         keys.iter().try_for_each(|key| self.ready(key))?;
         self.set_visible_sequence(None);
-        self.is_tentative = tentative.is_some();
+        self.operation = tentative.as_ref().map_or(Operation::Ordinary, |_| Operation::Tentative);
         self.tentative_reads.clear();
         let read = self.read_keys(keys, Some(lock), None).await;
         let read = self.settle(read)?;
@@ -90,9 +90,9 @@ impl Txn {
             self.track_read((key.clone(), successor(key)));
         }
         // Unlike after an ordinary rollback, the statement continues.
-        let modes = (self.pinned, self.relies, self.awaits_writers, self.is_marked_as_writer);
+        let modes = (self.statement, self.is_marked_as_writer);
         self.rollback_to(locks.savepoint)?;
-        (self.pinned, self.relies, self.awaits_writers, self.is_marked_as_writer) = modes;
+        (self.statement, self.is_marked_as_writer) = modes;
         self.release(locks.savepoint)?;
         self.released().await;
         Ok(())

@@ -62,9 +62,9 @@ impl Txn {
     ) -> Result<Vec<Option<Rows>>, TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.pinned);
+        self.set_visible_sequence(self.statement.pinned);
         self.select_snapshot();
-        self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
+        self.convalidated_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         if self.must_end_uncertainty() {
             Box::pin(self.reduce_uncertainty()).await?;
         }
