@@ -15,8 +15,8 @@ use super::markers::committed_record;
 use super::plan::Plan;
 use super::prefetch::Window;
 use crate::api::{
-    BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Response, Span,
-    TxnMeta, WaitPolicy,
+    BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Request, RequestKind,
+    Response, Span, TxnMeta, WaitPolicy,
 };
 use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
 use crate::mvcc::{Finished, Intent, Owners, Version};
@@ -54,6 +54,18 @@ impl Mode {
         Mode::of_read(!lock && mode.is_some(), mode)
             .map(|mode| Mode { policy: WaitPolicy::Skip, ..mode })
     }
+}
+
+/// Returns whether a batch only locks one row for a write, and so may take it from its last writer
+/// early. A replicated lock takes a Raft entry in any case.
+pub(super) fn is_next_writer(request: &BatchRequest) -> bool {
+    let [Request { kind: Some(RequestKind::Get(get)) }] = &request.requests[..] else {
+        return false;
+    };
+    Mode::of_read(get.lock, get.mode).is_some_and(|mode| {
+        let is_exclusive = mode.strength <= LockStrength::NoKeyUpdate;
+        is_exclusive && mode.policy == WaitPolicy::Block && !mode.replicated
+    })
 }
 
 /// A conflict that blocks a batch.
@@ -162,6 +174,19 @@ pub(super) struct NewVersion {
     pub(super) newest: Option<Version>,
 }
 
+/// What a batch takes from the previous writers of hot rows, before their versions are stored.
+#[derive(Default)]
+pub(super) struct Dependency<'a> {
+    /// The one-phase commits whose latches the batch has passed (`server::provisional`).
+    pub(super) predecessors: &'a [Predecessor],
+    /// The term of those whose versions it has used.
+    pub(super) required_term: Option<u64>,
+    /// A locking read may pass a committed intent (`server::handoff`).
+    pub(super) takes_handoff: bool,
+    /// The versions that writes of this batch have made of such intents.
+    pub(super) handed_off: Vec<(Bytes, Version)>,
+}
+
 /// One evaluation of a batch.
 pub(super) struct Evaluation<'a> {
     pub(super) server: &'a ServerState,
@@ -173,14 +198,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) alive: &'a BTreeSet<Bytes>,
     /// Conflicting transactions known to be finished or pushed.
     pub(super) owners: &'a Owners,
-    /// A locking read may pass a committed intent (`server::handoff`).
-    pub(super) takes_handoff: bool,
-    /// The versions that writes of this batch have made of such intents.
-    pub(super) handed_off: Vec<(Bytes, Version)>,
-    /// The commits whose latches the batch has passed (`server::provisional`).
-    pub(super) predecessors: &'a [Predecessor],
-    /// The term of those whose versions it has used.
-    pub(super) required_term: Option<u64>,
+    pub(super) dependency: Dependency<'a>,
     /// The writes of its own one-phase commit, if that may be released early.
     pub(super) committed: Option<Vec<ProposedWrite>>,
     /// There may be intents on the range.
@@ -242,10 +260,7 @@ impl<'a> Evaluation<'a> {
             place,
             alive,
             owners,
-            takes_handoff: false,
-            handed_off: Vec::new(),
-            predecessors: &[],
-            required_term: None,
+            dependency: Dependency::default(),
             committed: None,
             has_intents: server.may_have_intents(&eval.descriptor),
             has_spilled: server.may_have_spilled(&eval.descriptor),

@@ -31,8 +31,8 @@ use kv::mutant::Mutant;
 use kv::version::Gate;
 
 use super::ServerState;
-use super::evaluation::{Evaluation, Mode, Stop};
-use crate::api::{BatchRequest, LockStrength, Put, Request, RequestKind, TxnMeta, WaitPolicy};
+use super::evaluation::{Evaluation, Stop, is_next_writer};
+use crate::api::{BatchRequest, Put, Request, RequestKind, TxnMeta};
 use crate::concurrency::Holder;
 use crate::mvcc::{self, Finished, Intent, Outcome, Owners, Reader, Uncertainty, Version, intent};
 use crate::observer::{self, TxnEvent};
@@ -43,16 +43,9 @@ const MAX_RESOLVED: usize = 32;
 const MAX_VALUE_BYTES: usize = 16 << 10;
 
 impl ServerState {
-    /// Returns whether a batch is a locking read that can take a handoff. A write usually follows
-    /// an exclusive lock. A replicated lock takes a Raft entry in any case.
+    /// Returns whether a batch is a locking read that can take a handoff.
     pub(super) fn takes_handoff(&self, range: RangeId, request: &BatchRequest) -> bool {
-        let [Request { kind: Some(RequestKind::Get(get)) }] = &request.requests[..] else {
-            return false;
-        };
-        let Some(mode) = Mode::of_read(get.lock, get.mode) else { return false };
-        matches!(mode.strength, LockStrength::Update | LockStrength::NoKeyUpdate)
-            && mode.policy == WaitPolicy::Block
-            && !mode.replicated
+        is_next_writer(request)
             && self.deferred.is_busy(range, self.env.clock.monotonic())
             && self.env.version.is_active(Gate::DeferredCleanup)
     }
@@ -91,7 +84,7 @@ impl ServerState {
 impl Evaluation<'_> {
     /// Repeats a locking read whose `outcome` is a conflict with an intent that is handed off (H2).
     pub(super) fn read_handed_off(&self, txn: &TxnMeta, outcome: Outcome) -> Result<Outcome, Stop> {
-        if self.takes_handoff
+        if self.dependency.takes_handoff
             && let [(key, intent)] = &outcome.conflicts[..]
             && let Some(finished) =
                 self.server.outcome_for_handoff(&intent.txn.id, key, self.owners)
@@ -120,10 +113,14 @@ impl Evaluation<'_> {
     ) -> Option<Version> {
         let (server, key) = (self.server, &put.key);
         // The snapshot does not show what an earlier write of this batch has resolved.
-        if let Some((_, version)) = self.handed_off.iter().find(|(earlier, _)| earlier == key) {
+        if let Some((_, version)) =
+            self.dependency.handed_off.iter().find(|(earlier, _)| earlier == key)
+        {
             return Some(version.clone());
         }
-        if self.handed_off.len() == MAX_RESOLVED || !server.locks.is_held_by(key, &txn.id) {
+        if self.dependency.handed_off.len() == MAX_RESOLVED
+            || !server.locks.is_held_by(key, &txn.id)
+        {
             return None;
         }
         let outcome = server.outcome_for_handoff(&found.txn.id, key, self.owners);
@@ -145,7 +142,7 @@ impl Evaluation<'_> {
         }
         intent::remove(&mut self.batch, key.clone(), found);
         observer::report(&server.env, || TxnEvent::HandedOff);
-        self.handed_off.push((key.clone(), version.clone()));
+        self.dependency.handed_off.push((key.clone(), version.clone()));
         Some(version)
     }
 }

@@ -141,7 +141,7 @@ impl ServerState {
             let times = (now, attempt.read_ts, ts);
             let mut evaluation =
                 Evaluation::new(self, eval, &part.request, plan, place, others, times);
-            evaluation.predecessors = &predecessors;
+            evaluation.dependency.predecessors = &predecessors;
             if let Err(stop) = evaluation.run().await {
                 self.report_evaluation(eval, request, (now, attempt.read_ts), Err(&stop));
                 attempt.stopped_at = Some((part.range.id(), successor(&part.last)));
@@ -169,7 +169,11 @@ impl ServerState {
         let (mut effects, mut batches) = (Vec::new(), Vec::new());
         for mut evaluation in evaluations {
             effects.append(&mut evaluation.effects);
-            batches.push((evaluation.batch, evaluation.batch_ts, evaluation.required_term));
+            batches.push((
+                evaluation.batch,
+                evaluation.batch_ts,
+                evaluation.dependency.required_term,
+            ));
         }
         if batches.iter().map(|(batch, ..)| batch.bytes()).sum::<usize>() > MAX_BATCH_BYTES {
             return Err(declined());

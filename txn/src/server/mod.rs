@@ -715,8 +715,8 @@ impl ServerState {
         let place = attempt.place.as_ref();
         let others = (&attempt.alive, &attempt.owners);
         let mut evaluation = Evaluation::new(self, &eval, request, plan, place, others, times);
-        evaluation.takes_handoff = attempt.takes_handoff;
-        evaluation.predecessors = &predecessors;
+        evaluation.dependency.takes_handoff = attempt.takes_handoff;
+        evaluation.dependency.predecessors = &predecessors;
         let result = evaluation.run().await;
         attempt.locked.append(&mut evaluation.locked);
         let responses = match result {
@@ -727,7 +727,7 @@ impl ServerState {
             }
         };
         let release = Release::of(plan, std::slice::from_mut(&mut evaluation), 1);
-        let succession = Succession { required_term: evaluation.required_term, release };
+        let succession = Succession { required_term: evaluation.dependency.required_term, release };
         let Evaluation { read_ts, write_ts, reads, batch, batch_ts, effects, .. } = evaluation;
         let owner = request.txn.as_ref().map(|txn| &txn.id);
         if batch.is_empty() && self.env.mutation(Mutant::LatchesOffBeforeReads) {

@@ -32,11 +32,9 @@ use kv::mutant::Mutant;
 use kv::version::Gate;
 
 use super::ServerState;
-use super::evaluation::{Effect, Evaluation, Mode, Stop};
+use super::evaluation::{Effect, Evaluation, Mode, Stop, is_next_writer};
 use super::plan::Plan;
-use crate::api::{
-    BatchRequest, LockStrength, Provisional, Request, RequestKind, Response, TxnMeta, WaitPolicy,
-};
+use crate::api::{BatchRequest, Provisional, Request, RequestKind, Response, TxnMeta};
 use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit, ProposedWrite};
 use crate::mvcc::{self, Outcome, Version};
 use crate::sync::Mutex;
@@ -72,7 +70,8 @@ impl Release {
         parts: usize,
     ) -> Option<Arc<Release>> {
         // A successor's snapshot would still show an intent that this command resolves.
-        let is_plain = |it: &Evaluation<'_>| it.committed.is_some() && it.handed_off.is_empty();
+        let is_plain =
+            |it: &Evaluation<'_>| it.committed.is_some() && it.dependency.handed_off.is_empty();
         if !is_small_commit(plan) || !evaluations.iter().all(is_plain) {
             return None;
         }
@@ -138,17 +137,11 @@ impl ServerState {
         let is_refresh = |one: &Request| matches!(one.kind, Some(RequestKind::Refresh(_)));
         match (&request.requests[..], plan.refreshes_from) {
             _ if is_small_commit(plan) => Passes::All,
-            ([Request { kind: Some(RequestKind::Get(get)) }], _) => {
-                let is_for_update = Mode::of_read(get.lock, get.mode).is_some_and(|mode| {
-                    matches!(mode.strength, LockStrength::Update | LockStrength::NoKeyUpdate)
-                        && mode.policy == WaitPolicy::Block
-                        && !plan.writes
-                });
-                match request.takes_provisional && is_for_update {
-                    true => Passes::All,
-                    false if self.env.mutation(Mutant::ReadPassesProposal) => Passes::All,
-                    false => Passes::Nothing,
-                }
+            _ if request.takes_provisional && is_next_writer(request) => Passes::All,
+            ([Request { kind: Some(RequestKind::Get(_)) }], _)
+                if self.env.mutation(Mutant::ReadPassesProposal) =>
+            {
+                Passes::All
             }
             // A refresh that takes a lock has a write latch.
             (all, Some(from))
@@ -183,7 +176,7 @@ impl Evaluation<'_> {
         key: &[u8],
         stored: Option<&Version>,
     ) -> Result<Option<Version>, Stop> {
-        let commits = self.predecessors.iter().map(Predecessor::commit);
+        let commits = self.dependency.predecessors.iter().map(Predecessor::commit);
         let writers = commits.filter_map(|commit| Some((commit, commit.write_of(key)?)));
         let newest = writers.max_by_key(|(commit, _)| commit.ts);
         // A predecessor keeps its latches for a moment after it is applied.
@@ -193,10 +186,11 @@ impl Evaluation<'_> {
         };
         // After a split or merge, another log would not order this batch behind it (P4).
         let term = commit.term_in(write.range).filter(|_| write.range == self.eval.descriptor.id());
-        if term.is_none() || self.required_term.is_some_and(|known| Some(known) != term) {
+        if term.is_none() || self.dependency.required_term.is_some_and(|known| Some(known) != term)
+        {
             return Err(Stop::Unsettled);
         }
-        self.required_term = term;
+        self.dependency.required_term = term;
         Ok(Some(Version::new(commit.ts, commit.written_by, write.value.clone())))
     }
 
@@ -205,7 +199,7 @@ impl Evaluation<'_> {
         &mut self,
         key: &[u8],
     ) -> Result<Option<(Version, Option<Version>)>, Stop> {
-        if self.predecessors.is_empty() {
+        if self.dependency.predecessors.is_empty() {
             return Ok(None);
         }
         let stored = mvcc::newest(&self.eval.snapshot, key)?;
@@ -243,7 +237,8 @@ impl Evaluation<'_> {
     pub(super) fn check_dependent(&self) -> Result<(), Stop> {
         // A part of a joint commit moves its versions into its batch later.
         let writes_nothing = self.batch.is_empty() && self.versions.is_empty();
-        let is_exposed = self.one_phase && self.required_term.is_some() && writes_nothing;
+        let is_exposed =
+            self.one_phase && self.dependency.required_term.is_some() && writes_nothing;
         match is_exposed && !self.server.env.mutation(Mutant::RowCallRevealsProvisional) {
             true => Err(Stop::Unsettled),
             false => Ok(()),
@@ -255,7 +250,7 @@ impl Evaluation<'_> {
         let newest = match self.versions.get(key) {
             Some(written) => written.newest.as_ref().map(|version| version.ts),
             // Without a write of the key, the batch could commit although the version is lost (P4).
-            None if !self.predecessors.is_empty() => return Err(Stop::Unsettled),
+            None if !self.dependency.predecessors.is_empty() => return Err(Stop::Unsettled),
             None => mvcc::newest(&self.eval.snapshot, key)?.map(|version| version.ts),
         };
         let before = ts.prev().unwrap_or_default();
