@@ -161,7 +161,7 @@ impl Txn {
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
         self.await_pipelined_writes().await?;
-        self.convalidated_before_commit(true).await?;
+        self.confirm_before_commit(true).await?;
         // While the buffer has all writes, an abort need not be final (A5 of `async_locks`).
         let mut may_renew = !self.flushed;
         loop {
@@ -369,7 +369,7 @@ impl Txn {
         protocol: Protocol,
         mut keys: Vec<Bytes>,
     ) -> Result<Timestamp, TxnError> {
-        self.convalidated_before_commit(false).await?;
+        self.confirm_before_commit(false).await?;
         self.sender.routing().note_commit(&keys);
         self.hold(&self.state.meta.anchor.clone());
         let mut staged = None;

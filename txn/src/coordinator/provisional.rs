@@ -77,7 +77,7 @@ impl Txn {
     }
 
     /// Confirms the versions of the keys that a read is about to return (B2).
-    pub(super) async fn convalidated_before_read(
+    pub(super) async fn confirm_before_read(
         &mut self,
         is_read: impl Fn(&Bytes) -> bool,
     ) -> Result<(), TxnError> {
@@ -92,10 +92,7 @@ impl Txn {
     }
 
     /// Confirms the versions whose check the commit cannot carry (B3).
-    pub(super) async fn convalidated_before_commit(
-        &mut self,
-        one_phase: bool,
-    ) -> Result<(), TxnError> {
+    pub(super) async fn confirm_before_commit(&mut self, one_phase: bool) -> Result<(), TxnError> {
         if !one_phase || self.buffer.len() + MAX_UNCONFIRMED > MAX_ONE_PHASE_WRITES {
             return self.confirm_all().await;
         }

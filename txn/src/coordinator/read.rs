@@ -80,7 +80,7 @@ impl Txn {
         key: Bytes,
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
-        self.convalidated_before_read(|it| *it == key).await?;
+        self.confirm_before_read(|it| *it == key).await?;
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
@@ -194,7 +194,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
-        self.convalidated_before_read(|it| keys.contains(it)).await?;
+        self.confirm_before_read(|it| keys.contains(it)).await?;
         if keys.iter().any(|key| self.is_in_flight(key)) {
             self.await_pipelined_writes().await?;
         }
@@ -352,7 +352,7 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
-        self.convalidated_before_read(|it| (&start..&end).contains(&it)).await?;
+        self.confirm_before_read(|it| (&start..&end).contains(&it)).await?;
         if self.has_in_flight(&start, &end) {
             self.await_pipelined_writes().await?;
         }
@@ -514,7 +514,7 @@ impl Txn {
         spans: Vec<Range<Bytes>>,
         limit: usize,
     ) -> Result<Vec<SpanPage>, TxnError> {
-        self.convalidated_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
+        self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         let unread = |span: Range<Bytes>| Some(span).filter(|span| span.start < span.end);
         let mut pages: Vec<_> =
             spans.iter().map(|span| (Rows::default(), unread(span.clone()))).collect();

@@ -64,7 +64,7 @@ impl Txn {
         self.ensure_no_span_deletion()?;
         self.set_visible_sequence(self.statement.pinned);
         self.select_snapshot();
-        self.convalidated_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
+        self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         if self.must_end_uncertainty() {
             Box::pin(self.reduce_uncertainty()).await?;
         }
