@@ -11,7 +11,7 @@ use crate::errors::refused;
 use crate::manifest::{manifest_path, pending_path};
 use crate::repository::STATEMENT_RETRIES;
 use crate::state::JobState;
-use crate::{backup, large_objects, restore, restore_rows};
+use crate::{backup, restore, restore_rows};
 
 /// Returns false if another node must run the job, because this one lacks its directory or keys.
 #[txn::boxed]
@@ -70,7 +70,6 @@ pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<(
         (None, true) => Box::pin(backup::revert(&state, &mut cx.open.txn)).await?,
         (Some(plan), true) => {
             Box::pin(restore::revert(&state, plan)).await?;
-            Box::pin(large_objects::remove_chunks(&state, plan)).await?;
         }
         (Some(plan), false) => {
             let result = Box::pin(restore::complete(&state, plan, cx)).await;

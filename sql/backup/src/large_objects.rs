@@ -10,7 +10,6 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::{LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES};
 use sql_exec::large_object::{Header, LargeObject, last_number, next_page, span};
 use sql_rows::OrSql;
-use sql_schema::jobs;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
 
@@ -53,7 +52,7 @@ pub(crate) async fn prepare(
         let target = DatabaseId(database.target);
         // The other job may be deleting chunks that this one would take for its own.
         if !roles.is_empty()
-            && restores_into(txn, target).await? > 0
+            && has_other_restore(txn, target, None).await?
             && !next_page(txn, &mut span(target, LARGE_OBJECT_PAGES, None)).await?.is_empty()
         {
             let text = format!("another job is restoring large objects into \"{}\"", database.name);
@@ -75,10 +74,15 @@ fn existing_targets(plan: &RestorePlan) -> Vec<DatabaseId> {
     all.map(|database| DatabaseId(database.target)).collect()
 }
 
-/// Counts the active jobs that restore large objects into an existing database.
-async fn restores_into(txn: &mut Txn, database: DatabaseId) -> SqlResult<usize> {
-    let plans = active_plans(txn).await?.into_iter().filter_map(|plan| plan.restore);
-    Ok(plans.filter(|plan| existing_targets(plan).contains(&database)).count())
+/// Returns whether an active job restores large objects into an existing database. `own` is the
+/// first ID of a plan to ignore.
+async fn has_other_restore(
+    txn: &mut Txn,
+    database: DatabaseId,
+    own: Option<u32>,
+) -> SqlResult<bool> {
+    let mut plans = active_plans(txn).await?.into_iter().filter_map(|plan| plan.restore);
+    Ok(plans.any(|plan| Some(plan.first_id) != own && existing_targets(&plan).contains(&database)))
 }
 
 /// Deletes the headers of a failed restore. An object that a session has written since then stays.
@@ -98,18 +102,13 @@ pub(crate) async fn remove_headers(state: &JobState<'_>, plan: &RestorePlan) -> 
     Ok(())
 }
 
-/// Deletes the chunks without a header. Only the job's runner may do so: after the job has ended,
-/// such chunks can belong to the next restore, which writes its headers last.
+/// Deletes the chunks without a header, unless they can belong to another restore, which writes its
+/// headers last. A helper may call this after the job has ended.
 pub(crate) async fn remove_chunks(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
     for database in existing_targets(plan) {
         let mut rest = span(database, LARGE_OBJECT_PAGES, None);
         while !rest.is_empty() {
             let mut txn = state.engine.db.begin(TxnOptions::default());
-            state
-                .check_runner(jobs::read_in(&mut txn, state.job.key()).await.or_sql()?.as_ref())?;
-            if restores_into(&mut txn, database).await? > 1 {
-                break;
-            }
             let (mut current, mut is_orphan) = (None, false);
             for row in next_page(&mut txn, &mut rest).await? {
                 let (_, oid) = last_number(last_number(&row.key)?.0)?;
@@ -119,6 +118,13 @@ pub(crate) async fn remove_chunks(state: &JobState<'_>, plan: &RestorePlan) -> S
                 if is_orphan {
                     txn.delete(row.key).or_sql()?;
                 }
+            }
+            // A restore that starts after the check meets these intents, and writes above them.
+            txn.write_through([]).await.or_sql()?;
+            let mut later = state.engine.db.begin(TxnOptions::default());
+            if has_other_restore(&mut later, database, Some(plan.first_id)).await? {
+                txn.rollback();
+                break;
             }
             Box::pin(txn.commit()).await.or_sql()?;
         }

@@ -106,7 +106,7 @@ pub(crate) async fn complete(
     Box::pin(placement.publish_regions(&state.engine.db, &mut cx.open.txn, plan)).await
 }
 
-/// Deletes the ingested rows and large objects, except for their chunks in an existing database.
+/// Deletes the ingested rows and large objects.
 pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
     for database in &plan.databases {
         let [start, end] = [0, plan.old_ids.len() as u32].map(|offset| {
@@ -120,5 +120,6 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             }
         }
     }
-    Box::pin(large_objects::remove_headers(state, plan)).await
+    Box::pin(large_objects::remove_headers(state, plan)).await?;
+    Box::pin(large_objects::remove_chunks(state, plan)).await
 }

@@ -31,6 +31,7 @@ use crate::change::{self, Table};
 use crate::columns::{column_name, columns_in, trigger_uses};
 use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, defined_at, foreign_key, trigger};
+use crate::objects::composite;
 use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
 use crate::{
@@ -113,6 +114,7 @@ impl Cascade for StatementContext<'_> {
             ObjectAddress::Schema(name, _) => name,
             ObjectAddress::Object(owner)
             | ObjectAddress::Routine(owner, _)
+            | ObjectAddress::Attribute(owner, _)
             | ObjectAddress::DomainCheck(owner, _) => &owner.schema,
             ObjectAddress::Part(table, _) => &table.schema,
         };
@@ -124,9 +126,9 @@ impl Cascade for StatementContext<'_> {
                 let what = format!("function {}", group.routine_name());
                 self.check_owner(&group.rights.of_routine(*oid), &what)
             }
-            ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => {
-                self.check_owns(owner)
-            }
+            ObjectAddress::Object(owner)
+            | ObjectAddress::Attribute(owner, _)
+            | ObjectAddress::DomainCheck(owner, _) => self.check_owns(owner),
             ObjectAddress::Part(table, _) => self.check_owns(table),
         }
     }
@@ -179,6 +181,12 @@ impl Cascade for StatementContext<'_> {
                 let table = object_locks::lock_for_drop(self, table).await?;
                 Catalog::of(self).drop_object(&table)?;
                 Catalog::of(self).forget_comment(table.id.0).await?;
+            }
+        }
+        // The readers of these attributes are gone by now.
+        for address in gone.iter().filter(stays) {
+            if let ObjectAddress::Attribute(ty, name) = address {
+                Box::pin(composite::remove_attribute(self, ty.id, name)).await?;
             }
         }
         let parts: Vec<u32> = gone.iter().flat_map(ObjectAddress::part_oids).collect();
@@ -290,6 +298,10 @@ async fn dependents(
                 }
             }
             parts
+        }
+        ObjectAddress::Attribute(ty, name) => {
+            let users = Box::pin(composite::readers(cx, ty, name)).await?;
+            users.into_iter().map(|user| (user, true)).collect()
         }
         ObjectAddress::Part(..) | ObjectAddress::DomainCheck(..) => Vec::new(),
     };
@@ -406,7 +418,32 @@ async fn dependents_of_relation(
         found.extend(catalog.table_by_id(user).await?.map(default));
     }
     if let Some(ty) = table.user_type() {
-        for (user, columns) in type_users::users_of_type(catalog, ty).await? {
+        let users = type_users::users_of_type(catalog, ty).await?;
+        let mut kept = Vec::new();
+        for (user, _) in &users {
+            if Box::pin(composite::can_lose_attributes(catalog, user)).await? {
+                kept.push(user.id.0);
+            }
+        }
+        let is_lost = |of| lost_fields::is_lost(of, ty.oid(), &kept);
+        for (user, _) in users {
+            let columns = user.columns().iter().filter(|column| is_lost(column.ty));
+            let columns: Vec<ColumnId> = columns.map(|column| column.id).collect();
+            if let Some(UserType::Composite(row)) = user.user_type()
+                && kept.contains(&user.id.0)
+            {
+                let row = row.get();
+                for field in row.fields.iter().filter(|field| is_lost(field.ty)) {
+                    found.push((
+                        ObjectAddress::Attribute(user.clone(), field.name.to_string()),
+                        true,
+                    ));
+                }
+                continue;
+            }
+            if user.user_type().is_some_and(|made| !is_lost(made.ty())) {
+                continue;
+            }
             if user.is_type() {
                 // A range type and its multirange are dropped together.
                 let is_other = user.user_type().and_then(|user| user.ty().as_range())
@@ -416,12 +453,12 @@ async fn dependents_of_relation(
                 continue;
             }
             if user.is_routine_group() {
-                let has = |routine: &&RoutineDescriptor| routine.types().any(|t| t.holds(ty.oid()));
+                let has = |routine: &&RoutineDescriptor| routine.types().any(is_lost);
                 let part = |oid| (ObjectAddress::Routine(user.clone(), oid), true);
                 found.extend(user.routines().iter().filter(has).map(|routine| part(routine.oid)));
                 continue;
             }
-            if user.view().is_some() {
+            if user.view().is_some() && !columns.is_empty() {
                 found.push((ObjectAddress::Object(user), true));
                 continue;
             }

@@ -1,7 +1,7 @@
 //! Keeps a cascade from deleting data that does not depend on the dropped object.
 //!
-//! If the type of one field is dropped, PostgreSQL drops that field. A cascade here would drop each
-//! column of the composite type, with the values of all other fields.
+//! If the type of one field is dropped, so is that field. Where ALTER TYPE could not drop it, the
+//! cascade would drop each column of the composite type, with the values of all other fields.
 
 use sql_catalog::descriptor::table_of_row_type;
 use sql_values::error::{SqlError, SqlResult};
@@ -33,6 +33,21 @@ pub(crate) async fn check(
         }
     }
     Ok(())
+}
+
+/// Returns whether `ty` goes with the type `dropped`. The composite types in `kept` lose only fields.
+pub(crate) fn is_lost(ty: SqlType, dropped: u32, kept: &[u32]) -> bool {
+    ty.holds(dropped)
+        && match ty.uncollated() {
+            own if own.oid() == dropped => true,
+            SqlType::Array(element) => is_lost(element.scalar(), dropped, kept),
+            SqlType::Domain(domain) => is_lost(domain.get().over, dropped, kept),
+            SqlType::Composite(row) => {
+                !kept.contains(&row.oid())
+                    && row.get().fields.iter().any(|field| is_lost(field.ty, dropped, kept))
+            }
+            _ => true,
+        }
 }
 
 fn has_object(all: &[ObjectAddress], id: u32) -> bool {

@@ -25,6 +25,8 @@ pub(crate) enum ObjectAddress {
     Routine(Descriptor, u32),
     /// A domain's check, by its name.
     DomainCheck(Descriptor, String),
+    /// An attribute of a composite type, by its name.
+    Attribute(Descriptor, String),
     /// A part of a relation.
     Part(Table, Part),
 }
@@ -58,6 +60,7 @@ impl ObjectAddress {
             ObjectAddress::Schema(..) => None,
             ObjectAddress::Object(owner)
             | ObjectAddress::Routine(owner, _)
+            | ObjectAddress::Attribute(owner, _)
             | ObjectAddress::DomainCheck(owner, _) => Some(owner.clone()),
             ObjectAddress::Part(table, _) => Some(table.into()),
         }
@@ -71,7 +74,8 @@ impl ObjectAddress {
             (ObjectAddress::Routine(a, oid), ObjectAddress::Routine(b, other)) => {
                 (a.id, oid) == (b.id, other)
             }
-            (ObjectAddress::DomainCheck(a, name), ObjectAddress::DomainCheck(b, other)) => {
+            (ObjectAddress::Attribute(a, name), ObjectAddress::Attribute(b, other))
+            | (ObjectAddress::DomainCheck(a, name), ObjectAddress::DomainCheck(b, other)) => {
                 (a.id, name) == (b.id, other)
             }
             (ObjectAddress::Part(a, part), ObjectAddress::Part(b, other)) if a.id == b.id => {
@@ -96,7 +100,9 @@ impl ObjectAddress {
                 | Part::Policy(oid)
                 | Part::Publication(oid, _),
             ) => *oid,
-            ObjectAddress::Object(owner) | ObjectAddress::DomainCheck(owner, _) => owner.id.0,
+            ObjectAddress::Object(owner)
+            | ObjectAddress::Attribute(owner, _)
+            | ObjectAddress::DomainCheck(owner, _) => owner.id.0,
             ObjectAddress::Part(table, _) => table.id.0,
         }
     }
@@ -149,6 +155,9 @@ impl ObjectAddress {
                 let Some(routine) = group.routine(*oid) else { return String::new() };
                 let kind = if routine.is_procedure { "procedure" } else { "function" };
                 return format!("{kind} {}", shown(&named(group, group.routine_name()), routine));
+            }
+            ObjectAddress::Attribute(ty, name) => {
+                return format!("column {name} of composite type {}", named(ty, &ty.name));
             }
             ObjectAddress::DomainCheck(_, name) => return format!("constraint {name}"),
             ObjectAddress::Part(table, part) => (table, part),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use sql_catalog::descriptor::Descriptor;
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
 use sql_plan::Expr;
@@ -77,7 +77,6 @@ pub(super) async fn alter_composite(
 ) -> SqlResult<Vec<Notice>> {
     let before = handle.get();
     let mut fields = before.fields.to_vec();
-    let mut notices = Vec::new();
     let place = |name: &str| before.fields.iter().position(|field| *field.name == *name);
     let missing = |name: &str| {
         let text =
@@ -140,30 +139,14 @@ pub(super) async fn alter_composite(
             fields[at].name = Cow::Owned(to.clone());
         }
         AlterTypeAction::DropField { name, if_exists, cascade } => {
-            let Some(at) = place(name) else {
+            if place(name).is_none() {
                 if !if_exists {
                     return Err(missing(name));
                 }
                 return Ok(vec![skipping(&missing(name))]);
-            };
-            notices = Box::pin(drop_readers(cx, old, (at, name), *cascade)).await?;
-            check_no_definition_uses(&mut cx.open.txn, old).await?;
-            Box::pin(exclude_users(cx, old, handle)).await?;
-            // Column aliases of functions that return the type lose the attribute too.
-            let mut marked = handle.cloned();
-            marked.fields.to_mut()[at].name = Cow::Borrowed("");
-            definition::convert_to(cx, UserType::Composite(marked.kept()?), "").await?;
-            fields.remove(at);
-            let ty =
-                CompositeType { fields: Cow::Owned(fields.clone()), ..handle.cloned() }.kept()?;
-            for (user, columns) in
-                type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle))
-                    .await?
-            {
-                if !columns.is_empty() {
-                    Box::pin(drop_from_rows(cx, &user, ty, at)).await?;
-                }
             }
+            let notices = Box::pin(drop_readers(cx, old, name, *cascade)).await?;
+            return Box::pin(remove_attribute(cx, old.id, name)).await.map(|()| notices);
         }
         _ => {
             return Err(wrong_type(format!("\"{}\" is not an enum", before.identity.name)));
@@ -180,19 +163,87 @@ pub(super) async fn alter_composite(
         _ => {}
     }
     definition::put_type(cx, old, UserType::Composite(ty)).await?;
-    Ok(notices)
+    Ok(Vec::new())
+}
+
+/// Returns the definitions that read an attribute.
+pub(crate) async fn readers(
+    cx: &mut StatementContext<'_>,
+    ty: &Descriptor,
+    name: &str,
+) -> SqlResult<Vec<ObjectAddress>> {
+    let Some(UserType::Composite(handle)) = ty.user_type() else { return Ok(Vec::new()) };
+    let at = handle.get().fields.iter().position(|field| *field.name == *name);
+    let Some(at) = at else { return Ok(Vec::new()) };
+    let users = field_users::of_attribute(cx, ty.id.0, at).await?;
+    Ok(users.iter().map(|(user, site)| defined_at(user, *site)).collect())
+}
+
+/// Returns whether `ty` is a composite type whose attributes [`remove_attribute`] can drop.
+pub(crate) async fn can_lose_attributes(
+    catalog: &mut Catalog<'_>,
+    ty: &Descriptor,
+) -> SqlResult<bool> {
+    let Some(own @ UserType::Composite(_)) = ty.user_type() else { return Ok(false) };
+    for (table, _) in type_users::relations_using(catalog, own).await? {
+        if !can_rewrite(catalog.txn, &table, own.oid()).await? {
+            return Ok(false);
+        }
+    }
+    Ok(links::views(catalog.txn, ty.place()).await?.is_empty())
+}
+
+/// Drops an attribute that no definition reads.
+pub(crate) async fn remove_attribute(
+    cx: &mut StatementContext<'_>,
+    ty: TableId,
+    name: &str,
+) -> SqlResult<()> {
+    let old = &cx.follow_object_change(ty).await?;
+    let Some(UserType::Composite(handle)) = old.user_type() else {
+        return Err(SqlError::internal("expected a composite type"));
+    };
+    let mut fields = handle.get().fields.to_vec();
+    let Some(at) = fields.iter().position(|field| *field.name == *name) else { return Ok(()) };
+    check_no_definition_uses(&mut cx.open.txn, old).await?;
+    Box::pin(exclude_users(cx, old, handle)).await?;
+    // Column aliases of functions that return the type lose the attribute too.
+    let mut marked = handle.cloned();
+    marked.fields.to_mut()[at].name = Cow::Borrowed("");
+    definition::convert_to(cx, UserType::Composite(marked.kept()?), "").await?;
+    fields.remove(at);
+    let ty = CompositeType { fields: Cow::Owned(fields), ..handle.cloned() }.kept()?;
+    for (user, columns) in
+        type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle)).await?
+    {
+        if !columns.is_empty() {
+            Box::pin(drop_from_rows(cx, &user, ty, at)).await?;
+        }
+    }
+    definition::put_type(cx, old, UserType::Composite(ty)).await
+}
+
+/// Returns whether [`drop_from_rows`] can convert a table's values of the type `oid`.
+async fn can_rewrite(txn: &mut Txn, table: &Table, oid: u32) -> SqlResult<bool> {
+    let are_plain = table.columns.iter().filter(|column| column.ty.holds(oid)).all(|column| {
+        let mut keys = table.maintained().flat_map(|index| &index.key);
+        column.ty.oid() == oid && column.default.is_none() && keys.all(|(id, _)| *id != column.id)
+    });
+    Ok(are_plain
+        && table.view().is_none()
+        && !table.is_partitioned()
+        && table.building.is_empty()
+        && links::views(txn, table.place()).await?.is_empty())
 }
 
 /// Drops the definitions that read an attribute. Fails with 2BP01 if there is one, unless `cascade`.
 async fn drop_readers(
     cx: &mut StatementContext<'_>,
     ty: &Descriptor,
-    (at, name): (usize, &str),
+    name: &str,
     cascade: bool,
 ) -> SqlResult<Vec<Notice>> {
-    let users = field_users::of_attribute(cx, ty.id.0, at).await?;
-    let users: Vec<ObjectAddress> =
-        users.iter().map(|(user, site)| defined_at(user, *site)).collect();
+    let users = readers(cx, ty, name).await?;
     let Some(first) = users.first() else { return Ok(Vec::new()) };
     let path = cx.session.settings.present().search_path.clone();
     if !cascade {
@@ -228,27 +279,17 @@ async fn drop_from_rows(
 ) -> SqlResult<()> {
     check_unused(cx, "ALTER TABLE", user).await?;
     let old = cx.follow_change(user.id).await?;
-    let has_views = !links::views(&mut cx.open.txn, old.place()).await?.is_empty();
+    if !can_rewrite(&mut cx.open.txn, &old, ty.oid()).await? {
+        let what = format!("dropping an attribute of a type that \"{}\" has values of", old.name);
+        let hint = "The type must not be nested in another, indexed, or used by a default, a view or a partitioned table.";
+        return Err(SqlError::unsupported(what).hint(hint));
+    }
     let (mut new, mut values) = ((*old).clone(), Vec::new());
     for (slot, column) in new.columns.iter_mut().enumerate() {
         let value = Expr::Slot(slot, column.ty);
         if !column.ty.holds(ty.oid()) {
             values.push(value);
             continue;
-        }
-        let is_indexed =
-            old.maintained().any(|index| index.key.iter().any(|(id, _)| *id == column.id));
-        let is_plain = column.ty.oid() == ty.oid() && column.default.is_none() && !is_indexed;
-        if !is_plain
-            || has_views
-            || old.view().is_some()
-            || old.is_partitioned()
-            || !old.building.is_empty()
-        {
-            let what =
-                format!("dropping an attribute of a type that \"{}\" has values of", old.name);
-            let hint = "The type must not be nested in another, indexed, or used by a default, a view or a partitioned table.";
-            return Err(SqlError::unsupported(what).hint(hint));
         }
         (column.ty, column.missing) = (SqlType::Composite(ty), None);
         let definition = ty.get();

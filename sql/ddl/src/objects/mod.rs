@@ -4,7 +4,7 @@ mod aggregate;
 mod cast;
 mod collation;
 mod comment;
-mod composite;
+pub(crate) mod composite;
 pub(crate) mod database;
 mod domain;
 mod drop_operator;

@@ -23,6 +23,7 @@ use sql_statement::context::{StatementContext, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
+use txn::version::Gate;
 
 use super::key::{MAX_KEY, check_ordered, global_key};
 use super::online;
@@ -366,8 +367,12 @@ pub(super) async fn columns_of_partition(
             cx.tolerate(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text));
             own.is_virtual = column.is_virtual;
         }
-        // Queries of the parent must see the parent's expression, and a row stores only one value.
-        if own.is_virtual && column.is_virtual && own.computed.take() != column.computed {
+        // An earlier release shows the stored value to queries of the parent too.
+        if own.is_virtual
+            && column.is_virtual
+            && !cx.open.txn.version().is_active(Gate::Definitions4)
+            && own.computed.take() != column.computed
+        {
             let text = format!("virtual column \"{}\" keeps its parent's expression", own.name);
             notices.push(SqlError::new(SqlState::WARNING, text));
         }

@@ -178,7 +178,7 @@ impl Run<'_> {
         };
         let there = leaves.find(place.table.id.0);
         let there = &leaves.all[there.ok_or_else(|| SqlError::internal("partition not found"))?];
-        let proposed = self.eval_all(&there.row, &shown(leaf, proposed)).await?;
+        let proposed = self.eval_all(&there.row, &shown(leaf, proposed, self)?).await?;
         let conflict = Conflict { clause: conflict.clause, leaf: Some((there, leaves)) };
         let (entry, rules) = ((place.key.clone(), value), (&there.rules, policies.in_leaf(there)));
         self.resolve(&there.table, place.index, entry, proposed, rules, &conflict).await
@@ -217,7 +217,9 @@ impl Run<'_> {
         let existing = row::decode_row(table, &value)?;
         // The clause's expressions use the column layout of the statement's target table.
         let over: Row = match leaf {
-            Some((leaf, _)) => [shown(leaf, &existing), shown(leaf, &proposed)].concat(),
+            Some((leaf, _)) => {
+                [shown(leaf, &existing, self)?, shown(leaf, &proposed, self)?].concat()
+            }
             None => existing.iter().cloned().chain(proposed).collect(),
         };
         policies.at(PolicyStage::ConflictFound).check(&existing, self).await?;
@@ -244,7 +246,7 @@ impl Run<'_> {
         policies.at(PolicyStage::Updated).check(&row, self).await?;
         self.replace(table, &existing, &row, rules).await?;
         self.shared.upserted = Some(match leaf {
-            Some((leaf, _)) => shown(leaf, &existing),
+            Some((leaf, _)) => shown(leaf, &existing, self)?,
             None => existing,
         });
         Ok(Some(row))

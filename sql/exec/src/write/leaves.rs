@@ -99,7 +99,7 @@ impl Run<'_> {
         row: &[Datum],
     ) -> SqlResult<bool> {
         let Some(division) = &leaves.division else { return Ok(true) };
-        let to = self.place_of(&division.table, leaves, &shown(leaf, row)).await?;
+        let to = self.place_of(&division.table, leaves, &shown(leaf, row, self)?).await?;
         Ok(leaves.all[to].table.id == leaf.table.id)
     }
 
@@ -162,7 +162,7 @@ impl Run<'_> {
             _ => leaf,
         };
         self.check_not_moved(leaf, leaves, &written).await?;
-        let shown = shown(leaf, &written);
+        let shown = shown(leaf, &written, self)?;
         self.check_demands(table, &shown, &rules.demands).await?;
         Ok(Some(shown))
     }
@@ -186,7 +186,7 @@ impl Run<'_> {
         if !self.before(own, Event::Update, Some(&old), Some(&mut new)).await? {
             return Ok(None);
         }
-        let mut now = shown(leaf, &new);
+        let mut now = shown(leaf, &new, self)?;
         let to = match &leaves.division {
             Some(_) => self.place_of(table, leaves, &now).await?,
             None => at,
@@ -197,7 +197,7 @@ impl Run<'_> {
             self.generate(&leaf.table, &mut new, &leaf.rules).await?;
             policies.check(&new, self).await?;
             self.replace(&leaf.table, &old, &new, &leaf.rules).await?;
-            now = shown(leaf, &new);
+            now = shown(leaf, &new, self)?;
         } else {
             let there = &leaves.all[to];
             let placed = self.eval_all(&there.row, &now).await?;
@@ -218,7 +218,7 @@ impl Run<'_> {
             let shows = there.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, None, Some(&written))?;
             self.ctx.changes.moved((&leaf.table, &old), (&there.table, &written))?;
-            now = shown(there, &written);
+            now = shown(there, &written, self)?;
         }
         self.check_demands(table, &now, &rules.demands).await?;
         input.splice(..now.len(), now);

@@ -52,6 +52,7 @@ use sql_values::types::Datum;
 
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
+use crate::eval::Evaluator;
 use crate::spill::Spool;
 pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
@@ -271,10 +272,13 @@ async fn assign(
 }
 
 /// Converts a leaf's row to the target table's layout and appends the two extra slots.
-fn shown(leaf: &Leaf, row: &[Datum]) -> Row {
+fn shown(leaf: &Leaf, row: &[Datum], run: &Run<'_>) -> SqlResult<Row> {
     let value = |place: &Option<usize>| place.and_then(|at| row.get(at)).cloned();
     let mut shown: Row =
         leaf.places.iter().map(|place| value(place).unwrap_or(Datum::Null)).collect();
     shown.extend([Datum::Oid(leaf.table.id.0), Datum::Null]);
-    shown
+    for (at, value) in &leaf.virtual_columns {
+        shown[*at] = Evaluator::new(run.ctx, &[]).value(value, &shown)?;
+    }
+    Ok(shown)
 }

@@ -39,7 +39,7 @@ impl<'p> Policies<'p> {
         if self.checks.is_empty() {
             return Ok(());
         }
-        let converted = self.leaf.map(|leaf| super::shown(leaf, row));
+        let converted = self.leaf.map(|leaf| super::shown(leaf, row, run)).transpose()?;
         let row = converted.as_deref().unwrap_or(row);
         for check in self.checks {
             if check.stage == self.stage && !Box::pin(run.holds(&check.condition, row)).await? {

@@ -57,7 +57,8 @@ impl Binder<'_> {
             self.check_replica_identity(&table, stated)?;
             let mut rules = self.bind_table_rules(&table, root, &writes.below(root, &table))?;
             rules.global_keys.clone_from(&global_keys);
-            all.push(Leaf { table, places, row, rules, arbiter });
+            let virtual_columns = family.virtual_columns.clone();
+            all.push(Leaf { table, places, virtual_columns, row, rules, arbiter });
         }
         let division = match moves && root.is_partitioned() {
             true => Some(self.bind_routing(family, root, &all)?),
