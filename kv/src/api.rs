@@ -629,8 +629,8 @@ pub trait Protocol: Send + Sync + 'static {
         false
     }
 
-    /// Returns a response's count of the cross-region round trips that its server waited for.
-    fn round_trips(_response: &mut Self::Response) -> Option<&mut u32> {
+    /// Returns a response's counts of its server's round trips to other nodes and to other regions.
+    fn round_trips(_response: &mut Self::Response) -> Option<[&mut u32; 2]> {
         None
     }
 

@@ -42,7 +42,7 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::members::ReplicaTarget;
 use crate::range::nodes::{MembershipStatus, NodeDescriptor};
-use crate::regions::trips::Trip;
+use crate::regions::trips::{Trip, Trips};
 use crate::rpc::{
     AllocateIds, CommitSample, DirectoryLookup, MoveReplicas, NodesAnswer, NodesRequest,
     RangeError, RangeErrorReason, RangeRequest, RangeStatus, RequestBody, ResponseBody, RpcRequest,
@@ -172,6 +172,19 @@ enum Attempt<P: Protocol> {
     Refused(RangeError),
     NotSent,
     Unknown,
+}
+
+impl<P: Protocol> Attempt<P> {
+    /// Returns the attempt's round trips, given those of the call itself.
+    fn round_trips(&mut self, own: Trips) -> Trips {
+        let at_server = match self {
+            Attempt::NotSent => return Trips::default(),
+            Attempt::Answer(Answer::Batch(response)) => P::round_trips(response),
+            _ => None,
+        };
+        let [nodes, regions] = at_server.map_or([0; 2], |counts| counts.map(|it| u64::from(*it)));
+        own.then(Trips { nodes, regions })
+    }
 }
 
 impl<P: Protocol> Router<P> {
@@ -603,12 +616,10 @@ impl<P: Protocol> Router<P> {
             let mut doubt =
                 EvictionGuard { router: self, range: range.id(), node, answered: false };
             let start = (is_measured && node != env.node_id).then(|| env.clock.monotonic());
-            let trip = env.regions.are_several().then(Trip::begin);
+            let trip = Trip::begin();
             let mut attempt = self.attempt_or_relay(node, ways, ask, deadline).await;
-            if let (Some(trip), Attempt::Answer(Answer::Batch(response))) = (trip, &mut attempt) {
-                let at_server = P::round_trips(response).map_or(0, |count| *count);
-                trip.end(u64::from(at_server) + u64::from(env.regions.is_remote(node)));
-            }
+            let own = Trips::one(node != env.node_id, env.regions.is_remote(node));
+            trip.end(attempt.round_trips(own));
             if let Some(start) = start {
                 self.note_distance(node, start, &attempt);
             }

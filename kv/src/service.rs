@@ -124,13 +124,13 @@ impl<P: Protocol> Service<P> {
         })
     }
 
-    /// Returns the result of `work`, and the cross-region round trips to report to the caller.
-    async fn counted<T>(&self, work: BoxFuture<'_, T>) -> (T, u32) {
-        let env = self.router.env();
-        let reports = env.regions.are_several() && env.version.is_active(Gate::Regions);
+    /// Returns the result of `work`, and its round trips to other nodes and to other regions.
+    async fn counted<T>(&self, work: BoxFuture<'_, T>) -> (T, [u32; 2]) {
+        let reports = self.router.env().version.is_active(Gate::Regions);
         let meter = if reports { Meter::default() } else { Meter::OFF };
         let result = meter.clone().measure(work).await;
-        (result, u32::try_from(meter.count()).unwrap_or(u32::MAX))
+        let trips = meter.count();
+        (result, [trips.nodes, trips.regions].map(|it| u32::try_from(it).unwrap_or(u32::MAX)))
     }
 
     async fn answer_batch(
@@ -146,8 +146,8 @@ impl<P: Protocol> Service<P> {
         }
         let (response, count) = self.counted(self.batches.execute(range, Arc::new(batch))).await;
         let mut response = response?;
-        if let Some(round_trips) = P::round_trips(&mut response) {
-            *round_trips = count;
+        if let Some([nodes, regions]) = P::round_trips(&mut response) {
+            [*nodes, *regions] = count;
         }
         Ok(ResponseBody::Payload(Bytes::from(response.encode_to_vec())))
     }
@@ -247,7 +247,7 @@ impl<P: Protocol> Service<P> {
             }
             Some(RequestBody::FindHorizon(())) => {
                 self.check_readable(Gate::LargeClusters)?;
-                let (latest, round_trips) = self.counted(self.router.find_horizon()).await;
+                let (latest, [_, round_trips]) = self.counted(self.router.find_horizon()).await;
                 let latest = latest.map_or(0, Timestamp::raw);
                 Ok(ResponseBody::Horizon(HorizonReport {
                     latest,
@@ -258,7 +258,7 @@ impl<P: Protocol> Service<P> {
             Some(RequestBody::GatherHorizon(branch)) => {
                 self.check_readable(Gate::LargeClusters)?;
                 let gather = Box::pin(self.store.gather_horizon(&branch.nodes));
-                let (report, round_trips) = self.counted(gather).await;
+                let (report, [_, round_trips]) = self.counted(gather).await;
                 let report = report.map(|report| HorizonReport { round_trips, ..report });
                 let report = report.map(ResponseBody::Horizon);
                 report.ok_or_else(|| unknown("the node cannot bound its writes yet"))

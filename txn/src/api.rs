@@ -76,8 +76,8 @@ impl Protocol for BatchProtocol {
         request.of_past || !request.leased_spans.is_empty() || request.read_leases.is_some()
     }
 
-    fn round_trips(response: &mut BatchResponse) -> Option<&mut u32> {
-        Some(&mut response.round_trips)
+    fn round_trips(response: &mut BatchResponse) -> Option<[&mut u32; 2]> {
+        Some([&mut response.node_trips, &mut response.round_trips])
     }
 
     /// See R4 of `coordinator::row_call`.

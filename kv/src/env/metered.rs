@@ -1,4 +1,4 @@
-//! A transport that counts calls to other regions ([`crate::regions::trips`]).
+//! A transport that counts calls to other nodes ([`crate::regions::trips`]).
 
 use std::sync::Arc;
 
@@ -7,22 +7,21 @@ use futures::future::BoxFuture;
 use super::{Env, RpcError, Transport};
 use crate::ids::NodeId;
 use crate::regions::Regions;
-use crate::regions::trips::Trip;
-use crate::rpc::{RaftMessage, ResponseBody, RpcRequest, RpcResponse};
+use crate::regions::trips::{Trip, Trips};
+use crate::rpc::{RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 
 struct Metered {
     inner: Arc<dyn Transport>,
+    node: NodeId,
     regions: Regions,
 }
 
 impl Env {
-    /// Makes the transport count cross-region round trips, if this node has a region.
+    /// Makes the transport count round trips.
     #[must_use]
     pub fn metered(self) -> Env {
-        if self.regions.own().is_none() {
-            return self;
-        }
-        let metered = Metered { inner: self.transport, regions: self.regions.clone() };
+        let metered =
+            Metered { inner: self.transport, node: self.node_id, regions: self.regions.clone() };
         Env { transport: Arc::new(metered), ..self }
     }
 }
@@ -37,18 +36,23 @@ impl Transport for Metered {
         to: NodeId,
         request: RpcRequest,
     ) -> BoxFuture<'static, Result<RpcResponse, RpcError>> {
+        // The router counts batches, together with the trips of their servers.
+        let is_batch = matches!(request.body, Some(RequestBody::Range(_)));
         let call = self.inner.call(to, request);
-        if !self.regions.are_several() {
+        if is_batch {
             return call;
         }
-        let own = u64::from(self.regions.is_remote(to));
+        let own = Trips::one(to != self.node, self.regions.is_remote(to));
         Box::pin(async move {
             // The trip belongs to the task that awaits the call, which need not have made it.
             let trip = Trip::begin();
             let answer = call.await;
             trip.end(match answer.as_ref().map(|answer| &answer.body) {
-                Ok(Some(ResponseBody::Horizon(report))) => own + u64::from(report.round_trips),
-                Err(RpcError::NotSent) => 0,
+                Ok(Some(ResponseBody::Horizon(report))) => {
+                    let further = u64::from(report.round_trips);
+                    own.then(Trips { nodes: further, regions: further })
+                }
+                Err(RpcError::NotSent) => Trips::default(),
                 _ => own,
             });
             answer

@@ -1,4 +1,4 @@
-//! Counts the cross-region round trips that a statement waits for.
+//! Counts the round trips between nodes, and between regions, that a statement waits for.
 //!
 //! A [`Meter`] is current on a thread while the future that it measures is polled. It therefore
 //! covers all the statement's transactions and local evaluations, and no function passes it on.
@@ -22,11 +22,39 @@ thread_local! {
     static CURRENT: RefCell<Meter> = const { RefCell::new(Meter::OFF) };
 }
 
-/// A count of round trips in sequence. Clones share it.
+/// Numbers of round trips in sequence. A round of consensus counts as one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Trips {
+    /// Those to another node.
+    pub nodes: u64,
+    /// Those to another region.
+    pub regions: u64,
+}
+
+impl Trips {
+    /// At most one round trip.
+    pub fn one(leaves_node: bool, leaves_region: bool) -> Trips {
+        Trips { nodes: leaves_node.into(), regions: leaves_region.into() }
+    }
+
+    /// These trips, followed by `more`.
+    #[must_use]
+    pub fn then(self, more: Trips) -> Trips {
+        Trips { nodes: self.nodes + more.nodes, regions: self.regions + more.regions }
+    }
+
+    /// What a meter has gained since it showed `earlier`.
+    #[must_use]
+    pub fn since(self, earlier: Trips) -> Trips {
+        Trips { nodes: self.nodes - earlier.nodes, regions: self.regions - earlier.regions }
+    }
+}
+
+/// A running count of [`Trips`]. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Meter {
     /// The foreground's count, and one for each kind of [`Background`] work.
-    counts: Option<Arc<[AtomicU64; 5]>>,
+    counts: Option<Arc<[[AtomicU64; 2]; 5]>>,
     index: usize,
 }
 
@@ -58,8 +86,10 @@ impl Meter {
     }
 
     /// The round trips so far.
-    pub fn count(&self) -> u64 {
-        self.counts.as_ref().map_or(0, |counts| counts[self.index].load(Relaxed))
+    pub fn count(&self) -> Trips {
+        let Some(counts) = &self.counts else { return Trips::default() };
+        let [nodes, regions] = &counts[self.index];
+        Trips { nodes: nodes.load(Relaxed), regions: regions.load(Relaxed) }
     }
 
     /// Runs `work` with this meter as the current one.
@@ -86,10 +116,10 @@ impl Meter {
     }
 }
 
-/// An operation that may cross regions. It does not count unless it ends.
+/// An operation that may leave the node. It does not count unless it ends.
 pub struct Trip {
     meter: Meter,
-    start: u64,
+    start: Trips,
 }
 
 impl Trip {
@@ -100,15 +130,17 @@ impl Trip {
 
     /// Records that the operation took `round_trips` in sequence, including any that its parts have
     /// recorded.
-    pub fn end(&self, round_trips: u64) {
+    pub fn end(&self, round_trips: Trips) {
         if let Some(counts) = &self.meter.counts {
-            counts[self.meter.index].fetch_max(self.start.saturating_add(round_trips), Relaxed);
+            let ([nodes, regions], end) = (&counts[self.meter.index], self.start.then(round_trips));
+            nodes.fetch_max(end.nodes, Relaxed);
+            regions.fetch_max(end.regions, Relaxed);
         }
     }
 
     /// What the meter has gained since the start, or `None` without a meter.
-    pub fn so_far(&self) -> Option<u64> {
-        self.meter.counts.is_some().then(|| self.meter.count() - self.start)
+    pub fn so_far(&self) -> Option<Trips> {
+        self.meter.counts.is_some().then(|| self.meter.count().since(self.start))
     }
 }
 
@@ -121,7 +153,7 @@ pub struct Wait {
 
 impl Drop for Wait {
     fn drop(&mut self) {
-        self.waiter.end(self.work.so_far().unwrap_or(0));
+        self.waiter.end(self.work.so_far().unwrap_or_default());
     }
 }
 
@@ -162,17 +194,19 @@ mod tests {
 
     use super::*;
 
+    const FAR: Trips = Trips { nodes: 1, regions: 1 };
+
     #[test]
     fn the_longest_chain_of_trips_counts() {
         let meter = Meter::default();
         let outer = meter.enter();
         let (short, long) = (Trip::begin(), Trip::begin());
-        long.end(2);
-        short.end(1);
-        Trip::begin().end(1);
+        long.end(Trips { nodes: 2, regions: 0 });
+        short.end(FAR);
+        Trip::begin().end(FAR);
         drop(outer);
-        Trip::begin().end(1);
-        assert_eq!((meter.count(), Trip::begin().so_far()), (3, None));
+        Trip::begin().end(FAR);
+        assert_eq!((meter.count(), Trip::begin().so_far()), (Trips { nodes: 3, regions: 2 }, None));
     }
 
     #[test]
@@ -180,13 +214,13 @@ mod tests {
         let meter = Meter::default();
         let _outer = meter.enter();
         let run = |kind: Background| {
-            kind.task(Box::pin(async { Trip::begin().end(1) })).now_or_never().unwrap();
+            kind.task(Box::pin(async { Trip::begin().end(FAR) })).now_or_never().unwrap();
         };
         run(Background::Writes);
         let wait = Background::Writes.wait();
         run(Background::Writes);
         run(Background::Cleanup);
         drop(wait);
-        assert_eq!(meter.count(), 1);
+        assert_eq!(meter.count(), FAR);
     }
 }

@@ -57,7 +57,7 @@ impl<T> Gathered<T> {
 
 /// A node's SQL counters, and its access to those of other nodes.
 pub struct Monitor {
-    db: Db,
+    pub(crate) db: Db,
     pub(crate) env: Env,
     activities: Arc<Activities>,
     shards: [Mutex<Shard>; SHARDS],

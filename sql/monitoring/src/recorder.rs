@@ -10,7 +10,7 @@ use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_parse::{IsolationLevel, Parsed, Statement};
 use sql_plan::Plan;
 use sql_values::error::{RetryReason, SqlError, SqlState};
-use txn::trips::Meter;
+use txn::trips::{Meter, Trips};
 use txn::version::Gate;
 
 use crate::counters::Counter;
@@ -62,9 +62,11 @@ pub struct Recorder {
     last_duration: Option<Duration>,
     /// The session's default isolation level is READ COMMITTED.
     is_read_committed: bool,
+    /// The node had peers when the session began, or last ran a new kind of statement.
+    has_peers: bool,
     meter: Meter,
     /// The meter's count at the end of the last statement.
-    counted: u64,
+    counted: Trips,
     /// The entry of a pipeline's last statement, which counts the round trips of its commit.
     last_entry: Weak<Entry>,
 }
@@ -90,8 +92,9 @@ impl Recorder {
             failure: None,
             last_duration: None,
             is_read_committed: false,
+            has_peers: false,
             meter: Meter::default(),
-            counted: 0,
+            counted: Trips::default(),
             last_entry: Weak::new(),
         }
     }
@@ -99,6 +102,7 @@ impl Recorder {
     /// Counts a client's session and starts recording.
     pub fn connect(&mut self, pid: i32) {
         self.pid = pid;
+        self.has_peers = !self.monitor.db.reports().is_alone();
         let mut shard = self.monitor.shard(pid);
         shard.metrics.sessions_opened += 1;
         self.count(&mut shard, Counter::Sessions, 1);
@@ -116,7 +120,7 @@ impl Recorder {
     }
 
     fn counts_round_trips(&self) -> bool {
-        self.pid != 0 && self.monitor.env.regions.are_several()
+        self.pid != 0 && (self.has_peers || self.monitor.env.regions.are_several())
     }
 
     /// Returns the meter under which the session's requests must run.
@@ -124,19 +128,20 @@ impl Recorder {
         if self.counts_round_trips() { self.meter.clone() } else { Meter::OFF }
     }
 
-    /// The running statement's cross-region round trips, if the cluster has several regions.
-    pub fn round_trips(&self) -> Option<u64> {
-        self.counts_round_trips().then(|| self.meter.count() - self.counted)
+    /// The running statement's round trips.
+    pub fn round_trips(&self) -> Trips {
+        self.meter.count().since(self.counted)
     }
 
     /// Adds the round trips since the last call to `last_entry`.
     fn count_round_trips(&mut self) {
         let before = std::mem::replace(&mut self.counted, self.meter.count());
         // Other nodes receive the entry's count, so it stays zero until they know the field.
-        if let Some(entry) = self.last_entry.upgrade()
+        if self.counted != before
+            && let Some(entry) = self.last_entry.upgrade()
             && self.monitor.env.version.is_active(Gate::Regions)
         {
-            entry.count_round_trips(self.counted - before);
+            entry.count_round_trips(self.counted.since(before));
         }
     }
 
@@ -201,6 +206,7 @@ impl Recorder {
     }
 
     fn load_entry(&mut self, query_id: i64, text: &str) -> Arc<Entry> {
+        self.has_peers = self.has_peers || !self.monitor.db.reports().is_alone();
         let key = (self.identity.role, self.identity.database_id, query_id);
         let known = lock(&self.monitor.statements).entries.get(&key).cloned();
         let entry = known.unwrap_or_else(|| {

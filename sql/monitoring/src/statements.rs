@@ -70,6 +70,9 @@ pub struct StatementInfo {
     /// Cross-region round trips. Requires `Gate::Regions`.
     #[prost(uint64, tag = "15")]
     pub round_trips: u64,
+    /// Round trips between nodes. An earlier node does not show them.
+    #[prost(uint64, tag = "30")]
+    pub node_trips: u64,
 }
 
 type Key = (u32, u32, i64);
@@ -84,6 +87,7 @@ impl StatementInfo {
         self.rows += other.rows;
         self.retries += other.retries;
         self.round_trips += other.round_trips;
+        self.node_trips += other.node_trips;
         self.total_micros += other.total_micros;
         self.min_micros = self.min_micros.min(other.min_micros);
         self.max_micros = self.max_micros.max(other.max_micros);
@@ -114,6 +118,7 @@ pub(crate) struct Entry {
     rows: AtomicU64,
     retries: AtomicU64,
     round_trips: AtomicU64,
+    node_trips: AtomicU64,
     total: AtomicU64,
     min: AtomicU64,
     max: AtomicU64,
@@ -153,8 +158,9 @@ impl Entry {
         self.retries.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn count_round_trips(&self, count: u64) {
-        self.round_trips.fetch_add(count, Relaxed);
+    pub(crate) fn count_round_trips(&self, count: txn::trips::Trips) {
+        self.round_trips.fetch_add(count.regions, Relaxed);
+        self.node_trips.fetch_add(count.nodes, Relaxed);
     }
 
     pub(crate) fn sample_plan(&self, plan: &Plan, now: Duration) {
@@ -170,6 +176,7 @@ impl Entry {
             rows: self.rows.load(Relaxed),
             retries: self.retries.load(Relaxed),
             round_trips: self.round_trips.load(Relaxed),
+            node_trips: self.node_trips.load(Relaxed),
             total_micros: self.total.load(Relaxed),
             min_micros: self.min.load(Relaxed),
             max_micros: self.max.load(Relaxed),

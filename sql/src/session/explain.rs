@@ -69,7 +69,7 @@ pub(super) async fn run(
         session.finish_implicit(sink).await?;
     }
     let rows =
-        explained.rows(&plan, options, session.recorder.round_trips().filter(|_| has_regions));
+        explained.rows(&plan, options, has_regions.then(|| session.recorder.round_trips().regions));
     sink.columns(&[sql_statement::explain::column(options)])?;
     rows.into_iter().try_for_each(|row| sink.row(&[row]))
 }

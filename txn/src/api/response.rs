@@ -41,6 +41,10 @@ pub struct BatchResponse {
     /// The cross-region round trips that the server waited for. Requires `Gate::Regions`.
     #[prost(uint32, tag = "761")]
     pub round_trips: u32,
+    /// The round trips to any other node that the server waited for. Only statistics use it, so an
+    /// earlier gateway may ignore it.
+    #[prost(uint32, tag = "762")]
+    pub node_trips: u32,
 }
 
 /// The answer to one request.

@@ -16,6 +16,7 @@ mod read_committed;
 mod read_only;
 mod regions;
 mod restore;
+mod round_trips;
 mod scale;
 mod upgrade;
 

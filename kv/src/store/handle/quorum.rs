@@ -1,30 +1,29 @@
-//! Counts consensus rounds that cross regions.
+//! Counts consensus rounds as round trips.
 
 use super::StoreHandle;
 use crate::ids::{NodeId, RangeId};
-use crate::regions::trips::Trip;
+use crate::regions::trips::{Trip, Trips};
 
-/// A consensus round that needs another region. It counts when dropped.
-pub(super) struct RemoteRound(Trip);
+/// A consensus round that a statement waits for. It counts when dropped.
+pub(super) struct RemoteRound(Trip, Trips);
 
 impl Drop for RemoteRound {
     fn drop(&mut self) {
-        self.0.end(1);
+        self.0.end(self.1);
     }
 }
 
 impl StoreHandle {
-    /// Begins a round, unless the range's live voters in this region are a majority.
+    /// Begins a round. It leaves the region unless the range's live voters there are a majority.
     pub(super) fn remote_round(&self, range: RangeId) -> Option<RemoteRound> {
-        let regions = &self.env.regions;
-        if !regions.are_several() {
-            return None;
-        }
+        let (regions, trip) = (&self.env.regions, Trip::begin());
+        trip.so_far()?;
         let (published, now) = (self.shared.published(range)?, self.env.clock.monotonic());
         let is_silent = |node| regions.distances().is_some_and(|it| it.is_silent(node, now));
         let is_near = |node: &NodeId| !regions.is_remote(*node) && !is_silent(*node);
         let voters = published.descriptor.voters().map(|voter| voter.node());
-        let is_local = voters.clone().filter(is_near).count() * 2 > voters.count();
-        (!is_local).then(|| RemoteRound(Trip::begin()))
+        let count = voters.clone().count();
+        let is_far = regions.are_several() && voters.filter(is_near).count() * 2 <= count;
+        Some(RemoteRound(trip, Trips::one(count > 1, is_far)))
     }
 }

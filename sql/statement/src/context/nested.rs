@@ -461,7 +461,8 @@ async fn run_explain(
     let planning_time = clock.monotonic().saturating_sub(started);
     let arguments = called.as_ref().map(|(_, arguments)| arguments);
     let explained = explain::explain(cx, &plan, params, arguments, options, planning_time).await?;
-    let values = explained.rows(&plan, options, cx.session.engine.regions().and(trip.so_far()));
+    let trips = cx.session.engine.regions().and(trip.so_far());
+    let values = explained.rows(&plan, options, trips.map(|trips| trips.regions));
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
     let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
     rows.iter().try_for_each(|row| held.grow_row(row))?;

@@ -1,0 +1,189 @@
+//! Counts the serial round trips between nodes, consensus included, of a web application's requests.
+//!
+//! Only the links take simulated time, so a request's duration gives its count. The nodes' own count
+//! in `pg_stat_statements` must agree with it.
+
+use std::time::Duration;
+
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::NODES;
+use jepsen_style_tests::sim::wire_client::WireClient;
+use jepsen_style_tests::world::LinkProfile;
+use kv::ids::NodeId;
+use kv::range::bootstrap::DATA_PREFIX;
+use tokio::time::{Instant, sleep};
+
+use super::costs::plain_seed;
+use super::{holder, in_the_world};
+
+/// A block of nine still ends before its locks are replicated in the background.
+const ROUND: Duration = Duration::from_millis(10);
+/// The first runs of a request fill caches. The median of the others counts.
+const WARM_RUNS: usize = 4;
+const RUNS: usize = 5;
+
+const SCHEMA: &str = "CREATE TABLE tenants (id int PRIMARY KEY, name text);
+    CREATE TABLE users (id int PRIMARY KEY, tenant int REFERENCES tenants, email text UNIQUE,
+        posts int DEFAULT 0);
+    CREATE TABLE posts (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+        uid uuid UNIQUE DEFAULT gen_random_uuid(), author int REFERENCES users,
+        at timestamptz DEFAULT now(), title text);
+    CREATE INDEX by_author ON posts (author, id);
+    CREATE INDEX by_time ON posts (at);
+    CREATE TABLE comments (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),
+        post bigint REFERENCES posts, author int, body text);
+    CREATE INDEX by_post ON comments (post);
+    CREATE TABLE jobs (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, payload text);
+    INSERT INTO tenants SELECT g, 't' || g FROM generate_series(1, 10) g;
+    INSERT INTO users SELECT g, g % 10 + 1, 'u' || g FROM generate_series(1, 40) g;
+    INSERT INTO posts (author, title) SELECT g % 40 + 1, 'p' FROM generate_series(1, 60) g;
+    INSERT INTO comments (post, author) SELECT g / 2 + 1, g % 40 + 1 FROM generate_series(0, 119) g";
+
+const SPLITS: &str = "ALTER TABLE tenants SPLIT AT VALUES (0);
+    ALTER TABLE users SPLIT AT VALUES (0), (20);
+    ALTER INDEX users_email_key SPLIT AT VALUES ('');
+    ALTER TABLE posts SPLIT AT VALUES (0), (30);
+    ALTER INDEX posts_uid_key SPLIT AT VALUES ('00000000-0000-0000-0000-000000000000');
+    ALTER INDEX by_author SPLIT AT VALUES (0);
+    ALTER INDEX by_time SPLIT AT VALUES ('2000-01-01Z');
+    ALTER TABLE comments SPLIT AT VALUES ('00000000-0000-0000-0000-000000000000');
+    ALTER INDEX by_post SPLIT AT VALUES (0);
+    ALTER TABLE jobs SPLIT AT VALUES (0)";
+
+const INSERT: &str = "INSERT INTO posts (author, title) VALUES (#, 'new') RETURNING id, uid";
+
+/// Each request's name, its most round trips for each [`Placement`], and its statements. `#` stands
+/// for the number of the run.
+const REQUESTS: [(&str, [u64; 3], &[&str]); 6] = [
+    ("unique read", [0, 1, 2], &["SELECT * FROM users WHERE email = 'u#'"]),
+    (
+        "page",
+        [0, 1, 4],
+        &["SELECT p.title, u.email, t.name FROM posts p JOIN users u ON u.id = p.author
+            JOIN tenants t ON t.id = u.tenant WHERE p.id > # ORDER BY p.id LIMIT 10"],
+    ),
+    (
+        "subqueries",
+        [0, 1, 5],
+        &["SELECT p.id, (SELECT json_agg(json_build_array(c.body,
+                (SELECT email FROM users u WHERE u.id = c.author)))
+            FROM comments c WHERE c.post = p.id) FROM posts p WHERE p.id > # ORDER BY p.id LIMIT 10"],
+    ),
+    ("insert", [1, 2, 4], &[INSERT]),
+    (
+        "block",
+        [1, 6, 9],
+        &[
+            "BEGIN",
+            "SELECT * FROM users WHERE id = #",
+            INSERT,
+            "UPDATE users SET posts = posts + 1 WHERE id = #",
+            "INSERT INTO comments (post, author) VALUES (#, #)",
+            "COMMIT",
+        ],
+    ),
+    (
+        "job",
+        [2, 4, 7],
+        &[
+            "INSERT INTO jobs (payload) VALUES ('#')",
+            "DELETE FROM jobs WHERE id =
+                (SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING payload",
+        ],
+    ),
+];
+
+#[derive(Clone, Copy, PartialEq)]
+enum Placement {
+    OnLeaseholder,
+    OnAnotherNode,
+    /// Every table and index has its own ranges, whose leases alternate between the other nodes.
+    Split,
+}
+
+/// Runs a statement that must succeed, and returns its first value.
+async fn run(client: &mut WireClient, text: &str) -> Option<String> {
+    let responses = client.query(text).await.unwrap();
+    assert_eq!(responses.error, None, "{text}");
+    responses.rows.first()?.first()?.clone()
+}
+
+/// Deals the leases of the data out to `nodes`, in key order.
+async fn deal_leases(cluster: &Cluster, nodes: &[NodeId]) {
+    let node = cluster.node(nodes[0]).unwrap().0;
+    let mut ranges = node.store().descriptors();
+    ranges.retain(|range| range.start.first() >= Some(&DATA_PREFIX));
+    ranges.sort_by_key(|range| range.start.clone());
+    for (range, to) in ranges.iter().zip(nodes.iter().cycle()) {
+        let held = || cluster.node(*to).unwrap().0.store().held_ranges();
+        let mut attempts = 0;
+        while !held().iter().any(|it| it.id() == range.id()) {
+            let given = node.router().give_lease(range, *to).await;
+            attempts += 1;
+            assert!(attempts < 100, "{given:?}");
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+async fn check(placement: Placement) {
+    let cluster = Cluster::start(plain_seed(), None, None).await;
+    NODES.into_iter().for_each(|id| cluster.disk(id).set_latency(None));
+    cluster.shape_links(LinkProfile::LAN);
+    let at = holder(&cluster).await;
+    let others: Vec<_> = NODES.into_iter().filter(|id| *id != at).collect();
+    let gateway = if placement == Placement::OnLeaseholder { at } else { others[0] };
+    let mut client = WireClient::open(&cluster, gateway).await.unwrap();
+    let splits = SPLITS.split(';').filter(|_| placement == Placement::Split);
+    for statement in SCHEMA.split(';').chain(splits) {
+        run(&mut client, statement).await;
+    }
+    run(&mut client, "SET default_transaction_isolation = 'read committed'").await;
+    run(&mut client, "SET statement_timeout = '30s'").await;
+    sleep(Duration::from_secs(1)).await;
+    let holders = if placement == Placement::Split { vec![at, others[1]] } else { vec![at] };
+    deal_leases(&cluster, &holders).await;
+    cluster.shape_links(LinkProfile { base: ROUND / 2, tail: Duration::ZERO, ..LinkProfile::LAN });
+    let total =
+        "SELECT sum(node_round_trips) FROM pg_stat_statements WHERE query NOT LIKE '%pg_stat%'";
+    let mut failed = Vec::new();
+    for (name, limits, statements) in REQUESTS {
+        let (mut waited, mut totals) = (Vec::new(), Vec::<u64>::new());
+        for number in 1..=WARM_RUNS + RUNS {
+            let begun = Instant::now();
+            for statement in statements {
+                run(&mut client, &statement.replace('#', &number.to_string())).await;
+            }
+            waited.push((begun.elapsed().as_micros() / ROUND.as_micros()) as u64);
+            totals.push(run(&mut client, total).await.unwrap().parse().unwrap());
+        }
+        let shown: Vec<u64> = totals.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        let limit = limits[placement as usize];
+        println!("{name}: limit {limit}, waited for {waited:?}, shown from the second {shown:?}");
+        let [waited, shown] = [waited, shown].map(|mut counts| {
+            let mut last = counts.split_off(counts.len() - RUNS);
+            last.sort_unstable();
+            last[RUNS / 2]
+        });
+        if waited > limit || shown != waited {
+            failed.push(name);
+        }
+    }
+    cluster.stop().await;
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_the_leaseholder() {
+    in_the_world(check(Placement::OnLeaseholder)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_another_node() {
+    in_the_world(check(Placement::OnAnotherNode)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_everything_split() {
+    in_the_world(check(Placement::Split)).await;
+}
