@@ -634,8 +634,9 @@ pub trait Protocol: Send + Sync + 'static {
         None
     }
 
-    /// Returns true if the router should follow redirects, but fail instead of waiting for a lease.
-    fn fails_fast(_request: &Self::Request) -> bool {
+    /// Returns true for a request that makes further ones, and that its sender could also run itself.
+    /// The router follows redirects for it, but does not wait for a lease.
+    fn is_statement(_request: &Self::Request) -> bool {
         false
     }
 }
@@ -699,6 +700,29 @@ pub enum SendError {
     Stopped(Failure),
 }
 
+/// The nodes that serve some keys, as far as a gateway knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leaseholders {
+    /// It knows of none.
+    Unknown,
+    /// All that it knows of are this node.
+    One(NodeId),
+    /// They differ.
+    Several,
+}
+
+impl Leaseholders {
+    /// Returns the leaseholders of both sets of keys.
+    #[must_use]
+    pub fn and(self, other: Leaseholders) -> Leaseholders {
+        match (self, other) {
+            (Leaseholders::Unknown, only) | (only, Leaseholders::Unknown) => only,
+            _ if self == other => self,
+            _ => Leaseholders::Several,
+        }
+    }
+}
+
 /// The gateway's side of ranges: finding and addressing lease holders. Implemented by
 /// `crate::router::Router`, and by the transaction layer's tests.
 pub trait Routing<P: Protocol>: Send + Sync {
@@ -724,6 +748,11 @@ pub trait Routing<P: Protocol>: Send + Sync {
     /// a manual split, it may later be merged. Requires `Gate::Ingestion`.
     fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
         self.split(key)
+    }
+
+    /// Returns the likely leaseholders of a span, without a request.
+    fn leaseholders(&self, _span: &Range<Bytes>) -> Leaseholders {
+        Leaseholders::Unknown
     }
 
     /// Tells placement that a transaction commits with intents on the ascending `keys`.

@@ -280,9 +280,6 @@ mutants! {
     /// A write passes a released commit and ignores its version (breaks
     /// P3 of `server::provisional`).
     WriteIgnoresProvisional "write-ignores-provisional" HotRows 4;
-    /// A row call that keeps a provisional value answers at once (breaks
-    /// P5 of `server::provisional`).
-    RowCallRevealsProvisional "row-call-reveals-provisional" HotRows 4;
     /// An update whose result depends on a provisional value does not wait (breaks
     /// B1 of `coordinator::provisional`).
     UpdateRevealsProvisional "update-reveals-provisional" HotRows 4;
@@ -641,20 +638,21 @@ mutants! {
     CachedReadUntracked "cached-read-untracked" Keys 10;
     /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
     ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
-    /// A row call changes the version at its own timestamp instead of the newest (breaks
-    /// I1 of `command::modify_row`). The uncertainty interval hides this unless the call is later
-    /// than the maximum clock offset, so a drill delays one.
-    RowCallReadsSnapshot "row-call-reads-snapshot" Keys 10;
-    /// A row call that changes nothing skips the timestamp cache (breaks
-    /// I2 of `command::modify_row`).
-    RowCallReadForgotten "row-call-read-forgotten" Keys 10;
-    /// A statement runs again after its row call's response was lost (breaks
-    /// R2 of `coordinator::row_call`).
-    RowCallSentAgain "row-call-sent-again" Keys 10;
-    /// A row call with ON CONFLICT keeps a row that another transaction has locked (breaks
-    /// I5 of `command::modify_row`). The result is serializable, so no history shows it: see
-    /// `sql/tests/sessions/row_calls.rs`.
-    RowCallPassesLock "row-call-passes-lock" Nowhere 0;
+    /// The gateway forgets what a statement has read at the leaseholder (breaks
+    /// L2 of `coordinator::loan`). See `sql/tests/sessions/calls.rs`, as for the next three.
+    CallReadsForgotten "call-reads-forgotten" Nowhere 0;
+    /// A statement at the leaseholder misses its transaction's earlier writes (breaks
+    /// L2 of `coordinator::loan`).
+    CallMissesOwnWrites "call-misses-own-writes" Nowhere 0;
+    /// The gateway does not learn of a statement's pending locks (breaks
+    /// L2 of `coordinator::loan`).
+    CallGrantsForgotten "call-grants-forgotten" Nowhere 0;
+    /// The gateway takes no leases on the tables of a statement's triggers (breaks
+    /// X3 of `sql_statement::context::remote`).
+    CallLeasesForgotten "call-leases-forgotten" Nowhere 0;
+    /// A statement runs again after the reply to its commit was lost (breaks
+    /// K2 of `coordinator::call`).
+    CallSentAgain "call-sent-again" Keys 10;
     /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
     /// A transaction's updates are sent in key order (breaks O1 of `sql_replication::order`).

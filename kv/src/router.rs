@@ -31,7 +31,9 @@ use futures::future::BoxFuture;
 use prost::Message;
 
 use self::commit_sampler::CommitSampler;
-use crate::api::{LostData, Protocol, RangeService, ResolvedZoneConfig, Routing, SendError};
+use crate::api::{
+    Leaseholders, LostData, Protocol, RangeService, ResolvedZoneConfig, Routing, SendError,
+};
 use crate::clock::Timestamp;
 use crate::env::{Env, RpcError};
 use crate::ids::{NodeId, RangeId};
@@ -67,6 +69,8 @@ const DAMAGE_RETRY_BUDGET: (Duration, usize) = (Duration::from_secs(5), 10);
 const OTHERS_MAX: usize = 5;
 /// Maximum cached descriptors. The cache is cleared at this limit.
 const CACHE_ENTRIES_MAX: usize = 100_000;
+/// A span of more ranges is taken to have several leaseholders.
+const LOCATED_RANGES_MAX: usize = 64;
 /// Time allowed for the router's own requests.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -672,7 +676,7 @@ impl<P: Protocol> Router<P> {
             if next.is_some() && redirects <= REDIRECTS_MAX {
                 continue;
             }
-            if matches!(ask, NodeRequest::Batch(_, request) if P::fails_fast(request)) {
+            if matches!(ask, NodeRequest::Batch(_, request) if P::is_statement(request)) {
                 return Err(SendError::Unavailable);
             }
             if redirects >= REDIRECTS_MAX + nodes.len() {
@@ -782,6 +786,28 @@ impl<P: Protocol> Routing<P> for Router<P> {
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         let (inner, meta) = (self.0.clone(), self.meta());
         Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, meta).await })
+    }
+
+    fn leaseholders(&self, span: &std::ops::Range<Bytes>) -> Leaseholders {
+        let (mut found, mut from) = (Leaseholders::Unknown, span.start.clone());
+        for _ in 0..LOCATED_RANGES_MAX {
+            let next = {
+                let state = self.state();
+                let range = state.directory.from(&from).next().filter(|it| it.start < span.end);
+                range
+                    .map(|it| (it.id(), it.end.clone(), state.lease_holders.get(&it.id()).copied()))
+            };
+            let Some((range, end, cached)) = next else { return found };
+            // A local replica learns of a new lease even if this node sends the range nothing.
+            let here = self.0.shared.published(range);
+            let applied = here.and_then(|it| Some(NodeId(it.lease.as_ref()?.node_id)));
+            found = found.and(applied.or(cached).map_or(Leaseholders::Unknown, Leaseholders::One));
+            if end >= span.end || found == Leaseholders::Several {
+                return found;
+            }
+            from = end;
+        }
+        Leaseholders::Several
     }
 
     fn closed_here(&self) -> Option<Timestamp> {

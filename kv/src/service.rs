@@ -141,10 +141,16 @@ impl<P: Protocol> Service<P> {
         let range = RangeId(request.range_id);
         let batch = P::Request::decode(request.payload);
         let batch = batch.map_err(|_| invalid("an undecodable batch"))?;
-        if !P::is_for_any(&batch) {
-            self.store.asked(range, from);
+        let is_statement = P::is_statement(&batch);
+        if !is_statement && !P::is_for_any(&batch) {
+            self.store.asked(range, from, 1);
         }
-        let (response, count) = self.counted(self.batches.execute(range, Arc::new(batch))).await;
+        let work = pin!(self.counted(self.batches.execute(range, Arc::new(batch))));
+        let ((response, count), requests) = crate::range::load::count_requests(work).await;
+        if is_statement {
+            // Placement must not take the statement's requests for those of this node's clients.
+            self.store.asked(range, from, requests);
+        }
         let mut response = response?;
         if let Some([nodes, regions]) = P::round_trips(&mut response) {
             [*nodes, *regions] = count;

@@ -92,6 +92,7 @@ gates! {
     StoredLocks = 4, "intents with the strength of their locks, and checks of lost locks";
     MovedRows = 4, "locks that follow a row whose key changes";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";
+    StatementCalls = 4, "statements that run at their leaseholder";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }
 

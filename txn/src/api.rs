@@ -5,6 +5,7 @@
 //! in one replicated command, or none does and the response carries an error.
 
 mod amend;
+mod call;
 mod hand_off;
 mod provisional;
 mod put_run;
@@ -19,6 +20,7 @@ use kv::clock::Timestamp;
 use kv::engine::Run;
 
 pub use self::amend::Amend;
+pub use self::call::*;
 pub use self::hand_off::HandOff;
 pub use self::provisional::{CheckVersion, Provisional};
 pub use self::put_run::{PutRun, RunWrite};
@@ -80,9 +82,8 @@ impl Protocol for BatchProtocol {
         Some([&mut response.node_trips, &mut response.round_trips])
     }
 
-    /// See R4 of `coordinator::row_call`.
-    fn fails_fast(request: &BatchRequest) -> bool {
-        matches!(&request.requests[..], [Request { kind: Some(RequestKind::ModifyRow(_)) }])
+    fn is_statement(request: &BatchRequest) -> bool {
+        request.call.is_some()
     }
 }
 
@@ -129,6 +130,9 @@ pub trait LocalServer: Send + Sync {
 
     /// Lists the locks that requests on this node wait for, for diagnostics.
     fn contended_locks(&self) -> Vec<ContendedLock>;
+
+    /// Registers the host of statement calls, unless there is one.
+    fn set_statement_host(&self, host: std::sync::Weak<dyn StatementHost>);
 }
 
 /// The result of a fast-path read.
@@ -277,6 +281,9 @@ pub struct BatchRequest {
     /// Replaces all other fields. Requires `Gate::ReadLeases`.
     #[prost(message, optional, boxed, tag = "941")]
     pub read_leases: Option<Box<ReadLeaseCall>>,
+    /// A statement to run, in place of requests.
+    #[prost(message, optional, boxed, tag = "510")]
+    pub call: Option<Box<StatementCall>>,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.
@@ -760,6 +767,9 @@ pub struct EndTxn {
     /// the record.
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub resolve: Vec<Bytes>,
+    /// Stored with a one-phase commit.
+    #[prost(message, optional, boxed, tag = "510")]
+    pub receipt: Option<Box<Receipt>>,
 }
 
 /// Stages a parallel commit. The transaction commits at its write timestamp if all its writes
@@ -981,4 +991,7 @@ pub struct TxnRecord {
     /// If pending: the commit has begun, and `pushed_above` no longer rises.
     #[prost(bool, tag = "11")]
     pub is_committing: bool,
+    /// Set in a [`Receipt`]: the statement's result.
+    #[prost(bytes = "bytes", optional, tag = "510")]
+    pub output: Option<Bytes>,
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+pub use kv::api::Leaseholders;
 use kv::api::{ResolvedZoneConfig, Routing};
 use kv::clock::Timestamp;
 use kv::env::Env;
@@ -26,7 +27,7 @@ pub use crate::coordinator::{
     RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, StatementSnapshot,
     Suspended, Txn, TxnError, WriteView,
 };
-pub use crate::coordinator::{RowCall, TakenKey, TentativeLocks, WrittenRow};
+pub use crate::coordinator::{CallOutcome, LoanTerms, TakenKey, TentativeLocks};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};
@@ -102,6 +103,18 @@ impl Db {
     /// (V6 of `coordinator::isolation`). A wrong answer can only cause a serialization failure.
     pub fn detect_single_node(&self, test: impl Fn() -> bool + Send + Sync + 'static) {
         self.sender.is_single_node.get_or_init(|| Box::new(test));
+    }
+
+    /// Lets `host` run the statements that gateways send to the server of [`Db::beside`].
+    pub fn set_statement_host(&self, host: Weak<dyn crate::api::StatementHost>) {
+        if let Some(server) = self.sender.here() {
+            server.set_statement_host(host);
+        }
+    }
+
+    /// Returns the likely leaseholders of a span, without a request.
+    pub fn leaseholders(&self, span: &Range<Bytes>) -> Leaseholders {
+        self.sender.routing().leaseholders(span)
     }
 
     /// Lets feeds sort a backlog in temporary files. Without them, a feed reads a backlog again for

@@ -29,45 +29,14 @@ pub trait ScanProcessor: Send + Sync {
         patches: &Rows,
         runs: &[Run],
     ) -> Option<Column>;
-
-    /// Runs the program of a [`ModifyRow`] on the key's value, with a bounded amount of work.
-    fn modify(&self, _program: &Bytes, _value: Option<&Bytes>) -> Option<RowChange> {
-        None
-    }
 }
 
-/// Changes a key by a program and commits, as a whole transaction. Requires `Gate::RowCalls`.
-///
-/// The response has a `record` if the key was written, and is `skipped` if the request was declined.
+/// A change of one row, which only release 0.2.0 sends. The response is always `skipped`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ModifyRow {
-    /// The key, which is also the transaction's anchor.
+    /// The row's key. Tags 502 to 505 are taken too.
     #[prost(bytes = "bytes", tag = "501")]
     pub key: Bytes,
-    /// The input of [`ScanProcessor::modify`].
-    #[prost(bytes = "bytes", tag = "502")]
-    pub program: Bytes,
-    /// The strength of the lock that the change would otherwise take.
-    #[prost(int32, tag = "503")]
-    pub strength: i32,
-    /// The timestamp must be below it; zero means none.
-    #[prost(fixed64, tag = "504")]
-    pub deadline: u64,
-    /// After a write, the response's `rows` have the new value, or the deleted one.
-    #[prost(bool, tag = "505")]
-    pub returns_row: bool,
-}
-
-/// What a program does to a key.
-pub enum RowChange {
-    /// Nothing.
-    Keep,
-    /// Nothing, but the statement locks the row before it decides that.
-    KeepLocked,
-    /// Sets its value.
-    Put(Bytes),
-    /// Deletes it.
-    Delete,
 }
 
 /// A computation over the rows of a span. Each call must do a bounded amount of work.

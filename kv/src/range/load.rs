@@ -36,6 +36,7 @@ type RequestSpan = (Bytes, Bytes);
 impl Load {
     /// Records a request for a half-open span.
     pub fn note(&self, start: &[u8], end: &[u8]) {
+        RECORDED.set(RECORDED.get() + 1);
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
         let place = match number < SAMPLE {
             true => number,
@@ -53,9 +54,9 @@ impl Load {
         }
     }
 
-    /// Counts a request from another node.
-    pub fn note_foreign(&self) {
-        self.foreign.fetch_add(1, Ordering::Relaxed);
+    /// Counts requests from another node.
+    pub fn note_foreign(&self, count: u64) {
+        self.foreign.fetch_add(count, Ordering::Relaxed);
     }
 
     /// How many requests of other nodes there have been.
@@ -121,6 +122,23 @@ pub fn fair_cut(sample: &[RequestSpan]) -> Option<Bytes> {
     };
     let best = sample.iter().map(|(start, _)| rate(start)).max_by_key(|(least, _)| *least);
     best.filter(|(least, _)| *least > 0 && 4 * least >= sample.len()).map(|(_, cut)| cut)
+}
+
+thread_local! {
+    /// The requests that this thread has recorded, in all ranges.
+    static RECORDED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+/// Runs `work`, and also returns the number of requests that it has made to this node's ranges.
+pub(crate) async fn count_requests<F: Future + Unpin>(mut work: F) -> (F::Output, u64) {
+    let mut count = 0;
+    let counted = std::future::poll_fn(|context| {
+        let before = RECORDED.get();
+        let polled = std::pin::Pin::new(&mut work).poll(context);
+        count += RECORDED.get() - before;
+        polled
+    });
+    (counted.await, count)
 }
 
 #[cfg(test)]

@@ -194,9 +194,9 @@ impl StoreHandle {
     }
 
     /// Records a remote request for follow-the-workload.
-    pub(crate) fn asked(&self, range: RangeId, from: NodeId) {
+    pub(crate) fn asked(&self, range: RangeId, from: NodeId, count: u64) {
         if from != self.env.node_id {
-            self.shared.asked(range, from);
+            self.shared.asked(range, from, count);
         }
     }
 

@@ -296,11 +296,12 @@ impl Shared {
     }
 
     /// Counts a request from another node.
-    pub(crate) fn asked(&self, range: RangeId, node: NodeId) {
+    pub(crate) fn asked(&self, range: RangeId, node: NodeId, count: u64) {
         if let Some(published) = self.table().get(range) {
-            published.load.note_foreign();
+            published.load.note_foreign(count);
         }
-        self.demand.lock().expect("lock poisoned").note(range, node);
+        let mut demand = self.demand.lock().expect("lock poisoned");
+        (0..count).for_each(|_| demand.note(range, node));
     }
 
     /// Returns and resets the remote request counts.

@@ -45,6 +45,9 @@ pub struct BatchResponse {
     /// earlier gateway may ignore it.
     #[prost(uint32, tag = "762")]
     pub node_trips: u32,
+    /// The answer to a [`StatementCall`](super::StatementCall).
+    #[prost(message, optional, boxed, tag = "510")]
+    pub reply: Option<Box<super::CallReply>>,
 }
 
 /// The answer to one request.

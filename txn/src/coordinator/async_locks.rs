@@ -48,7 +48,7 @@ use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
 use super::{Isolation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, HeldLock, LOCK_LOST, LockMode, LockStrength, Put, Refresh,
+    BatchRequest, ErrorKind, HeldLock, LOCK_LOST, LentGrant, LockMode, LockStrength, Put, Refresh,
     RequestKind, Span, TxnMeta, WaitPolicy,
 };
 use crate::sync::{Mutex, MutexGuard};
@@ -147,6 +147,30 @@ impl AsyncLocks {
             // FOR KEY SHARE admits changes, so the write cannot check it.
             let locks = state.at_least(&put.key, LockStrength::Share).map(held);
             put.lock = locks.reduce(|a, b| HeldLock { since: a.since.min(b.since), ..a });
+        }
+    }
+
+    /// Lists the pending locks, for the transaction's gateway.
+    pub(super) fn export(&self) -> Vec<LentGrant> {
+        let lent = |it: &Grant| LentGrant {
+            key: it.key.clone(),
+            number: it.number,
+            strength: it.strength as i32,
+            since: it.since.raw(),
+        };
+        self.state().map(|state| state.grants.values().map(lent).collect()).unwrap_or_default()
+    }
+
+    /// Adds the pending locks of a borrower, unless earlier ones cover them.
+    pub(super) fn import(&mut self, grants: Vec<LentGrant>) {
+        // A key's weaker lock is the earlier one, and must not count as covered by its stronger one.
+        for LentGrant { key, number, strength, since } in grants.into_iter().rev() {
+            let strength = LockStrength::try_from(strength).unwrap_or(LockStrength::Update);
+            let mut state = state_of(self.pending.get_or_insert_default());
+            if state.at_least(&key, strength).next().is_none() {
+                let grant = Grant { key, number, strength, since: Timestamp::from_raw(since) };
+                state.grants.insert(grant.slot(), grant);
+            }
         }
     }
 
@@ -363,7 +387,7 @@ impl Txn {
         else {
             return;
         };
-        if self.isolation != Isolation::ReadCommitted {
+        if self.isolation != Isolation::ReadCommitted || self.is_borrowed() {
             return;
         }
         let mut state = state_of(pending);
@@ -432,6 +456,7 @@ impl Txn {
     fn has_only_pending_locks(&self) -> bool {
         let has_no_record = |beats: &Heartbeater| beats.lasts().get() == Timestamp::ZERO;
         self.replication() == Replication::Async
+            && !self.is_borrowed()
             && !self.locks.asynchronous.has_others
             && self.heartbeater.as_ref().is_some_and(has_no_record)
     }

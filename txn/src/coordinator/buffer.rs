@@ -299,6 +299,17 @@ impl WriteBuffer {
         Ok(())
     }
 
+    /// Adds writes that another buffer has numbered after this one's, up to `sequence`.
+    pub(crate) fn replay(&mut self, mut writes: Vec<Put>, sequence: u32) -> Result<(), TxnError> {
+        writes.sort_unstable_by_key(|put| put.sequence);
+        for put in writes {
+            self.sequence = put.sequence.saturating_sub(1);
+            self.put(put.key, put.value)?;
+        }
+        self.sequence = sequence;
+        Ok(())
+    }
+
     pub(crate) fn savepoint(&mut self) -> Result<Savepoint, TxnError> {
         if self.marks.len() >= self.max_keys {
             return Err(TxnError::TooLarge);

@@ -28,6 +28,7 @@ use kv::mutant::Mutant;
 
 use super::error::TxnError;
 use super::{Isolation, Phase, Txn};
+use crate::api::Loan;
 use crate::observer::{self, TxnEvent};
 
 /// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
@@ -72,6 +73,35 @@ pub(super) struct Certainty {
     pub(super) scanned_rows: usize,
 }
 
+impl Certainty {
+    /// Returns the flags in the order of their bits in a loan.
+    fn flags(&mut self) -> [&mut bool; 5] {
+        [
+            &mut self.is_required,
+            &mut self.is_read_only,
+            &mut self.is_restartable,
+            &mut self.has_failed_to_move,
+            &mut self.prefers_region,
+        ]
+    }
+
+    pub(super) fn export(&mut self, loan: &mut Loan) {
+        let bits = self.flags().into_iter().enumerate();
+        loan.certainty = bits.map(|(at, flag)| u32::from(*flag) << at).sum();
+        loan.early_move = self.early_move as u32;
+    }
+
+    pub(super) fn import(&mut self, loan: &Loan) {
+        for (at, flag) in self.flags().into_iter().enumerate() {
+            *flag = loan.certainty & (1 << at) != 0;
+        }
+        let moves =
+            [EarlyMove::BeforeFullScan, EarlyMove::BeforePlainRead, EarlyMove::BeforeAnyPlan];
+        self.early_move =
+            moves.into_iter().find(|it| *it as u32 == loan.early_move).unwrap_or_default();
+    }
+}
+
 impl Txn {
     /// Fixes the read timestamp at the first read, so that plain reads never ask for a retry. Has
     /// no effect after the first read, lock or write, or at READ COMMITTED.
@@ -90,7 +120,7 @@ impl Txn {
     /// are sent. It must call [`Txn::resolve_uncertainty`] before it sends them.
     pub fn set_restartable(&mut self, is_restartable: bool) {
         (self.certainty.is_restartable, self.certainty.scanned_rows) = (is_restartable, 0);
-        self.certainty.reads_locally = None;
+        (self.certainty.reads_locally, self.waits.inherited) = (None, None);
     }
 
     /// Sets when plans, including those of functions, should call [`Txn::try_early_move`].

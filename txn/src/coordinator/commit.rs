@@ -72,7 +72,6 @@ use super::deadline::CommitDeadline;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
 use super::passing::pushed_above;
-use super::row_call::RowCall;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
@@ -99,8 +98,8 @@ pub(super) struct CommitState {
     pub(super) waits: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
-    /// See [`Txn::call_row_at_commit`].
-    pub(super) row_call: Option<Arc<RowCall>>,
+    /// Set for a commit on behalf of another node (`loan`).
+    pub(super) receipt: Option<Box<crate::api::Receipt>>,
     /// The batches of a parallel commit ask whether its cleanup may be deferred.
     pub(super) asks_to_defer: bool,
     /// Every leaseholder has agreed so far (`server::deferred`).
@@ -154,9 +153,6 @@ enum Attempt {
 
 impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
-        if let Some(call) = self.commit.row_call.clone() {
-            return Box::pin(self.commit_row_call(&call)).await;
-        }
         self.keep_validated_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
@@ -629,7 +625,8 @@ impl Txn {
 
     fn end_txn(&self, (keys, spans): (Vec<Bytes>, Vec<Span>)) -> EndTxn {
         let deadline = self.commit.deadline().map_or(0, Timestamp::raw);
-        EndTxn { commit: true, keys, deadline, spans, ..EndTxn::default() }
+        let receipt = self.commit.receipt.clone();
+        EndTxn { commit: true, keys, deadline, spans, receipt, ..EndTxn::default() }
     }
 }
 

@@ -11,7 +11,7 @@ const MAX_SPANS: usize = 256;
 
 /// Declared spans. They stay apart even if adjacent, so that all transactions name the same leases.
 #[derive(Clone, Default)]
-pub(crate) struct LeasedSpans(Vec<Span>);
+pub(crate) struct LeasedSpans(pub(super) Vec<Span>);
 
 impl LeasedSpans {
     pub(crate) fn insert(&mut self, start: Bytes, end: Bytes) {

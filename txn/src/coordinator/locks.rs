@@ -17,7 +17,8 @@ use super::config::Config;
 use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
-    BatchResponse, HeldLock, LockNumbers, LockStrength, Put, Resolve, SequenceRange, Span, TxnMeta,
+    BatchResponse, HeldLock, LentLock, Loan, LockNumbers, LockStrength, Put, Resolve,
+    SequenceRange, Span, TxnMeta,
 };
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
@@ -132,6 +133,49 @@ impl HeldLocks {
         if !self.are_stored {
             response.locked.iter().for_each(|key| self.add(key.clone(), strength));
         }
+    }
+
+    /// Adds the locks to a loan, apart from the pending ones.
+    pub(super) fn export(&self, loan: &mut Loan) {
+        let lent = |(key, it): (&Bytes, &KeyNumbers)| LentLock {
+            key: key.clone(),
+            requested: it.requested,
+            granted: it.granted.to_vec(),
+        };
+        loan.locks = self.keys.iter().map(lent).collect();
+        loan.kept = self.kept.iter().cloned().collect();
+        loan.exclusive = self.exclusive.iter().cloned().collect();
+        (loan.lock_number, loan.has_other_locks) =
+            (self.numbers.current, self.asynchronous.has_others);
+        loan.protects_locks = self.protection != Protection::None;
+        (loan.are_locks_synchronous, loan.are_locks_optional) =
+            (self.are_synchronous, self.are_optional);
+    }
+
+    /// Takes the locks out of a loan.
+    pub(super) fn import(&mut self, loan: &mut Loan) {
+        let own = |LentLock { key, requested, granted }| {
+            (key, KeyNumbers { requested, granted: granted.try_into().unwrap_or([0; 4]) })
+        };
+        self.keys = loan.locks.drain(..).map(own).collect();
+        (self.kept, self.exclusive) =
+            (loan.kept.drain(..).collect(), loan.exclusive.drain(..).collect());
+        self.numbers.continue_at(loan.lock_number);
+        self.asynchronous.import(std::mem::take(&mut loan.grants));
+        self.asynchronous.has_others = loan.has_other_locks;
+        self.protection =
+            if loan.protects_locks { Protection::UntilCommit } else { Protection::None };
+        (self.are_synchronous, self.are_optional) =
+            (loan.are_locks_synchronous, loan.are_locks_optional);
+    }
+
+    /// Lists the keys that a borrower may have locked, without counting on those locks.
+    pub(super) fn note_lent(&mut self, loan: &Loan) {
+        for LentLock { key, requested, .. } in &loan.locks {
+            let unknown = KeyNumbers { requested: *requested, granted: [0; 4] };
+            self.keys.entry(key.clone()).or_insert(unknown).requested = *requested;
+        }
+        self.numbers.continue_at(loan.lock_number);
     }
 
     /// Forgets a lock that an intent has replaced.
@@ -250,6 +294,15 @@ struct Mark {
 impl LockNumbering {
     pub(super) fn new() -> Self {
         LockNumbering { current: 1, used: false, marks: Vec::new() }
+    }
+
+    pub(super) fn current(&self) -> u32 {
+        self.current
+    }
+
+    /// Goes on at a number that another node may have used.
+    pub(super) fn continue_at(&mut self, number: u32) {
+        (self.current, self.used) = (number, true);
     }
 
     /// The number of a lock that is taken now.

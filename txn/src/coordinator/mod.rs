@@ -16,8 +16,8 @@
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work, and `snapshot` gives a
 //!    READ COMMITTED statement a timestamp of its own.
-//! 4. `delete_span` deletes whole spans, as a transaction's only write. `row_call` sends a change
-//!    of one key with the commit, as a whole transaction. `amend` writes outside the transaction.
+//! 4. `delete_span` deletes whole spans, as a transaction's only write. `call` sends a statement
+//!    to its leaseholder, with a `loan` of the state. `amend` writes outside the transaction.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
@@ -50,6 +50,7 @@
 mod amend;
 mod async_locks;
 mod buffer;
+mod call;
 mod certainty;
 pub(crate) mod cleanup;
 mod commit;
@@ -65,6 +66,8 @@ mod heartbeat;
 mod heartbeat_state;
 mod isolation;
 mod leased_spans;
+mod loan;
+mod loan_terms;
 mod locks;
 mod parallel_commit;
 mod passing;
@@ -74,7 +77,6 @@ mod provisional;
 mod read;
 mod read_log;
 mod refresh;
-mod row_call;
 mod row_lock;
 mod running;
 mod runs;
@@ -101,15 +103,16 @@ use kv::mutant::Mutant;
 use kv::version::{Gate, NodeVersion};
 
 pub use buffer::{Savepoint, WriteView};
+pub use call::CallOutcome;
 pub use certainty::EarlyMove;
 pub use deadline::CommitDeadline;
 pub use error::{BodyError, RetryCause, TxnError};
 pub use flush::Suspended;
 pub use isolation::Isolation;
+pub use loan_terms::LoanTerms;
 pub use locks::Released;
 use read::SpanPage;
 pub use read_log::ReadLog;
-pub use row_call::{RowCall, WrittenRow};
 pub use row_lock::RowLock;
 pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
@@ -678,13 +681,22 @@ impl Txn {
 
     /// Returns whether the commit has anything to write.
     pub fn has_writes(&self) -> bool {
-        !self.buffer.is_empty()
-            || self.flushed
-            || !self.erased.is_empty()
-            || self.commit.row_call.is_some()
+        !self.buffer.is_empty() || self.flushed || !self.erased.is_empty()
+    }
+
+    /// Returns whether the transaction has no read, write or lock so far.
+    pub fn is_unused(&self) -> bool {
+        !self.has_read()
+            && self.has_only_read()
+            && self.erased.is_empty()
+            && self.heartbeater.is_none()
+            && self.state.may_advance()
     }
 
     fn report_failure(&self, error: &TxnError) {
+        if self.is_borrowed() {
+            return;
+        }
         observer::report(&self.sender.env, || TxnEvent::Failed {
             id: self.id().clone(),
             code: error.sqlstate(),
@@ -776,6 +788,10 @@ impl Txn {
     /// Releases the locks and intents of an unfinished transaction. If a commit was sent, the
     /// record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
+        // The gateway's transaction goes on (L1 of `loan`).
+        if self.sender.loan.as_ref().is_some_and(|terms| !terms.may_end()) {
+            return;
+        }
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
         self.locks.asynchronous.stop();

@@ -28,7 +28,7 @@ const MAX_UNCONFIRMED: usize = 16;
 pub(super) struct ProvisionalReads {
     /// From the last response to a read.
     pub(super) offered: Option<Box<Provisional>>,
-    unconfirmed: Vec<CheckVersion>,
+    pub(super) unconfirmed: Vec<CheckVersion>,
 }
 
 impl ProvisionalReads {

@@ -581,7 +581,7 @@ impl Txn {
             Box::pin(self.reduce_uncertainty()).await?;
         }
         let mut deadline = self.op_deadline();
-        let mut wait = LockWait::default();
+        let mut wait = LockWait::resuming(&self.waits);
         let mut backoff = Backoff::new();
         let mut moves = 0;
         loop {

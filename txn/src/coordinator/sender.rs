@@ -22,6 +22,7 @@ use crate::api::{
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
 use crate::coordinator::heartbeat_state::FirstHeartbeats;
+use crate::coordinator::loan_terms::LoanTerms;
 use crate::coordinator::running::RunningTxns;
 use crate::coordinator::spill::SpillStorage;
 
@@ -34,6 +35,8 @@ pub(crate) struct Sender {
     gateway: Arc<Gateway>,
     /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
     here: Option<Weak<dyn LocalServer>>,
+    /// Set for the requests of a borrowed transaction.
+    pub(super) loan: Option<Arc<LoanTerms>>,
 }
 
 /// The state that all transactions of a gateway share through one reference count.
@@ -47,6 +50,8 @@ pub(crate) struct Gateway {
     pub(crate) is_single_node: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// See [`crate::db::Db::set_spill_storage`].
     pub(crate) spill: OnceLock<Arc<dyn SpillStorage>>,
+    /// The slots for receipts that no call is using.
+    pub(super) free_slots: crate::sync::Mutex<Vec<Bytes>>,
     routing: Arc<dyn Routing<BatchProtocol>>,
 }
 
@@ -165,9 +170,10 @@ impl Sender {
             running: Arc::default(),
             is_single_node: OnceLock::new(),
             spill: OnceLock::new(),
+            free_slots: Default::default(),
             settings: ClusterSettings::default(),
         };
-        Sender { gateway: Arc::new(gateway), here: None }
+        Sender { gateway: Arc::new(gateway), here: None, loan: None }
     }
 
     /// Enables fast-path reads from the local server.
@@ -229,11 +235,13 @@ impl Sender {
         deadline: Duration,
     ) -> Result<Answer, SendError> {
         let requests = batch.requests.len();
+        self.loan.iter().try_for_each(|terms| terms.check_request(&batch))?;
         let sent = self.routing.send(descriptor, batch, repeatable, deadline);
         let (response, node) = sent.await?;
         if response.error.is_none() && response.responses.len() != requests {
             return Err(SendError::Unknown);
         }
+        self.loan.iter().for_each(|terms| terms.note_response(&response));
         Ok(Answer { response, node })
     }
 

@@ -39,7 +39,7 @@ pub(super) struct Snapshots {
     /// The reads that are neither validated nor those of a running plan, since the statement began.
     pub(super) unprotected: SpanSet,
     /// The highest timestamp that a snapshot has had.
-    newest: Timestamp,
+    pub(super) newest: Timestamp,
 }
 
 impl Snapshots {

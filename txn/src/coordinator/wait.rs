@@ -47,6 +47,8 @@ pub(super) struct WaitOptions {
     survives_deadlocks: bool,
     /// A deadlock has failed the current statement, and the transaction still has its locks.
     pub(super) is_victim: bool,
+    /// The wait that the statement began on another node, and its start.
+    pub(super) inherited: Option<Box<(Ticket, Duration)>>,
 }
 
 impl WaitOptions {
@@ -64,6 +66,7 @@ impl WaitOptions {
             observer: None,
             survives_deadlocks: false,
             is_victim: false,
+            inherited: None,
         }
     }
 }
@@ -76,9 +79,15 @@ pub(super) struct LockWait {
     next: BTreeMap<Bytes, (u64, Duration)>,
     /// The ID and anchor under which the operation waits, if not the transaction's (N3).
     stand_in: Option<(Bytes, Bytes)>,
+    inherited: Option<Box<(Ticket, Duration)>>,
 }
 
 impl LockWait {
+    /// Begins an operation that keeps the statement's place in a queue, if it meets the same lock.
+    pub(super) fn resuming(options: &WaitOptions) -> Self {
+        LockWait { inherited: options.inherited.clone(), ..LockWait::default() }
+    }
+
     /// Records a response. Returns true if it is `Waiting`.
     pub(super) fn note(&mut self, response: &BatchResponse, now: Duration) -> bool {
         let Some(error) = response.error.as_ref() else { return false };
@@ -87,7 +96,9 @@ impl LockWait {
         }
         let Ticket { key, number } = error.ticket.clone().unwrap_or_default();
         let waited = Duration::from_millis(error.waited_ms.into());
-        let since = self.last.get(&key).map_or(now.saturating_sub(waited), |(_, since)| *since);
+        let inherited = self.inherited.take_if(|it| it.0.key == key);
+        let began = inherited.map_or(now.saturating_sub(waited), |it| it.1);
+        let since = self.last.get(&key).map_or(began, |(_, since)| *since);
         self.next.insert(key, (number, since));
         true
     }
@@ -136,7 +147,8 @@ impl LockWait {
             number: *number,
         };
         let millis = u32::try_from(longest.as_millis()).unwrap_or(u32::MAX);
-        let tickets = self.last.iter().map(ticket).collect();
+        let inherited = self.inherited.iter().map(|it| it.0.clone());
+        let tickets = self.last.iter().map(ticket).chain(inherited).collect();
         BatchRequest { max_wait_ms: Some(millis), tickets, ..batch }
     }
 }

@@ -115,6 +115,10 @@ impl LocalServer for ServerState {
     fn contended_locks(&self) -> Vec<ContendedLock> {
         self.locks.contended()
     }
+
+    fn set_statement_host(&self, host: std::sync::Weak<dyn crate::api::StatementHost>) {
+        self.host.get_or_init(|| host);
+    }
 }
 
 /// Begins a read of one range's ascending keys (I1). Returns `None` if a batch is needed.

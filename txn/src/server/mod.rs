@@ -40,6 +40,7 @@
 mod backpressure;
 mod batch;
 mod bounded_scan;
+mod call;
 mod chunk_reader;
 mod column_cache;
 mod command;
@@ -173,6 +174,7 @@ struct ServerState {
     held: HeldLeases,
     dead: DeadSpans,
     columns: ColumnCache,
+    host: OnceLock<Weak<dyn crate::api::StatementHost>>,
     processor: OnceLock<Arc<dyn ScanProcessor>>,
     /// See [`CacheConfig::scan_tasks`].
     scan_tasks: usize,
@@ -252,6 +254,7 @@ impl Server {
             held: HeldLeases::default(),
             dead: DeadSpans::default(),
             columns,
+            host: OnceLock::new(),
             processor: OnceLock::new(),
             scan_tasks: memory.scan_tasks,
             intents: Intents::new(memory.reads_unlooked),
@@ -315,6 +318,10 @@ impl RangeService<BatchProtocol> for Server {
         request: Arc<BatchRequest>,
     ) -> BoxFuture<'static, Result<BatchResponse, RangeError>> {
         let inner = self.0.clone();
+        if request.call.is_some() {
+            let call = Arc::unwrap_or_clone(request).call.unwrap_or_default();
+            return async move { call::serve(&inner, range, *call).await }.boxed();
+        }
         async move {
             if let Some(response) = sole_get::try_serve(&inner, range, &request) {
                 scan_load::note(&*inner.ranges, range, &response);

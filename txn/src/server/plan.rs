@@ -36,6 +36,8 @@ pub(super) struct Plan {
     pub(super) acts: Option<Timestamp>,
     /// The batch is a one-phase commit.
     pub(super) one_phase: bool,
+    /// It also stores a receipt.
+    has_receipt: bool,
     /// How many spans it deletes as a whole.
     pub(super) deleted_spans: usize,
     /// How many resolutions it has.
@@ -53,7 +55,7 @@ impl Plan {
     /// Validates the combination of requests in a batch. Errors are human-readable.
     pub(super) fn check(&self, request: &BatchRequest) -> Result<(), String> {
         let requests = request.requests.len();
-        if self.records.len() > 1 {
+        if self.records.len() > 1 + usize::from(self.has_receipt) {
             return Err("more than one request on transaction records in a batch".into());
         }
         if self.resolves > 0 && self.resolves < requests {
@@ -107,6 +109,15 @@ impl Plan {
         self.records.push(LatchSpan { start, end, write });
         self.acts = self.acts.max(Some(Timestamp::from_raw(min_ts)));
         self.cover(anchor, &keys::successor(anchor))
+    }
+
+    /// Declares the write of a receipt. The gateway orders the writes of a slot, so the latch only
+    /// excludes garbage collection. The anchor is left out of the span, which guides load splits.
+    pub(super) fn receipt(&mut self, anchor: &Bytes, slot: &Bytes) -> Result<(), String> {
+        let start = record_key(anchor, slot);
+        self.records.push(LatchSpan { end: keys::successor(&start), start, write: false });
+        self.has_receipt = true;
+        check_id(slot)
     }
 
     pub(super) fn key(&mut self, key: &Bytes, write: bool) -> Result<(), String> {

@@ -239,7 +239,7 @@ impl Evaluation<'_> {
         let writes_nothing = self.batch.is_empty() && self.versions.is_empty();
         let is_exposed =
             self.one_phase && self.dependency.required_term.is_some() && writes_nothing;
-        match is_exposed && !self.server.env.mutation(Mutant::RowCallRevealsProvisional) {
+        match is_exposed {
             true => Err(Stop::Unsettled),
             false => Ok(()),
         }

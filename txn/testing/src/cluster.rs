@@ -286,7 +286,7 @@ fn kind_of(batch: &BatchRequest) -> &'static str {
         Some(RequestKind::Stage(_)) => "stage",
         Some(RequestKind::QueryWrites(_)) => "query writes",
         Some(RequestKind::Recover(_)) => "recover",
-        Some(RequestKind::ModifyRow(_)) => "modify",
+        None if batch.call.is_some() => "call",
         _ => "other",
     }
 }

@@ -3,7 +3,7 @@
 use kv::clock::Timestamp;
 
 use super::{BatchContext, Command};
-use crate::api::{CollectTxn, ErrorKind, Response};
+use crate::api::{CollectTxn, ErrorKind, RECEIPT_AGE, Response};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop, error};
 use crate::server::plan::Plan;
@@ -23,6 +23,11 @@ impl Command for CollectTxn {
         if !is_finished(&found) {
             let message = "the record of an unfinished transaction cannot be collected";
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
+        }
+        // The collector may have seen an earlier receipt in this slot (K3 of `coordinator::call`).
+        if found.output.is_some() && evaluation.now.saturating_sub(RECEIPT_AGE).raw() < found.min_ts
+        {
+            return Ok(answer(found));
         }
         record::remove(&mut evaluation.batch, anchor.clone(), id.clone());
         evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);

@@ -5,7 +5,7 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
-use crate::api::{EndTxn, ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
+use crate::api::{EndTxn, ErrorKind, Receipt, Response, TxnMeta, TxnRecord, TxnStatus};
 use crate::mvcc::{self, Version, record};
 use crate::server::evaluation::{Effect, Evaluation, NewVersion, Stop, error};
 use crate::server::markers::{Creation, committed_record};
@@ -23,6 +23,7 @@ impl Command for EndTxn {
             return Err("intent resolution combined with writes".into());
         }
         self.resolve.iter().try_for_each(|key| plan.key(key, true))?;
+        self.receipt.iter().try_for_each(|it| plan.receipt(&it.anchor, &it.slot))?;
         plan.record(&txn.anchor, &txn.id, txn.min_ts, true)
     }
 
@@ -96,6 +97,9 @@ impl Command for EndTxn {
             evaluation.batch_ts = evaluation.batch_ts.max(evaluation.write_ts);
             return evaluation.finish(&txn.id, committed, &self.resolve);
         }
+        if let Some(receipt) = &self.receipt {
+            evaluation.put_receipt(receipt, txn)?;
+        }
         evaluation.commit_in_one_phase(&txn.id, &self.keys)?;
         if found.is_some() {
             // Remove the heartbeat's record. The marker below stops later heartbeats from
@@ -134,6 +138,17 @@ impl Evaluation<'_> {
         self.remove_locks(&keys[locked.len()..], id, self.write_ts)?;
         self.effects.push(Effect::Release { id: id.clone(), keys });
         self.has_committed = true;
+        Ok(())
+    }
+
+    /// Adds the proof of a one-phase commit to its command (K2 of `coordinator::call`).
+    fn put_receipt(&mut self, receipt: &Receipt, txn: &TxnMeta) -> Result<(), Stop> {
+        if !self.eval.descriptor.contains_key(&receipt.anchor) {
+            return Err(error(ErrorKind::Invalid, Timestamp::ZERO, "the range has split"));
+        }
+        let (min_ts, output) = (txn.min_ts, Some(receipt.output.clone()));
+        let stored = TxnRecord { min_ts, output, ..committed_record(self.write_ts) };
+        record::put(&mut self.batch, receipt.anchor.clone(), receipt.slot.clone(), &stored);
         Ok(())
     }
 

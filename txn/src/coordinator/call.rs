@@ -1,0 +1,211 @@
+//! Statement calls: a leaseholder runs a statement in a `loan` of the gateway's transaction.
+//!
+//! - K1. A call is sent once, and waits for no lease. Without a reply, the gateway runs the statement.
+//! - K2. A call that commits stores a *receipt* in the same command. Without a reply, the gateway
+//!   first rules out a later commit, and then reads the receipt. It thus learns the outcome and the
+//!   result even from a new leaseholder.
+//! - K3. A receipt stays for `RECEIPT_AGE`, or until its gateway knows the outcome and reuses the slot.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt};
+use kv::api::SendError;
+use kv::clock::Timestamp;
+use kv::ids::NodeId;
+use kv::mutant::Mutant;
+
+use super::Txn;
+use super::error::TxnError;
+use super::locks::release;
+use super::sender::{Sender, request};
+use super::state::new_id;
+use crate::api::{
+    BatchRequest, BatchResponse, CallReply, Decline, Loan, LockNumbers, QueryTxn, RECEIPT_AGE,
+    Receipt, RequestKind, Resolve, Span, StatementCall, TxnMeta, TxnRecord, TxnStatus,
+};
+
+/// How long the gateway waits for a reply. The leaseholder gives a statement far less.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a cancelled statement tries to learn its outcome.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The lock numbers that are set aside for one call (L3 of `loan`).
+const LOCK_NUMBERS: u32 = 1 << 20;
+
+/// What became of a statement call.
+pub enum CallOutcome {
+    /// The statement has run, and takes effect with [`Txn::accept`].
+    Ran(Box<Loan>),
+    /// The statement has run and committed. The gateway's transaction has nothing left to do.
+    Committed(Timestamp),
+    /// The statement has had no effect, except that the transaction may hold further locks.
+    Declined(Decline),
+}
+
+/// A call on its way. If dropped, it releases the statement's locks once they are known.
+struct InFlight {
+    response: Option<BoxFuture<'static, Result<(BatchResponse, NodeId), SendError>>>,
+    sender: Sender,
+    numbers: LockNumbers,
+}
+
+impl InFlight {
+    /// Returns `None` if the call may have run, but has no reply.
+    async fn reply(&mut self) -> Option<CallReply> {
+        let response = self.response.as_mut()?.await;
+        self.response = None;
+        match response {
+            Ok((response, _)) => response.reply.map(|reply| *reply),
+            Err(SendError::Unknown) => None,
+            Err(_) => Some(CallReply::default()),
+        }
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let Some(response) = self.response.take() else { return };
+        let (sender, numbers) = (self.sender.clone(), self.numbers);
+        let task = async move {
+            let Some(loan) = response.await.ok().and_then(|(it, _)| it.reply?.txn) else { return };
+            let taken = loan.locks.iter().filter(|lock| lock.requested.last >= numbers.first);
+            let keys = taken.map(|lock| lock.key.clone()).collect();
+            let (txn_id, rolled_back) = (loan.meta.id.clone(), Some(numbers));
+            drop(release(
+                &sender,
+                Resolve { txn_id, keys, rolled_back, ..Resolve::default() },
+                None,
+            ));
+        };
+        self.sender.env.tasks.spawn("abandoned-call", Box::pin(task));
+    }
+}
+
+/// Returns `None` once `is_cancelled` holds. Whoever cancels must wake the task.
+async fn unless<T>(
+    is_cancelled: &(dyn Fn() -> bool + Sync),
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let mut work = std::pin::pin!(work);
+    let stoppable = poll_fn(|context| match work.poll_unpin(context) {
+        Poll::Pending if is_cancelled() => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+    stoppable.await
+}
+
+impl Txn {
+    /// Sends a statement to the leaseholder of `key`, and returns the host's output too.
+    /// [`Txn::obstacle_to_call`] must have found nothing.
+    ///
+    /// With `may_commit`, the statement is the whole transaction and expects to write near `key`. Its
+    /// outcome is then unknown if this future is dropped, so the caller should use `is_cancelled`.
+    #[kv::boxed]
+    pub async fn call(
+        &mut self,
+        (key, statement): (Bytes, Bytes),
+        may_commit: bool,
+        is_cancelled: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(CallOutcome, Bytes), TxnError> {
+        self.ensure_open()?;
+        let sender = self.sender.clone();
+        let deadline = sender.deadline_in(CALL_TIMEOUT);
+        let Some(Ok(range)) = sender.lookup(&key, deadline).now_or_never() else {
+            return Ok((CallOutcome::Declined(Decline::Unavailable), Bytes::new()));
+        };
+        let mut txn = self.export(0);
+        let free_slots = || sender.free_slots.lock().expect("lock poisoned");
+        let receipt = (may_commit && self.has_only_read()).then(|| {
+            (txn.meta.anchor, txn.meta.min_ts) = (key, sender.env.clock.now().raw());
+            let slot = free_slots().pop().unwrap_or_else(|| new_id(&sender.env));
+            Receipt { anchor: range.start.clone(), slot, output: Bytes::new() }
+        });
+        // Until the reply arrives, the state must be right for its loss (L3 of `loan`).
+        txn.lock_number += 1;
+        let numbers = LockNumbers { first: txn.lock_number, last: txn.lock_number + LOCK_NUMBERS };
+        self.locks.numbers.continue_at(numbers.last + 1);
+        if self.state.meta.anchor.is_empty() {
+            self.state.meta.id = new_id(&sender.env);
+        }
+        let (lent, span) =
+            (txn.meta.clone(), Span { start: range.start.clone(), end: range.end.clone() });
+        let call = StatementCall { span, txn, statement, receipt: receipt.clone() };
+        let batch = BatchRequest { call: Some(Box::new(call)), ..BatchRequest::default() };
+        let response = Some(sender.routing().send(range, Arc::new(batch), false, deadline));
+        let mut flight = InFlight { response, sender: sender.clone(), numbers };
+        let reply = unless(is_cancelled, flight.reply()).await.flatten();
+        drop(flight);
+        let reply = match (reply.filter(|reply| !reply.is_in_doubt), &receipt) {
+            (Some(reply), _) => reply,
+            (None, Some(receipt)) if !self.mutation(Mutant::CallSentAgain) => {
+                let settle = |limit| Box::pin(settle(&sender, &lent, receipt, limit));
+                let settled = match unless(is_cancelled, settle(sender.config.op_timeout)).await {
+                    Some(settled) => settled,
+                    None => settle(CANCEL_TIMEOUT).await,
+                };
+                settled.ok_or(TxnError::Ambiguous)?
+            }
+            (None, _) => CallReply::default(),
+        };
+        if let Some(receipt) = receipt {
+            free_slots().push(receipt.slot);
+        }
+        Ok(self.end_call(reply))
+    }
+
+    /// Takes over the locks of a reply, so that the transaction's end releases them (G2).
+    fn end_call(&mut self, reply: CallReply) -> (CallOutcome, Bytes) {
+        if let Some(ticket) = reply.ticket {
+            let waited = Duration::from_millis(reply.waited_ms.into());
+            let since = self.sender.env.clock.monotonic().saturating_sub(waited);
+            self.waits.inherited = Some(Box::new((ticket, since)));
+        }
+        if let Some(loan) = &reply.txn {
+            let (own, lent) = (&mut self.state.meta, &loan.meta);
+            (own.id, own.anchor, own.min_ts) = (lent.id.clone(), lent.anchor.clone(), lent.min_ts);
+            self.locks.note_lent(loan);
+            if !lent.anchor.is_empty() {
+                self.hold(&lent.anchor);
+            }
+        }
+        let outcome = match reply.txn {
+            _ if reply.commit_ts != 0 => {
+                CallOutcome::Committed(Timestamp::from_raw(reply.commit_ts))
+            }
+            Some(loan) if reply.has_run => CallOutcome::Ran(loan),
+            _ => CallOutcome::Declined(Decline::try_from(reply.decline).unwrap_or(Decline::Error)),
+        };
+        (outcome, reply.output)
+    }
+}
+
+/// Finds out whether a call has committed, and returns a reply that says so (K2).
+async fn settle(
+    sender: &Sender,
+    lent: &TxnMeta,
+    receipt: &Receipt,
+    limit: Duration,
+) -> Option<CallReply> {
+    let (deadline, min_ts) = (sender.deadline_in(limit), lent.min_ts);
+    let (txn_id, anchor) = (lent.id.clone(), lent.anchor.clone());
+    // After any answer, the transaction has committed or never will.
+    let own = query(sender, QueryTxn { txn_id, anchor, min_ts, settle: true }, deadline).await?;
+    let (txn_id, anchor) = (receipt.slot.clone(), receipt.anchor.clone());
+    let found = query(sender, QueryTxn { txn_id, anchor, min_ts, settle: false }, deadline).await?;
+    // The gateway's clock never gives two calls the same `min_ts`.
+    if let Some(output) = found.output.filter(|_| found.min_ts == min_ts) {
+        return Some(CallReply { output, commit_ts: found.commit_ts, ..CallReply::default() });
+    }
+    let latest = sender.env.clock.uncertainty_limit(sender.env.clock.now());
+    let would_remain = latest.saturating_sub(RECEIPT_AGE).raw() < min_ts;
+    (would_remain && own.status() != TxnStatus::Committed).then(CallReply::default)
+}
+
+async fn query(sender: &Sender, query: QueryTxn, deadline: Duration) -> Option<TxnRecord> {
+    let (anchor, requests) = (query.anchor.clone(), vec![request(RequestKind::QueryTxn(query))]);
+    let batch = Arc::new(BatchRequest { requests, ..BatchRequest::default() });
+    sender.send_to_key(&anchor, batch, true, deadline).await.ok()?.response.responses.pop()?.record
+}
