@@ -91,6 +91,7 @@ gates! {
     ReadLeases = 3, "current reads on replicas that hold a read lease";
     StoredLocks = 4, "intents with the strength of their locks, and checks of lost locks";
     MovedRows = 4, "locks that follow a row whose key changes";
+    LargeValues = 4, "large values beside their rows";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }

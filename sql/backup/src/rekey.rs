@@ -12,14 +12,18 @@ use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::bulk;
 use sql_exec::large_object::{self, Header};
 use sql_parse::mentions_column;
+use sql_rows::large::{Chunks, Loader};
 use sql_rows::row;
 use sql_statement::generation::Generation;
 use sql_values::error::SqlResult;
 use txn::rows::Rows;
+use txn::version::{Gate, NodeVersion};
 use txn::{Env, Mutant};
 
 use crate::large_objects::{CATALOGS, mark};
 use crate::rewrite::Rewriter;
+use crate::source::Source;
+use crate::spans;
 use crate::state::RestorePlan;
 
 struct Mapping<'t> {
@@ -36,6 +40,8 @@ pub(crate) struct Rekeyer<'t> {
     rewriter: &'t Rewriter,
     /// The new writer of large objects.
     mark: Option<u64>,
+    /// Decides whether large values leave their rows. All attempts must write equal rows.
+    version: NodeVersion,
     /// The remaining indexes, the next one last.
     mappings: Vec<Mapping<'t>>,
 }
@@ -106,9 +112,16 @@ impl<'t> Rekeyer<'t> {
             let change = RowChange::new(rewriter, plan, old, new);
             for index in old.indexes.iter().filter(|index| !change.affects(index)) {
                 if old.holds_rows(index) || !env.mutation(Mutant::RestoreSkipsIndexes) {
-                    let source = row::index_span(old.place(), index.id);
-                    let target = row::index_prefix(new.place(), index.id);
-                    mappings.push(Mapping { source, target, rewritten: None, has_headers: false });
+                    for id in old.span_ids(index.id) {
+                        let source = row::index_span(old.place(), id);
+                        let target = row::index_prefix(new.place(), id);
+                        mappings.push(Mapping {
+                            source,
+                            target,
+                            rewritten: None,
+                            has_headers: false,
+                        });
+                    }
                 }
             }
             if !change.columns.is_empty() {
@@ -118,7 +131,52 @@ impl<'t> Rekeyer<'t> {
             }
         }
         mappings.sort_by(|a, b| b.source.start.cmp(&a.source.start));
-        Rekeyer { rewriter, mark: mark(plan), mappings }
+        let version = NodeVersion::new(env.version.supported());
+        if plan.has_version_4 {
+            version.activate(Gate::LargeValues.version());
+        }
+        Rekeyer { rewriter, mark: mark(plan), version, mappings }
+    }
+
+    /// Takes the next rows from a page, with the large values of those that will be rewritten.
+    pub(crate) async fn take_loaded(
+        &self,
+        page: &mut Rows,
+        source: &Source<'_>,
+    ) -> SqlResult<Rows> {
+        const GROUP_BYTES: usize = 16 << 20;
+        let (mut loaders, mut ranges, mut count, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
+        for (key, value) in page.iter() {
+            if row::is_partial(value)
+                && let Some(mapping) = self.mappings.iter().rfind(|it| it.source.end[..] > *key)
+                && let Some(change) =
+                    mapping.rewritten.as_ref().filter(|_| key.starts_with(&mapping.source.start))
+            {
+                let loader = Loader::new(change.table, None);
+                bytes += loader.bytes(value)?;
+                ranges.extend(
+                    loader.keys(value)?.into_iter().map(|key| key.clone()..row::after(&key)),
+                );
+                loaders.push((count, loader));
+            }
+            count += 1;
+            if bytes >= GROUP_BYTES {
+                break;
+            }
+        }
+        let rows = page.take(count);
+        if ranges.is_empty() {
+            return Ok(rows);
+        }
+        let (mut scan, mut chunks) = (source.scan(spans::merged(ranges)).await?, Chunks::new());
+        while let Some(page) = scan.next_page().await? {
+            chunks.extend(page.to_vec().into_iter().map(|it| (it.key, it.value)));
+        }
+        let mut rows = rows.to_vec();
+        for (at, loader) in loaders {
+            rows[at].value = loader.assemble(&rows[at].value, &chunks)?;
+        }
+        Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
     }
 
     fn restored_header(&self, header: &[u8]) -> SqlResult<Bytes> {
@@ -164,7 +222,7 @@ impl<'t> Rekeyer<'t> {
             }
             let prefix = row::table_prefix(table.place()).len();
             for index in table.indexes.iter().filter(|index| change.affects(index)) {
-                for entry in bulk::entries(table, index, &values)? {
+                for entry in bulk::all_entries(table, index, &values, &self.version)? {
                     derived.push(([&target[..], &entry.key[prefix..]].concat(), entry.value));
                 }
             }

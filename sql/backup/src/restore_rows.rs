@@ -15,6 +15,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::TxnOptions;
 use txn::ingest::{Existing, IngestError, IngestOptions};
+use txn::rows::Rows;
 
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
@@ -91,7 +92,13 @@ impl Loader<'_> {
         let mut rekeyer =
             Rekeyer::new(&engine.env, &placement.rewriter, self.plan, placement.tables());
         let mut totals = Totals::default();
-        while let Some(page) = scan.next_page().await? {
+        let mut rest = Rows::default();
+        loop {
+            if rest.is_empty() {
+                let Some(page) = scan.next_page().await? else { break };
+                rest = page;
+            }
+            let page = Box::pin(rekeyer.take_loaded(&mut rest, self.source)).await?;
             rekeyer.convert(&page, |key, value| {
                 totals.rows += 1;
                 ingester.push(key, value).map_err(ingest_error)

@@ -346,6 +346,8 @@ impl Rewriter {
             partial: _,
             predicate_buckets: _,
             canonical_keys: _,
+            stores_include: _,
+            is_side: _,
             include: _,
             nulls_equal: _,
             buckets: _,

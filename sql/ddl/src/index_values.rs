@@ -16,6 +16,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Node, node};
+use sql_rows::large::{self, Loader};
 use sql_rows::pages::{self, Pages};
 use sql_rows::{OrSql, Row, row};
 use sql_statement::context::StatementContext;
@@ -99,9 +100,11 @@ async fn amend_all(
     (stored, values): (&[ColumnId], &[Expr]),
 ) -> SqlResult<()> {
     let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
-    while let Some(page) = pages.next(&mut cx.open.txn).await? {
-        let rows = page.iter().map(|(_, value)| row::decode_row(table, value));
-        let input = computed::values(table, &rows.collect::<SqlResult<Vec<Row>>>()?);
+    let loader = Loader::new(table, None);
+    while let Some(page) = pages.next_group(&mut cx.open.txn, &loader).await? {
+        let rows = page.to_vec().into_iter().map(|row| row.value).collect();
+        let input =
+            computed::values(table, &large::decode_rows(&mut cx.open.txn, table, rows).await?);
         let root = Node::Project(node::Project { input, exprs: values.to_vec() });
         let results = computed::rows_of(cx, root).await?;
         let mut amends = Vec::with_capacity(results.len());
@@ -130,7 +133,7 @@ pub(crate) async fn fill(
 ) -> SqlResult<()> {
     let engine = cx.session.engine;
     for attempt in 1..=MAX_ATTEMPTS {
-        let amends = amendments(cx, (table, columns), found).await?;
+        let amends = amendments(cx, (table, columns), &mut source, found).await?;
         let (_, refused) = source.amend(amends).await.or_sql()?;
         if refused.is_empty() {
             return Ok(());
@@ -153,13 +156,15 @@ pub(crate) async fn fill(
 async fn amendments(
     cx: &mut StatementContext<'_>,
     (table, columns): (&Table, &[ColumnId]),
+    source: &mut Txn,
     found: Vec<(Bytes, Bytes)>,
 ) -> SqlResult<Vec<Amend>> {
     let places: Vec<usize> = columns.iter().filter_map(|id| table.position(*id)).collect();
     let is_empty = |row: &Row| places.iter().all(|at| row[*at].is_null());
     let (mut entries, mut rows) = (Vec::new(), Vec::new());
-    for (key, value) in found {
-        let row = row::decode_row(table, &value)?;
+    let stored = found.iter().map(|(_, value)| value.clone()).collect();
+    let decoded = large::decode_rows(source, table, stored).await?;
+    for ((key, value), row) in found.into_iter().zip(decoded) {
         if is_empty(&row) {
             entries.push((key, value));
             rows.push(row);

@@ -113,7 +113,8 @@ pub(crate) async fn try_backfill(
     let old = cx.follow_change(table.id).await?;
     let (staging, mut writer) = stage(cx, &old, vec![index.id]).await?;
     let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
-    let columns = KeyColumns::new(&staging.table, &staging.staged);
+    let columns = KeyColumns::new(&staging.table, &staging.staged, old.primary_id());
+    pages = pages.loading(columns.loader.clone());
     while let Some(page) = pages.next(&mut cx.open.txn).await? {
         add_page(&mut writer, &columns, (&page, None), count)?;
         count += page.len() as u64;
@@ -174,7 +175,7 @@ pub(crate) async fn rewrite(
     let mut planned = values.clone();
     let index_expressions = IndexExpressions::take(old, new, &mut planned);
     let plan = rows::plan_of_rewrite(old, planned);
-    let (mut execution, mut count) = (Execution::new(&plan, &cx.memory()), 0);
+    let (mut execution, mut count) = (Execution::new(&plan, &cx.memory()).with_short_fetches(), 0);
     while !execution.is_done() {
         let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
         for row in index_expressions.complete(cx, batch).await? {

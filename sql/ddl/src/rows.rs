@@ -9,6 +9,7 @@ use sql_catalog::descriptor::{
 };
 use sql_exec::{Execution, bulk, search, store};
 use sql_plan::{Expr, Node, Plan, node};
+use sql_rows::large::Loader;
 use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::level::Level;
 use sql_schema::store::commit_mark::Step;
@@ -31,21 +32,12 @@ const ROW_ID: u32 = 15_520;
 const BATCH: usize = 1_000;
 
 async fn clear(txn: &mut Txn, span: Range<Bytes>) -> SqlResult<()> {
-    let mut start = span.start;
-
-    loop {
-        let rows = txn.scan(start, span.end.clone(), BATCH).await.or_sql()?;
-        let Some(last) = rows.last() else { return Ok(()) };
-        start = row::after(&last.key);
-        let is_end = rows.len() < BATCH;
-        for row in rows {
-            txn.delete(row.key).or_sql()?;
-        }
+    let mut pages = pages::Pages::new(span);
+    while let Some(page) = pages.next(txn).await? {
+        page.iter().try_for_each(|(key, _)| txn.delete(Bytes::copy_from_slice(key))).or_sql()?;
         txn.make_room().await.or_sql()?;
-        if is_end {
-            return Ok(());
-        }
     }
+    Ok(())
 }
 
 pub(crate) async fn clear_index(
@@ -53,7 +45,10 @@ pub(crate) async fn clear_index(
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
-    clear(txn, row::index_span(table.place(), index.id)).await
+    for id in table.span_ids(index.id) {
+        clear(txn, row::index_span(table.place(), id)).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether the table is large enough to justify a job.
@@ -83,27 +78,26 @@ pub(crate) async fn clear_table(
             .await?;
     }
     // The rest of the table's span may hold indexes that other transactions have staged.
-    let ids: Vec<_> = table.maintained().map(|index| index.id).collect();
+    let ids: Vec<_> = table.maintained().flat_map(|index| table.span_ids(index.id)).collect();
     for id in ids.iter().chain(&table.layout.change_logs) {
         clear(&mut cx.open.txn, row::index_span(table.place(), *id)).await?;
     }
     Box::pin(cx.open.catalog.statistics.truncate(&mut cx.open.txn, table)).await
 }
 
-/// Reads a batch of rows and returns the resume key.
-pub(crate) async fn some_rows(
-    txn: &mut Txn,
-    table: &TableDescriptor,
-    from: Option<Bytes>,
-) -> SqlResult<(Vec<Row>, Option<Bytes>)> {
-    let span = row::index_span(table.place(), table.primary_id());
-    let entries = txn.scan(from.unwrap_or(span.start), span.end, BATCH).await.or_sql()?;
-    let next = match entries.last() {
-        Some(last) if entries.len() == BATCH => Some(row::after(&last.key)),
-        _ => None,
-    };
-    let rows = entries.iter().map(|entry| row::decode_row(table, &entry.value));
-    Ok((rows.collect::<SqlResult<_>>()?, next))
+/// Begins a scan of a table's rows, with their large values.
+fn whole_rows(table: &TableDescriptor) -> pages::Pages {
+    pages::Pages::new(row::index_span(table.place(), table.primary_id()))
+        .loading(Loader::new(table, None))
+}
+
+/// Writes entries of any total size.
+pub(crate) async fn put_all(txn: &mut Txn, entries: Vec<(Bytes, Bytes)>) -> SqlResult<()> {
+    for (key, value) in entries {
+        txn.put(key, value).or_sql()?;
+        txn.make_room().await.or_sql()?;
+    }
+    Ok(())
 }
 
 /// Backfills a new index.
@@ -115,14 +109,11 @@ pub(crate) async fn backfill(
     if change::dry_run(cx.open, table.id).is_some() {
         return Ok(());
     }
-    let mut from = None;
-    loop {
-        let (rows, next) = some_rows(&mut cx.open.txn, table, from).await?;
-        add_entries(cx, table, index, &rows).await?;
-        match next {
-            Some(next) => from = Some(next),
-            None => break,
-        }
+    let mut pages = whole_rows(table);
+    while let Some(page) = pages.next(&mut cx.open.txn).await? {
+        let rows: SqlResult<Vec<Row>> =
+            page.iter().map(|(_, stored)| row::decode_row(table, stored)).collect();
+        add_entries(cx, table, index, &rows?).await?;
     }
     if index.is_checked_late() { check_constraint(cx, table, index).await } else { Ok(()) }
 }
@@ -137,7 +128,7 @@ pub(crate) async fn check_constraint(
         return Ok(());
     }
     if index.is_exclusion() {
-        let mut pages = pages::Pages::new(row::index_span(table.place(), table.primary_id()));
+        let mut pages = whole_rows(table);
         while let Some(page) = pages.next(&mut cx.open.txn).await? {
             let key =
                 |stored| Ok(search::key_values(table, index, &row::decode_row(table, stored)?));
@@ -194,27 +185,22 @@ async fn add_entries(
     let mut exclusive = Vec::new();
     let mut seen = BTreeSet::new();
     for row in rows {
-        let entry = store::entry(table, index, row)?;
+        let mut entry = store::entry(table, index, row)?;
+        entries.extend(store::side_entries((table, index), row, &mut entry, txn.version())?);
         if entry.exclusive {
             if !seen.insert(entry.key.clone()) {
                 return Err(duplicated(table, index, row));
             }
             exclusive.push((entry.key.clone(), row));
         }
-        entries.push((entry.key, Some(entry.value)));
+        entries.push((entry.key, entry.value));
     }
     let keys: Vec<Bytes> = exclusive.iter().map(|(key, _)| key.clone()).collect();
     let (there, _) = txn.get_many_newest_for_update(&keys).await.or_sql()?;
     if let Some(at) = there.iter().position(Option::is_some) {
         return Err(duplicated(table, index, exclusive[at].1));
     }
-    for (key, value) in entries {
-        if let Some(value) = value {
-            txn.put(key, value).or_sql()?;
-        }
-    }
-    txn.make_room().await.or_sql()?;
-    Ok(())
+    put_all(txn, entries).await
 }
 
 /// Returns expressions that copy each column from the old row and generate any new hidden key.
@@ -286,7 +272,7 @@ async fn move_rows(
     cx.open.txn.write_through([]).await.or_sql()?;
     let index_expressions = IndexExpressions::take(old, new, &mut values);
     let plan = plan_of_rewrite(old, values);
-    let mut execution = Execution::new(&plan, &cx.memory());
+    let mut execution = Execution::new(&plan, &cx.memory()).with_short_fetches();
     // A called function resets the statement's snapshot, so restore it for each batch.
     let before = cx.open.txn.suspend();
     loop {

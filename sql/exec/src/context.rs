@@ -344,6 +344,10 @@ pub(crate) struct Shared {
     pub(crate) hides_rows: bool,
     /// See [`sql_plan::Plan::rereads_ctid`].
     pub(crate) rereads_ctid: bool,
+    /// See [`sql_plan::Plan::unread`].
+    pub(crate) unread: Option<Arc<[sql_plan::UnreadColumn]>>,
+    /// The large values of all row versions that a write has read, by the start of their keys.
+    pub(crate) large_values: BTreeMap<Vec<u8>, sql_rows::row::Reference>,
     /// The tables whose updated rows are locked FOR UPDATE from the start (L3 of `write::lock`).
     pub(crate) strongly_locked: Vec<TableId>,
     /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
@@ -395,6 +399,8 @@ impl Shared {
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,
+            unread: None,
+            large_values: BTreeMap::new(),
             strongly_locked: Vec::new(),
             rekeyed: Vec::new(),
             locks_for_removal: false,

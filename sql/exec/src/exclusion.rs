@@ -17,6 +17,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::method::ExclusionOperator;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_rows::OrSql;
+use sql_rows::large::{self, Chunks, Loader};
 use sql_rows::row::{self, Row};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -245,7 +246,16 @@ impl ExclusionCheck<'_> {
             for (key, stored) in keys.iter().zip(&stored) {
                 let newest = pending.and_then(|pending| pending.known(key)).unwrap_or(stored);
                 let Some(stored) = newest else { continue };
-                let row = row::decode_wanted(self.table, &columns, stored)?;
+                let mut stored = stored.clone();
+                if row::is_partial(&stored) {
+                    let loader = Loader::new(self.table, Some(&columns));
+                    let mut keys = loader.keys(&stored)?;
+                    let mut chunks: Chunks =
+                        pending.map(|it| it.take_known(&mut keys)).unwrap_or_default();
+                    large::fetch(txn, keys, &mut chunks).await?;
+                    stored = loader.assemble(&stored, &chunks)?;
+                }
+                let row = row::decode_wanted(self.table, &columns, &stored)?;
                 if let Some(conflict) = self.compare(probe, &row, &mut seen)? {
                     return Ok(Some(conflict));
                 }

@@ -60,6 +60,7 @@ mod authorized;
 pub mod changes;
 mod context;
 mod eval;
+mod large;
 mod moves;
 pub mod scalar;
 mod spans;
@@ -78,7 +79,7 @@ mod tests;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::{Pool, Reservation};
+use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::stack::GrowStack;
 use txn::db::{StatementSnapshot, Txn, WriteView};
 
@@ -297,6 +298,8 @@ pub struct Execution {
     given: u64,
     /// Rows after which the statement ends early.
     wanted: Option<usize>,
+    /// See [`Execution::with_short_fetches`].
+    has_short_fetches: bool,
     /// The most rows that the current fetch wants.
     demand: u64,
     /// At READ COMMITTED, the snapshot that the caller must enter for each fetch.
@@ -314,6 +317,7 @@ impl Execution {
         shared.writes = plan.writes;
         shared.hides_rows = plan.row_security.iter().any(|applied| applied.positions.is_some());
         shared.rereads_ctid = plan.rereads_ctid;
+        shared.unread.clone_from(&plan.unread);
         shared.pace = Program::of(plan).pace;
         Execution {
             state: State::New,
@@ -324,10 +328,23 @@ impl Execution {
             written: None,
             given: 0,
             wanted: None,
+            has_short_fetches: false,
             demand: u64::MAX,
             snapshot: None,
             view: None,
         }
+    }
+
+    /// Lets a fetch return fewer rows than it asks for, if they are large.
+    pub fn with_short_fetches(self) -> Self {
+        Execution { has_short_fetches: true, ..self }
+    }
+
+    /// Returns whether a fetch of `max` rows needs more.
+    fn lacks_rows(&self, max: usize) -> bool {
+        const FETCH_BYTES: usize = 16 << 20;
+        let bytes = || self.ready.iter().map(|row| row_bytes(row)).sum::<usize>();
+        self.ready.len() < max && !(self.has_short_fetches && bytes() >= FETCH_BYTES)
     }
 
     /// Ends the statement as soon as it has produced `rows` rows. Modifications still complete.
@@ -420,7 +437,7 @@ impl Execution {
         while !matches!(self.state, State::Ended)
             && (modifies
                 || self.shared.pending.has_written_through() && !is_paused
-                || self.ready.len() < max)
+                || self.lacks_rows(max))
         {
             self.demand = max
                 .checked_sub(self.ready.len())

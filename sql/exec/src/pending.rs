@@ -223,6 +223,26 @@ impl Pending {
         Ok(())
     }
 
+    /// Writes a chunk of a large value. One row may exceed every buffer, so this cannot wait for the
+    /// end of the batch.
+    pub(crate) async fn set_chunk(
+        &mut self,
+        key: Bytes,
+        chunk: Bytes,
+        txn: &mut Txn,
+    ) -> SqlResult<()> {
+        // The chunk must not keep the whole encoded row alive.
+        let chunk = Bytes::copy_from_slice(&chunk);
+        if self.bytes <= txn.room().1 / 2 {
+            return self.set(key, Some(chunk));
+        }
+        self.hide_flushes(txn)?;
+        // A row that had this key earlier in the statement may have deleted the chunk.
+        self.entries.remove(&key);
+        txn.put(key, chunk).or_sql()?;
+        txn.make_room().await.or_sql()
+    }
+
     /// Deletes the marker of a moved row, whose own writes are buffered too.
     pub(crate) fn delete_marker(&mut self, key: &[u8]) -> SqlResult<()> {
         self.held.grow(key.len())?;
@@ -265,6 +285,15 @@ impl Pending {
     /// Returns the key's current value, if it is buffered or prefetched.
     pub(crate) fn known(&self, key: &Bytes) -> Option<&Option<Bytes>> {
         self.entries.get(key).or_else(|| self.known.get(key))
+    }
+
+    /// Removes those of `keys` that have a buffered value, and returns them with it.
+    pub(crate) fn take_known(&self, keys: &mut Vec<Bytes>) -> BTreeMap<Bytes, Bytes> {
+        let known =
+            keys.iter().filter_map(|key| Some((key.clone(), self.entries.get(key)?.clone()?)));
+        let known: BTreeMap<Bytes, Bytes> = known.collect();
+        keys.retain(|key| !known.contains_key(key));
+        known
     }
 
     /// Returns the keys in a span that have a buffered value.

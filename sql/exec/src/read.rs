@@ -8,6 +8,7 @@ mod lookups;
 mod matching;
 mod merge;
 mod nearest;
+mod partial;
 mod point_scan;
 mod posting_list;
 mod postings;
@@ -16,7 +17,7 @@ mod searches;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{Node, RowLock, WaitPolicy, node};
+use sql_plan::{Expr, Node, RowLock, WaitPolicy, node};
 use sql_rows::row::{self, Projection, Row};
 use sql_rows::{OrSql, of_table};
 use sql_values::error::{SqlError, SqlResult};
@@ -149,21 +150,24 @@ async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec
 }
 
 /// Removes up to one batch from the front of `rows` and decodes the given columns. Returns `None`
-/// if `rows` is empty. `missing` supplies columns that a stored row lacks.
-pub(crate) fn batch(
+/// if `rows` is empty. `missing` supplies columns that a stored row lacks. The caller must apply
+/// `filter`: a row that fails it may lack its large values.
+pub(crate) async fn batch(
     rows: &mut Rows,
     (table, columns): (&TableDescriptor, &[ColumnId]),
     types: &[SqlType],
     missing: &[Datum],
-    run: &Run<'_>,
+    filter: Option<&Expr>,
+    run: &mut Run<'_>,
 ) -> SqlResult<Option<Batch>> {
     let capacity = rows.len().min(MAX_ROWS);
     let mut builder = BatchBuilder::with_capacity(types, capacity, &run.shared.pool);
     let stored = table.layout.all_stored(columns);
     let wanted = Projection::new(&stored);
-    let mut taken = 0;
+    let (mut taken, mut is_partial) = (0, false);
     for (_, stored) in rows.iter() {
-        if builder.is_full() {
+        is_partial = row::is_partial(stored);
+        if is_partial || builder.is_full() {
             break;
         }
         builder.push_stored(stored, &wanted, missing)?;
@@ -171,6 +175,12 @@ pub(crate) fn batch(
     }
     run.ctx.eval.interrupt.spend(taken)?;
     rows.take(taken as usize);
+    if is_partial && !builder.is_full() {
+        let most = MAX_ROWS - taken as usize;
+        for stored in Box::pin(partial::take(rows, most, (table, columns), filter, run)).await? {
+            builder.push_stored(&stored, &wanted, missing)?;
+        }
+    }
     Ok(builder.finish())
 }
 
@@ -259,8 +269,8 @@ pub(crate) async fn point_row(
         let matched = matched.map_err(named)?;
         run.ctx.changes.count_reads(node, 1, matched.page.len());
         let rows = matched.rows;
-        let row = rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored));
-        return row.transpose();
+        let Some((_, stored)) = rows.iter().next() else { return Ok(None) };
+        return run.decode(table, Some(columns), stored).await.map(Some);
     }
     let entry = point(key, how.of_entries(table, index), update, run).await.map_err(named)?;
     run.ctx.changes.count_reads(node, 1, entry.is_some().into());
@@ -275,9 +285,10 @@ pub(crate) async fn point_row(
     // A statement that reads nothing else may as well have begun after its wait.
     let is_current = run.shared.is_single_read || !run.txn.is_snapshot_behind();
     let row = if table.holds_rows(index) && (!is_locked || is_current && !run.shared.is_paused) {
+        let stored = run.loaded(table, Some(columns), entry.1).await?;
         Some(match resolved {
-            Some(resolved) => resolved.row(&entry.1, columns.len()),
-            None => row::decode_wanted(table, columns, &entry.1),
+            Some(resolved) => resolved.row(&stored, columns.len()),
+            None => row::decode_wanted(table, columns, &stored),
         })
     } else {
         let entries = [entry].into_iter().collect();
@@ -287,7 +298,8 @@ pub(crate) async fn point_row(
             rows = Box::pin(recheck::without_own_changes(rows, run)).await?;
         }
         // `rows` is empty if SKIP LOCKED skipped the row.
-        rows.iter().next().map(|(_, stored)| row::decode_wanted(table, columns, stored))
+        let Some((_, stored)) = rows.iter().next() else { return Ok(None) };
+        Some(run.decode(table, Some(columns), stored).await)
     };
     let row = row.transpose()?;
     if let (Some(row), Some(filter)) = (&row, &node.filter)

@@ -7,6 +7,7 @@ use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_rows::row;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::version::{Gate, NodeVersion};
 
 /// Converts a plan's row lock to the transaction layer's type.
 pub(crate) fn txn_lock(lock: RowLock) -> txn::db::RowLock {
@@ -43,6 +44,33 @@ pub fn entry(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum]) ->
     }
     let (key, value) = row::index_entry(table, index, row)?;
     Ok(Entry { key, value, exclusive: is_exclusive(table, index, row) })
+}
+
+/// Returns what the side span of an index holds for a row's entry: its covering copy, or the chunks
+/// of the large values that this removes from `entry`.
+pub fn side_entries(
+    (table, index): (&TableDescriptor, &IndexDescriptor),
+    row: &[Datum],
+    entry: &mut Entry,
+    version: &NodeVersion,
+) -> SqlResult<Vec<(Bytes, Bytes)>> {
+    if table.has_copies(index) {
+        return Ok(vec![(
+            row::side_key(table, index, &entry.key),
+            row::covering_copy(table, index, row)?,
+        )]);
+    }
+    if !may_split(&entry.value, version) || !table.holds_rows(index) {
+        return Ok(Vec::new());
+    }
+    let [own, side] = [index.id, index.id.side()].map(|id| row::index_prefix(table.place(), id));
+    let large = row::split(&entry.key[own.len()..], &mut entry.value)?;
+    Ok(large.iter().flat_map(|(reference, value)| reference.chunks(&side, value)).collect())
+}
+
+/// True if an encoded row may have values to store beside it.
+pub(crate) fn may_split(row: &[u8], version: &NodeVersion) -> bool {
+    row.len() > row::LARGE_BYTES && version.is_active(Gate::LargeValues)
 }
 
 /// The key of a row's entry in an index.

@@ -68,7 +68,7 @@ fn title(node: &Node) -> Option<String> {
 
 fn scan_title(scan: &node::Scan) -> String {
     let filter = if scan.filter.is_some() { " (filtered)" } else { "" };
-    let only = if scan.is_index_only() { " Only" } else { "" };
+    let only = if scan.reads_no_rows() { " Only" } else { "" };
     let table = &scan.table.name;
     match sql_exec::access::index_used(scan) {
         Some(index) => format!("Index{only} Scan using {} on {table}{filter}", index.name),

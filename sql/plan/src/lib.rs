@@ -32,6 +32,8 @@ mod visit;
 
 mod effects;
 
+use std::sync::Arc;
+
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::policy::AppliedPolicies;
 use sql_catalog::descriptor::rights::Privileges;
@@ -88,6 +90,8 @@ pub struct Plan {
     pub in_batches: bool,
     /// The statement may find a row by a `ctid` that it has read itself.
     pub rereads_ctid: bool,
+    /// The columns of written rows whose large values need not be loaded, in ascending order.
+    pub unread: Option<Arc<[UnreadColumn]>>,
     /// The statistics that the planner consulted. A cached plan is rebuilt when they change.
     pub statistics: Vec<StatisticsStamp>,
     /// Schemas and names that the binder searched in vain. A cached plan is rebuilt if one exists.
@@ -96,6 +100,17 @@ pub struct Plan {
     pub cursor_source: Option<CursorSource>,
     /// The executor's program.
     pub compiled: Compiled,
+}
+
+/// A column of a written table whose old values the statement does not use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnreadColumn {
+    /// The table that stores the rows.
+    pub table: TableId,
+    /// The column.
+    pub column: ColumnId,
+    /// Every updated row gets a new value. Otherwise each keeps its own.
+    pub is_assigned: bool,
 }
 
 /// The table that a cursor's rows come from.
@@ -187,6 +202,7 @@ impl Plan {
             types: Held::default(),
             in_batches: false,
             rereads_ctid: false,
+            unread: None,
             row_security: Vec::new(),
             refused_writes: Vec::new(),
             statistics: Vec::new(),

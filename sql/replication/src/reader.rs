@@ -11,13 +11,15 @@
 //!   then. The reader ignores a span's rows at other times. After a later commit that changes the
 //!   followed spans, it plans again from that commit's timestamp.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_rows::large::{self, Chunks, Loader};
 use sql_rows::pages::{Pages, snapshot};
 use sql_rows::{OrSql, row};
 use sql_schema::image;
@@ -226,6 +228,8 @@ impl Reader {
                 continue;
             }
             if let Some(part) = self.part_of(commit, change)? {
+                let change =
+                    self.loaded(&commit.transaction.source(part.into()).table, change).await?;
                 let stored = (change.old.as_deref(), change.value.as_deref());
                 commit.transaction.add(part, stored, &self.format, &self.context())?;
             }
@@ -337,7 +341,10 @@ impl Reader {
                 Reading::Nothing => {}
                 Reading::AllRows if self.engine.env.mutation(Mutant::LoadNotDecoded) => {}
                 Reading::AllRows => {
-                    let (mut txn, mut pages) = (snapshot(&self.engine.db, ts), Pages::new(span));
+                    let (mut txn, mut pages) = (
+                        snapshot(&self.engine.db, ts),
+                        Pages::new(span).loading(Loader::new(&part.table, None)),
+                    );
                     while let Some(page) = pages.next(&mut txn).await? {
                         page.iter().try_for_each(|(_, row)| add((None, Some(row))))?;
                         self.engine.env.tasks.give_way().await;
@@ -347,8 +354,9 @@ impl Reader {
                     let mut history = self.history(span, ts);
                     while let Some(page) = history.next_page().await.or_sql()? {
                         for changes in page.chunks(SLICE) {
-                            for Change { old, value, .. } in changes {
-                                add((old.as_deref(), value.as_deref()))?;
+                            for change in changes {
+                                let change = self.loaded(&part.table, change).await?;
+                                add((change.old.as_deref(), change.value.as_deref()))?;
                             }
                             self.engine.env.tasks.give_way().await;
                         }
@@ -357,6 +365,29 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// Returns a change of a table's row with the large values of both versions.
+    async fn loaded<'c>(
+        &self,
+        table: &TableDescriptor,
+        change: &'c Change,
+    ) -> SqlResult<Cow<'c, Change>> {
+        if !change.old.iter().chain(&change.value).any(|stored| row::is_partial(stored)) {
+            return Ok(Cow::Borrowed(change));
+        }
+        let (mut change, ts) = (change.clone(), Timestamp::from_raw(change.ts));
+        let (loader, mut chunks) = (Loader::new(table, None), Chunks::new());
+        for (stored, ts) in
+            [(&mut change.value, ts), (&mut change.old, ts.prev().unwrap_or_default())]
+        {
+            let Some(stored) = stored else { continue };
+            let mut keys = loader.keys(stored)?;
+            keys.retain(|key| !chunks.contains_key(key));
+            large::fetch(&mut snapshot(&self.engine.db, ts), keys, &mut chunks).await?;
+            *stored = loader.assemble(stored, &chunks)?;
+        }
+        Ok(Cow::Owned(change))
     }
 
     /// Returns a span's changes at one timestamp.

@@ -5,6 +5,7 @@ pub mod decimal;
 mod errors;
 pub mod row;
 
+pub mod large;
 pub mod pages;
 
 pub use errors::{OrSql, from_txn, of_table};

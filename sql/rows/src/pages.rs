@@ -10,6 +10,7 @@ use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::errors::OrSql;
+use crate::large::Loader;
 use crate::row;
 
 const FIRST_ROWS: usize = 64;
@@ -27,6 +28,7 @@ pub fn snapshot(db: &Db, ts: Timestamp) -> Txn {
 pub struct Pages {
     unread: Range<Bytes>,
     limit: usize,
+    loader: Option<Loader>,
 }
 
 impl Pages {
@@ -37,15 +39,40 @@ impl Pages {
 
     /// Like [`Pages::new`], with a first page of `rows` rows.
     pub fn with_first(span: Range<Bytes>, rows: usize) -> Self {
-        Pages { unread: span, limit: rows }
+        Pages { unread: span, limit: rows, loader: None }
+    }
+
+    /// Makes a scan of rows load their large values.
+    pub fn loading(self, loader: Loader) -> Self {
+        Pages { loader: Some(loader), ..self }
     }
 
     /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
     #[txn::boxed]
     pub async fn next(&mut self, txn: &mut Txn) -> SqlResult<Option<Rows>> {
         let span = (self.unread.start.clone(), self.unread.end.clone());
-        let rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
+        let mut rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
+        if let Some(loader) = &self.loader
+            && rows.iter().any(|(_, stored)| row::is_partial(stored))
+        {
+            let count = loader.group(rows.iter().map(|(_, stored)| stored))?;
+            rows = loader.load_page(txn, rows.take(count)).await?;
+            // The page may have been cut, so it must not pass for the last one.
+            self.limit = count;
+        }
         Ok(self.pass(rows))
+    }
+
+    /// Returns as many stored rows as `loader` should load together, without loading them.
+    #[txn::boxed]
+    pub async fn next_group(&mut self, txn: &mut Txn, loader: &Loader) -> SqlResult<Option<Rows>> {
+        let Some(mut rest) = self.next(txn).await? else { return Ok(None) };
+        let count = loader.group(rest.iter().map(|(_, stored)| stored))?;
+        let group = rest.take(count);
+        if let Some((key, _)) = rest.iter().next() {
+            (self.unread.start, self.limit) = (Bytes::copy_from_slice(key), 2 * count);
+        }
+        Ok(Some(group))
     }
 
     /// Moves past a page, and returns it unless it is empty.

@@ -42,6 +42,10 @@ use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, canonical};
+pub(crate) use value::large::{IN_ROW, Replacement, with_replacements};
+pub use value::large::{
+    LARGE_BYTES, Reference, is_partial, references, split, with_values_of, without_large,
+};
 pub use value::{
     Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing,
     decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
@@ -262,6 +266,31 @@ pub fn append_index_entry(
     // NULLs are distinct, so a unique entry with a NULL is encoded like a non-unique one.
     let to = if index.unique && !has_null { value } else { key };
     append_columns(to, table, primary(table, index)?, row).map(drop)
+}
+
+/// Moves a key of an index to its side span.
+pub fn side_key(table: &TableDescriptor, index: &IndexDescriptor, key: &[u8]) -> Bytes {
+    let mut out = index_prefix(table.place(), index.id.side());
+    out.extend_from_slice(&key[index_prefix(table.place(), index.id).len()..]);
+    out.into()
+}
+
+/// Returns the value of an entry's covering copy: a row with the key columns and the INCLUDE
+/// columns or, if that would be large, the key of the whole row.
+///
+/// The entry itself never changes with those columns, so its readers do not conflict with their
+/// writers.
+pub fn covering_copy(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<Bytes> {
+    let copied = table.columns.iter().zip(row).filter(|(it, _)| table.is_copied(index, it.id));
+    let copy = value::of_values(copied.map(|(it, value)| (table.layout.stored(it.id), value)))?;
+    if copy.len() <= LARGE_BYTES {
+        return Ok(copy);
+    }
+    Ok([vec![IN_ROW], primary_suffix(table, index, row)?].concat().into())
 }
 
 /// Returns the encoded primary key columns that an index's entries point to.

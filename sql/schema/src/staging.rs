@@ -89,8 +89,9 @@ impl Staging {
     }
 
     fn spans(&self) -> StagedSpans {
-        let prefix = |id: &IndexId| row::index_prefix(self.table.place(), *id).into();
-        StagedSpans { prefixes: self.staged.iter().map(prefix).collect() }
+        let prefix = |id: IndexId| row::index_prefix(self.table.place(), id).into();
+        let ids = self.staged.iter().flat_map(|id| self.table.span_ids(*id));
+        StagedSpans { prefixes: ids.map(prefix).collect() }
     }
 
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
@@ -170,7 +171,9 @@ async fn unused_ids(
     while ids.len() < count {
         let id = IndexId(STAGED_IDS.start + leases.env().rng.below(STAGED_IDS.len() as u64) as u32);
         let span = row::index_span(table.place(), id);
-        let is_named = ids.contains(&id) || table.maintained().any(|index| index.id == id);
+        let is_named = [id, id.side()]
+            .iter()
+            .any(|id| ids.contains(id) || table.maintained().any(|index| index.id == *id));
         if !is_named
             && txn.get(keys::pending_drops(&span.start)).await?.is_none()
             && txn.scan(span.start, span.end, 1).await?.is_empty()

@@ -679,7 +679,8 @@ impl TxnCatalog {
         if table.building.iter().any(|building| building.id == index) {
             txn.delete(keys::build(table.id, index)).or_sql()?;
         }
-        self.schedule_deletion(txn, row::index_prefix(table.place(), index))
+        let mut prefixes = table.span_ids(index).map(|id| row::index_prefix(table.place(), id));
+        prefixes.try_for_each(|prefix| self.schedule_deletion(txn, prefix))
     }
 
     fn schedule_deletion(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {

@@ -35,8 +35,12 @@ pub struct IndexDescriptor {
     pub predicate_buckets: bool,
     /// True if keys omit the weights and prefix marks of a `tsquery`, which equality ignores.
     pub canonical_keys: bool,
-    /// INCLUDE columns. Recorded only; entries do not store them.
+    /// INCLUDE columns.
     pub include: Vec<ColumnId>,
+    /// True if each entry has a copy with the INCLUDE columns, in the index's side span.
+    pub stores_include: bool,
+    /// True if this describes [another index's side span](Self::side). It is never stored.
+    pub is_side: bool,
     /// NULLS NOT DISTINCT: the uniqueness check treats NULLs as equal.
     pub nulls_equal: bool,
     /// The bucket count of a hash-sharded index, or zero. A hash of the key columns selects the
@@ -66,6 +70,14 @@ pub enum Deferral {
     Initially,
 }
 
+impl IndexId {
+    /// Returns the ID of the index's *side span*, which is created and dropped with it. That of a
+    /// primary index holds large values, and that of another index holds covering copies.
+    pub fn side(self) -> IndexId {
+        IndexId(self.0 ^ (1 << 29))
+    }
+}
+
 impl IndexDescriptor {
     /// Creates a plain, non-unique index.
     pub fn new(id: IndexId, oid: u32, name: impl Into<String>, key: Vec<(ColumnId, bool)>) -> Self {
@@ -83,6 +95,8 @@ impl IndexDescriptor {
             predicate_buckets: false,
             canonical_keys: false,
             include: Vec::new(),
+            stores_include: false,
+            is_side: false,
             nulls_equal: false,
             buckets: 0,
             parent: None,
@@ -91,6 +105,11 @@ impl IndexDescriptor {
             classes: Vec::new(),
             options: Vec::new(),
         }
+    }
+
+    /// Describes the [side span](IndexId::side) as an index.
+    pub fn side(&self) -> IndexDescriptor {
+        IndexDescriptor { id: self.id.side(), is_side: true, ..self.clone() }
     }
 
     /// Returns whether this key position is declared to sort NULLs first.

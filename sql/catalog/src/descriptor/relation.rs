@@ -210,9 +210,32 @@ impl TableDescriptor {
         }
     }
 
-    /// True iff the entries of an index are whole rows.
+    /// True iff the entries of an index are rows. Those of a side span have only some columns.
     pub fn holds_rows(&self, index: &IndexDescriptor) -> bool {
-        self.primary_for(index).is_some_and(|primary| primary.id == index.id)
+        index.is_side || self.primary_for(index).is_some_and(|primary| primary.id == index.id)
+    }
+
+    /// True if the entries of an index have covering copies.
+    pub fn has_copies(&self, index: &IndexDescriptor) -> bool {
+        index.stores_include && !self.holds_rows(index)
+    }
+
+    /// True if the covering copies of an index have this column.
+    pub fn is_copied(&self, index: &IndexDescriptor, column: ColumnId) -> bool {
+        self.has_copies(index)
+            && (index.include.contains(&column)
+                || self
+                    .primary_for(index)
+                    .into_iter()
+                    .chain([index])
+                    .any(|part| part.key.iter().any(|(id, _)| *id == column)))
+    }
+
+    /// Returns the ID of an index and, if that may hold keys, the ID of its side span.
+    pub fn span_ids(&self, id: IndexId) -> impl Iterator<Item = IndexId> + use<> {
+        let has_side =
+            self.maintained().any(|it| it.id == id && (it.stores_include || self.holds_rows(it)));
+        [id].into_iter().chain(has_side.then(|| id.side()))
     }
 
     /// Returns the user-visible foreign keys, excluding those pending in a `Transition`.

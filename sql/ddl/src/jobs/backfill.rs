@@ -32,6 +32,7 @@ use sql_catalog::descriptor::{
 };
 use sql_exec::store;
 use sql_plan::{Expr, Node, node};
+use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
 use sql_schema::level::Level;
@@ -70,11 +71,14 @@ async fn next_rows(
 ) -> SqlResult<(Vec<(Bytes, Bytes)>, Progress)> {
     let span = row::index_span(table.place(), table.primary_id());
     let start = job.progress.next.clone().unwrap_or(span.start);
-    let rows = txn.scan(start, span.end, count).await.or_sql()?;
+    let mut rows = txn.scan(start, span.end, count).await.or_sql()?;
+    let fitting = Loader::new(table, None).group(rows.iter().map(|row| &row.value[..]))?;
+    let is_through = rows.len() < count && fitting == rows.len();
+    rows.truncate(fitting);
     let progress = Progress {
         next: rows.last().map(|last| row::after(&last.key)),
         rows: job.progress.rows + rows.len() as u64,
-        is_through: rows.len() < count,
+        is_through,
         as_of: job.progress.as_of,
     };
     Ok((rows.into_iter().map(|row| (row.key, row.value)).collect(), progress))
@@ -128,8 +132,9 @@ pub async fn write_batch(
         true => cx.open.txn.get_many_for_update(&keys).await.or_sql()?,
         false => read_beside_locks(&mut cx.open.txn, &keys).await?,
     };
-    let rows =
-        found.iter().flatten().map(|value| crate::xmin::decode_row(&cx.open.txn, &table, value));
+    let mut loaded: Vec<Bytes> = found.iter().flatten().cloned().collect();
+    Loader::new(&table, None).load(&mut cx.open.txn, &mut loaded).await?;
+    let rows = loaded.iter().map(|value| crate::xmin::decode_row(&cx.open.txn, &table, value));
     let mut rows = rows.collect::<SqlResult<Vec<Row>>>()?;
     rows.retain(|row| transition.is_none_or(|transition| transition.is_due(row)));
     if let (Some(computed), Some(primary)) =
@@ -138,7 +143,9 @@ pub async fn write_batch(
         rows = computed;
         for row in &rows {
             let entry = store::entry(&table, primary, row)?;
-            cx.open.txn.put(entry.key, entry.value).or_sql()?;
+            let old = keys.binary_search(&entry.key).ok().and_then(|at| found[at].as_deref());
+            replace_row(&mut cx.open.txn, (&table, primary), old.unwrap_or_default(), entry)
+                .await?;
         }
     }
     if let Some(transition) = transition {
@@ -149,6 +156,26 @@ pub async fn write_batch(
         put_entries(cx, &table, index, &rows).await?;
     }
     Ok(progress)
+}
+
+/// Stores a row again, and writes or deletes the large values by which it differs from `old`.
+async fn replace_row(
+    txn: &mut Txn,
+    (table, primary): (&TableDescriptor, &IndexDescriptor),
+    old: &[u8],
+    mut entry: store::Entry,
+) -> SqlResult<()> {
+    let chunks = store::side_entries((table, primary), &[], &mut entry, txn.version())?;
+    let mut chunks = BTreeMap::from_iter(chunks);
+    for reference in row::references(old)? {
+        for key in reference.keys(&row::index_prefix(table.place(), primary.id.side())) {
+            if chunks.remove(&key).is_none() {
+                txn.delete(key).or_sql()?;
+            }
+        }
+    }
+    rows::put_all(txn, chunks.into_iter().collect()).await?;
+    txn.put(entry.key, entry.value).or_sql()
 }
 
 /// Fails with 23502 or 23514 if a row and its shadow columns violate the new schema.
@@ -206,9 +233,10 @@ async fn put_entries(
     if !index.is_ordered() {
         return rows::add_search_entries(cx, table, index, rows).await;
     }
-    let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
+    let (mut entries, mut exclusive, mut side) = (BTreeMap::new(), Vec::new(), Vec::new());
     for row in rows {
-        let entry = store::entry(table, index, row)?;
+        let mut entry = store::entry(table, index, row)?;
+        side.extend(store::side_entries((table, index), row, &mut entry, cx.open.txn.version())?);
         if entry.exclusive {
             exclusive.push(entry.key.clone());
         }
@@ -225,6 +253,7 @@ async fn put_entries(
             return Err(duplicated(table, index, row));
         }
     }
+    rows::put_all(txn, side).await?;
     entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()
 }
 
@@ -268,8 +297,8 @@ pub async fn validate_batch(
         }
     }
     let (found, progress) = next_rows(&mut cx.open.txn, &table, job, count).await?;
-    let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
-    let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
+    let found = found.into_iter().map(|(_, value)| value).collect();
+    let rows = large::decode_rows(&mut cx.open.txn, &table, found).await?;
     if let Some(transition) = transition_of(job, &table) {
         // Backfilled rows were checked as they were written.
         if transition.mark.is_none() {

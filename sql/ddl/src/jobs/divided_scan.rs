@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{Descriptor, IndexId};
 use sql_exec::bulk::{self, BulkWriter, KeyColumns};
+use sql_rows::large::Loader;
 use sql_rows::pages::{self, Pages};
 use sql_rows::row;
 use sql_schema::codec;
@@ -80,9 +81,9 @@ impl<'a, 'c> Builder<'a, 'c> {
         let source = source.map(|(load, first)| RunSource { load, part: first.start.clone() });
         writer.make_repeatable(self.at, source.as_ref());
         let (mut txn, mut count) = (pages::snapshot(&engine.db, self.at), 0);
-        let columns = KeyColumns::new(&table, &self.staged);
+        let columns = KeyColumns::new(&table, &self.staged, self.table.primary_id());
         for span in &part.spans {
-            let mut pages = Pages::new(span.range());
+            let mut pages = Pages::new(span.range()).loading(columns.loader.clone());
             while let Some(page) = pages.next(&mut txn).await? {
                 ingestion::add_page(&mut writer, &columns, (&page, None), count)?;
                 count += page.len() as u64;
@@ -131,7 +132,8 @@ impl<'a, 'c> Builder<'a, 'c> {
         let mut spans: Vec<_> = parts.iter().flat_map(|part| &part.spans).collect();
         spans.sort_unstable_by_key(|span| &span.start);
         for span in spans.iter().step_by(spans.len().div_ceil(MAX_SAMPLED_SPANS).max(1)) {
-            let mut pages = Pages::with_first(span.range(), SAMPLED_ROWS);
+            let mut pages = Pages::with_first(span.range(), SAMPLED_ROWS)
+                .loading(Loader::new(&self.table, None));
             let Some(page) = pages.next(&mut txn).await? else { continue };
             for (_, value) in page.iter() {
                 let row = row::decode_row(&self.table, value)?;

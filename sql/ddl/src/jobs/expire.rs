@@ -8,6 +8,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::ttl::Ttl;
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node};
+use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::Progress;
 use sql_statement::context::{StatementContext, quoted};
@@ -44,10 +45,13 @@ pub async fn expire_batch(
     let limit = settings.batch_size.unbounded_shr(failures).max(1);
     let span = row::index_span(table.place(), table.primary_id());
     let mut reader = cx.session.engine.db.begin(TxnOptions::default());
-    let found = reader.scan(start.max(span.start), span.end.clone(), limit).await.or_sql()?;
+    let mut found = reader.scan(start.max(span.start), span.end.clone(), limit).await.or_sql()?;
+    let count = Loader::new(&table, None).group(found.iter().map(|row| &row.value[..]))?;
+    let limit = if count < found.len() { count } else { limit };
+    found.truncate(limit);
     let next = found.get(limit - 1).map_or(span.end, |last| row::after(&last.key));
-    let rows: Vec<Row> =
-        found.iter().map(|row| row::decode_row(&table, &row.value)).collect::<SqlResult<_>>()?;
+    let found = found.into_iter().map(|row| row.value).collect();
+    let rows: Vec<Row> = large::decode_rows(&mut reader, &table, found).await?;
     let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
     let (candidates, mut expired) = (*values(&table, &rows), Collected::default());
     cx.run(&Plan::of(filter(candidates, is_expired.clone())), &[], &mut expired).await?;

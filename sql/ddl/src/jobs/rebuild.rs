@@ -30,6 +30,7 @@ use futures::StreamExt;
 use futures::channel::mpsc::{self, UnboundedReceiver};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_exec::bulk::{self, BulkWriter, KeyColumns};
+use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::jobs::{Job, Status, Task};
@@ -39,6 +40,7 @@ use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Txn, TxnOptions};
 use txn::feed::FeedOptions;
 use txn::rows::Rows;
@@ -184,7 +186,7 @@ impl Rebuild {
         for _ in 0..STEP_PAGES {
             let Some(mut rest) = unfilled.clone() else { return Ok(true) };
             let mut source = pages::snapshot(&engine.db, engine.env.clock.now());
-            let Some(page) = rest.next(&mut source).await? else {
+            let Some(page) = rest.next_group(&mut source, &Loader::new(table, None)).await? else {
                 *unfilled = None;
                 break;
             };
@@ -298,9 +300,15 @@ impl Build {
         let is_plain = self.recipe.computed.is_empty()
             && table.layout.transition.as_ref().is_none_or(|next| next.checks.is_empty());
         let mut txn = pages::snapshot(&cx.session.engine.db, self.snapshot.read_ts());
-        let columns = Arc::new(KeyColumns::new(&self.staging.table, &self.staging.staged));
+        let columns = Arc::new(KeyColumns::new(
+            &self.staging.table,
+            &self.staging.staged,
+            table.primary_id(),
+        ));
+        let loader = if is_plain { columns.loader.clone() } else { Loader::new(table, None) };
         let early = (is_plain && columns.are_compact()).then(|| columns.clone());
-        let mut ahead = read_ahead(cx.session.engine, pages.clone(), txn.read_ts(), early);
+        let mut ahead =
+            read_ahead(cx.session.engine, pages.clone().loading(loader), txn.read_ts(), early);
         while let Some((page, decoded, position)) = ahead.next().await {
             let page = page?;
             *pages = position;
@@ -376,11 +384,19 @@ impl Build {
         }
         // Remove all old entries first, because a unique key may have moved to another row.
         for (source, adds) in [(&mut before, false), (&mut after, true)] {
-            for keys in keys.chunks(CHUNK_ROWS) {
-                let found = source.get_many(keys).await.or_sql()?;
-                let rows: SqlResult<_> = found
+            let (mut unread, mut found) = (keys.chunks(CHUNK_ROWS), Vec::<Bytes>::new());
+            while unread.len() + found.len() > 0 {
+                if found.is_empty()
+                    && let Some(keys) = unread.next()
+                {
+                    found.extend(source.get_many(keys).await.or_sql()?.into_iter().flatten());
+                }
+                let loader = Loader::new(&self.table, None);
+                let count = loader.group(found.iter().map(|stored| &stored[..]))?;
+                let mut group: Vec<Bytes> = found.drain(..count).collect();
+                loader.load(source, &mut group).await?;
+                let rows: SqlResult<_> = group
                     .iter()
-                    .flatten()
                     .map(|value| crate::xmin::decode_row(&cx.open.txn, &self.table, value))
                     .collect();
                 let rows = convert(cx, &self.table, &self.recipe, rows?).await?;
@@ -456,7 +472,8 @@ fn read_ahead(
     let read = async move {
         for _ in 0..STEP_PAGES {
             let page = pages.next(&mut txn).await;
-            let is_last = !matches!(page, Ok(Some(_)));
+            // A page with a huge value ends the step, because the pages wait in memory.
+            let is_last = !matches!(&page, Ok(Some(page)) if page.bytes() <= MAX_VALUE_BYTES);
             let decoded = match (&page, &columns) {
                 // The caller meets an error again, in the order of the rows.
                 (Ok(Some(page)), Some(columns)) => columns.decode(page).ok(),
@@ -523,7 +540,7 @@ async fn write_entries(
 ) -> SqlResult<()> {
     let (mut entries, mut exclusive) = (Vec::new(), BTreeMap::new());
     for row in rows {
-        for entry in bulk::entries(table, index, row)? {
+        for entry in bulk::all_entries(table, index, row, txn.version())? {
             if adds && entry.exclusive && exclusive.insert(entry.key.clone(), row).is_some() {
                 return Err(rows::duplicated(table, index, row));
             }

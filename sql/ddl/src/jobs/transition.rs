@@ -241,7 +241,11 @@ fn adopt_shadow_data(
     table.layout.moved.extend(&form.moved);
     for (built, becomes) in during.building.iter().zip(&form.becomes) {
         let unused = match becomes {
-            Some(at) => std::mem::replace(&mut table.indexes[*at].id, built.id),
+            Some(at) => {
+                // The cluster may have been upgraded since the job began.
+                table.indexes[*at].stores_include = built.stores_include;
+                std::mem::replace(&mut table.indexes[*at].id, built.id)
+            }
             None => built.id,
         };
         catalog.drop_index(during, unused)?;

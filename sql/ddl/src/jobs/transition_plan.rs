@@ -183,10 +183,18 @@ impl Planner<'_> {
         index.key.iter().map(|(id, descending)| (self.source(*id), *descending)).collect()
     }
 
+    /// Returns the columns that hold the future values of the INCLUDE columns, if an index stores them.
+    fn copied(&self, index: &IndexDescriptor) -> Vec<ColumnId> {
+        let stored = index.include.iter().filter(|_| self.after.has_copies(index));
+        stored.map(|id| self.source(*id)).collect()
+    }
+
     /// Returns whether no existing index has this index's future keys.
     fn lacks(&self, index: &IndexDescriptor) -> bool {
         let is_it = |known: &IndexDescriptor| {
-            known.key == self.key(index) && known.buckets == index.buckets
+            known.key == self.key(index)
+                && known.buckets == index.buckets
+                && self.copied(index).iter().all(|id| self.before.is_copied(known, *id))
         };
         !self.before.index(index.id).is_some_and(is_it)
     }
@@ -210,12 +218,15 @@ impl Planner<'_> {
 
     fn build(&mut self, index: &IndexDescriptor, unique: bool, becomes: Option<usize>) {
         let (id, key) = (IndexId(self.form.during.next_index), self.key(index));
+        let include = self.copied(index);
         self.form.during.next_index += 1;
         self.form.during.building.push(IndexDescriptor {
             unique,
             partial: index.partial,
             predicate_buckets: index.predicate_buckets,
             canonical_keys: index.canonical_keys,
+            stores_include: !include.is_empty(),
+            include,
             nulls_equal: index.nulls_equal,
             buckets: index.buckets,
             method: index.method,

@@ -14,7 +14,7 @@ use sql_values::types::SqlType;
 use txn::db::Txn;
 
 use super::foreign_key::deferral_of;
-use super::key::{global_key, key_columns, wants_canonical_keys};
+use super::key::{global_key, key_columns, wants_canonical_keys, wants_copies};
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::{column_name, columns_in};
@@ -210,7 +210,11 @@ pub(super) fn key_constraint(
         options: constraint.options.clone(),
         ..index
     };
-    Ok(IndexDescriptor { canonical_keys: wants_canonical_keys(txn, table, &index), ..index })
+    Ok(IndexDescriptor {
+        canonical_keys: wants_canonical_keys(txn, table, &index),
+        stores_include: wants_copies(txn, &index),
+        ..index
+    })
 }
 
 /// Returns the error for multiple primary keys (42P16).

@@ -162,6 +162,7 @@ pub(super) async fn create_on(
         other_nulls: (0..create.parts.len()).filter(|at| create.parts[*at].other_nulls).collect(),
         ..index
     };
+    index.stores_include = super::key::wants_copies(&cx.open.txn, &index);
     index.canonical_keys = super::key::wants_canonical_keys(&cx.open.txn, &table, &index);
     index.predicate_buckets = partial
         && index.is_ordered()

@@ -140,3 +140,8 @@ pub(super) fn wants_canonical_keys(
         && columns.any(|at| !table.columns[at].ty.has_canonical_keys())
         && txn.version().is_active(Gate::Definitions4)
 }
+
+/// True if an index whose entries are yet to be written should store its INCLUDE columns.
+pub(super) fn wants_copies(txn: &Txn, index: &IndexDescriptor) -> bool {
+    !index.include.is_empty() && index.is_ordered() && txn.version().is_active(Gate::Definitions4)
+}

@@ -9,6 +9,7 @@ use sql_exec::Execution;
 use sql_exec::bulk;
 use sql_parse::{Reindex, ReindexTarget};
 use sql_plan::Expr;
+use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, row};
 use sql_statement::context::restricted::Restriction;
@@ -212,7 +213,13 @@ async fn reindex(
     if table.is_partitioned() {
         return Ok(());
     }
-    if compares_first {
+    // An index from an earlier release gains its INCLUDE columns.
+    let lacks_copies = |index: &&IndexDescriptor| {
+        !index.stores_include && !cx.open.read_only && super::key::wants_copies(&cx.open.txn, index)
+    };
+    let outdated: Vec<u32> =
+        secondary(table, indexes).filter(lacks_copies).map(|it| it.oid).collect();
+    if compares_first && outdated.is_empty() {
         // The outcome rests on no read, so concurrent writes must not fail the commit.
         let relied = cx.open.txn.rely(false);
         let is_intact = Box::pin(are_intact(cx, table, indexes)).await;
@@ -223,7 +230,15 @@ async fn reindex(
     }
     cx.check_not_read_only(Reindex::NAME)?;
     check_unused(cx, "REINDEX", table).await?;
-    let old = cx.begin_change(table.id).await?;
+    let mut old = cx.begin_change(table.id).await?;
+    if !outdated.is_empty() {
+        let mut new = (*old).clone();
+        for index in &mut new.indexes {
+            index.stores_include |= outdated.contains(&index.oid);
+        }
+        Catalog::of(cx).update(&old, new)?;
+        old = cx.follow_change(table.id).await?;
+    }
     if let Some(values) = Box::pin(changed_values(cx, &old, indexes)).await? {
         // Rows hold the values of index expressions, so they change too.
         rows::check_no_index_build(&old)?;
@@ -309,11 +324,14 @@ async fn has_its_entries(
 ) -> SqlResult<bool> {
     let (txn, interrupt) = (&mut cx.open.txn, cx.session.interrupt);
     let (mut expected, mut stored) = (0, 0);
-    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()))
+        .loading(Loader::new(table, None));
     while let Some(page) = pages.next(txn).await? {
         let (mut keys, mut values): (Vec<Bytes>, Vec<Option<Bytes>>) = Default::default();
         for (at, (_, value)) in page.iter().enumerate() {
-            for entry in bulk::entries(table, index, &row::decode_row(table, value)?)? {
+            for entry in
+                bulk::all_entries(table, index, &row::decode_row(table, value)?, txn.version())?
+            {
                 keys.push(entry.key);
                 values.push(Some(entry.value));
             }
@@ -327,10 +345,12 @@ async fn has_its_entries(
             }
         }
     }
-    let mut pages = Pages::new(row::index_span(table.place(), index.id));
-    while let Some(page) = pages.next(txn).await? {
-        stored += page.len();
-        interrupt.give_way().await?;
+    for id in table.span_ids(index.id) {
+        let mut pages = Pages::new(row::index_span(table.place(), id));
+        while let Some(page) = pages.next(txn).await? {
+            stored += page.len();
+            interrupt.give_way().await?;
+        }
     }
     Ok(stored == expected)
 }

@@ -64,6 +64,9 @@ async fn is_large(txn: &mut Txn, table: &TableDescriptor, mut rows: usize) -> Sq
         let rest = (span.start, span.end.clone());
         let page = txn.look_at_rows(rest, Order::Ascending, PAGE_ROWS, skip).await.or_sql()?;
         (rows, bytes) = (rows.saturating_sub(page.len()), bytes + page.bytes());
+        for (_, stored) in page.iter() {
+            bytes += row::references(stored)?.iter().map(|it| it.bytes).sum::<usize>();
+        }
         match page.last_key() {
             _ if rows == 0 || bytes >= LARGE_BYTES => return Ok(true),
             Some(last) if page.len() == PAGE_ROWS => span.start = row::after(last),

@@ -11,6 +11,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::db::Txn;
+use txn::version::NodeVersion;
 
 use super::sorted_writer::SortedWriter;
 use super::writer::{Duplicate, row_of_entry};
@@ -34,19 +35,27 @@ impl Inserter {
     /// Creates an inserter for `table`.
     pub fn new(table: Arc<TableDescriptor>, pool: &Pool) -> Self {
         let indexes = table.indexes.iter().map(|index| (index, is_checked(&table, index)));
-        let writer = SortedWriter::new(&table, indexes, pool);
+        let writer = SortedWriter::new(&table, indexes, pool).with_sides(&table);
         let prefixes = table.indexes.iter().map(|index| row::index_prefix(table.place(), index.id));
         let keys = prefixes.map(|prefix| (prefix.clone(), prefix.len())).collect();
         Inserter { table, writer, keys, value: Vec::new() }
     }
 
     /// Buffers a row's entries. Row numbers must ascend.
-    pub(crate) fn add(&mut self, row: &[Datum], number: u64) -> SqlResult<()> {
+    pub(crate) fn add(
+        &mut self,
+        row: &[Datum],
+        number: u64,
+        version: &NodeVersion,
+    ) -> SqlResult<()> {
         let table = &*self.table;
         for (at, (index, (key, prefix_len))) in table.indexes.iter().zip(&mut self.keys).enumerate()
         {
-            if table.holds_rows(index) {
-                let entry = store::entry(table, index, row)?;
+            if table.holds_rows(index) || index.stores_include {
+                let mut entry = store::entry(table, index, row)?;
+                for (key, value) in store::side_entries((table, index), row, &mut entry, version)? {
+                    self.writer.push(table.indexes.len() + at, (&key, Some(&value)), number)?;
+                }
                 self.writer.push(at, (&entry.key, Some(&entry.value)), number)?;
                 continue;
             }
@@ -77,7 +86,8 @@ impl Inserter {
     ) -> SqlResult<Option<Duplicate>> {
         let first = self.first_duplicate(txn, interrupt).await?;
         if first.is_none() {
-            for at in 0..self.table.indexes.len() {
+            // Each index has a side span.
+            for at in 0..2 * self.table.indexes.len() {
                 self.writer.send(at, txn, interrupt).await?;
             }
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
+use sql_rows::large::Loader;
 use sql_rows::row::RowDecoder;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form};
@@ -17,14 +18,19 @@ pub struct KeyColumns {
     /// Each column's position, and whether it must not be NULL.
     places: Vec<(usize, bool)>,
     decoder: RowDecoder,
+    /// Loads the large values that a page needs before it is added.
+    pub loader: Loader,
 }
 
 impl KeyColumns {
-    /// Resolves the columns.
-    pub fn new(table: &Arc<TableDescriptor>, staged: &[IndexId]) -> Self {
+    /// Resolves the columns. `primary` is the index that has the rows now.
+    pub fn new(table: &Arc<TableDescriptor>, staged: &[IndexId], primary: IndexId) -> Self {
         let not_null = table.layout.transition.as_ref().map_or(&[][..], |next| &next.not_null);
         let mut needed = not_null.to_vec();
+        let mut copies_rows = false;
         for index in table.maintained().filter(|index| staged.contains(&index.id)) {
+            copies_rows |= table.holds_rows(index);
+            needed.extend(index.include.iter().filter(|_| index.stores_include));
             for part in table.primary_for(index).into_iter().chain([index]) {
                 needed.extend(part.key.iter().map(|(id, _)| *id));
             }
@@ -34,7 +40,14 @@ impl KeyColumns {
             .filter(|(_, id)| needed.contains(id))
             .map(|(at, id)| ((at, not_null.contains(&id)), id))
             .unzip();
-        KeyColumns { table: table.clone(), places, decoder: RowDecoder::new(table, &wanted) }
+        let loader =
+            Loader::new(table, (!copies_rows).then_some(&wanted[..])).in_index(table, primary);
+        KeyColumns {
+            table: table.clone(),
+            places,
+            loader,
+            decoder: RowDecoder::new(table, &wanted),
+        }
     }
 
     /// False if a decoded value may be many times larger than its stored form.

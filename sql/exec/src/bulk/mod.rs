@@ -22,4 +22,4 @@ pub use key_columns::KeyColumns;
 pub use load::{Load, Phase, Stager};
 pub(crate) use sorted_writer::SortedWriter;
 pub use sorter::{EntrySorter, Merge, Record};
-pub use writer::{BulkWriter, Duplicate, Written, entries, row_of_entry};
+pub use writer::{BulkWriter, Duplicate, Written, all_entries, entries, row_of_entry};

@@ -87,6 +87,14 @@ impl SortedWriter {
         SortedWriter { indexes, unconfirmed: None, has_sent: false, pool: pool.clone(), held }
     }
 
+    /// Adds the side spans of a table's indexes, unchecked, after the indexes so far.
+    pub(crate) fn with_sides(mut self, table: &TableDescriptor) -> Self {
+        let sides: Vec<_> = table.indexes.iter().map(IndexDescriptor::side).collect();
+        self.indexes
+            .append(&mut Self::new(table, sides.iter().map(|it| (it, false)), &self.pool).indexes);
+        self
+    }
+
     /// Returns the position of the index that a key belongs to, if the writer has that index.
     pub(crate) fn index_of(&self, key: &[u8]) -> Option<usize> {
         self.indexes.iter().position(|index| key.starts_with(&index.prefix))

@@ -13,6 +13,7 @@ use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
 use txn::db::{Db, Txn};
 use txn::ingest::{Checksum, RunSource};
+use txn::version::NodeVersion;
 use txn::{Env, Timestamp};
 
 use super::index_writer::IndexWriter;
@@ -34,7 +35,21 @@ pub fn entries(
     Ok(one.into_iter().chain(many))
 }
 
-/// Returns the row that an entry holds or points to.
+/// Like [`entries`], followed by those of the index's side span.
+pub fn all_entries(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    version: &NodeVersion,
+) -> SqlResult<impl Iterator<Item = Entry> + use<>> {
+    let (mut all, mut side) = (entries(table, index, row)?.peekable(), Vec::new());
+    if let Some(entry) = all.peek_mut() {
+        side = store::side_entries((table, index), row, entry, version)?;
+    }
+    Ok(all.chain(side.into_iter().map(|(key, value)| Entry { key, value, exclusive: false })))
+}
+
+/// Returns the row that a duplicate entry holds or points to, without its large values.
 pub async fn row_of_entry(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -42,10 +57,11 @@ pub async fn row_of_entry(
     txn: &mut Txn,
 ) -> SqlResult<Row> {
     if table.holds_rows(index) {
-        return row::decode_row(table, value);
+        return row::decode_row(table, &row::without_large(value)?);
     }
     let found = txn.get(row::primary_key_of_entry(table, index, key, value)?).await.or_sql()?;
-    row::decode_row(table, &found.ok_or_else(|| store::missing_row(table, index))?)
+    let found = found.ok_or_else(|| store::missing_row(table, index))?;
+    row::decode_row(table, &row::without_large(&found)?)
 }
 
 /// The first row that repeats a unique key (B1).
@@ -65,9 +81,12 @@ pub type Written = Result<Timestamp, Box<Duplicate>>;
 pub struct BulkWriter {
     db: Db,
     table: Arc<TableDescriptor>,
+    /// The indexes, followed by those of their side spans that have entries.
     indexes: Vec<(IndexDescriptor, IndexWriter)>,
     /// For each index, a buffer that begins with its prefix, and the length of that.
     keys: Vec<(Vec<u8>, usize)>,
+    /// See [`BulkWriter::make_repeatable`].
+    fence: Option<Timestamp>,
     value: Vec<u8>,
     pool: Pool,
     held: Reservation,
@@ -84,7 +103,7 @@ impl BulkWriter {
             keys.push((prefix, prefix_len));
         }
         let (db, value) = (db.clone(), Vec::new());
-        BulkWriter { db, table, indexes, keys, value, held: pool.reserve(), pool }
+        BulkWriter { db, table, indexes, keys, fence: None, value, held: pool.reserve(), pool }
     }
 
     /// Prepares a new writer for some of the rows, whose entries another attempt may also write. A
@@ -92,6 +111,7 @@ impl BulkWriter {
     /// another writer has stored for a different row causes an internal error. `source` names
     /// the rows, which no other part of its load may have.
     pub fn make_repeatable(&mut self, fence: Timestamp, source: Option<&RunSource>) {
+        self.fence = Some(fence);
         for (index, writer) in &mut self.indexes {
             // Only a key that includes its row's primary key is certain to be in no other part.
             let is_distinct = !index.unique && !self.table.holds_rows(index);
@@ -124,25 +144,63 @@ impl BulkWriter {
         number: u64,
     ) -> SqlResult<()> {
         let table = &*self.table;
+        let mut sides = Vec::new();
         for ((index, writer), (key, prefix_len)) in self.indexes.iter_mut().zip(&mut self.keys) {
             // The common case allocates nothing.
-            if index.is_ordered() && !table.holds_rows(index) {
+            if index.is_ordered() && !table.holds_rows(index) && !index.stores_include {
                 key.truncate(*prefix_len);
                 self.value.clear();
                 row::append_index_entry(table, index, row, (key, &mut self.value))?;
                 writer.push(key, &self.value, store::is_exclusive(table, index, row), number)?;
                 continue;
             }
-            if let Some(value) = stored.filter(|_| table.holds_rows(index)) {
-                let key = store::entry_key(table, index, row)?;
-                writer.push(&key, value, store::is_exclusive(table, index, row), number)?;
+            if !index.is_ordered() {
+                for Entry { key, value, exclusive } in entries(table, index, row)? {
+                    writer.push(&key, &value, exclusive, number)?;
+                }
                 continue;
             }
-            for Entry { key, value, exclusive } in entries(table, index, row)? {
-                writer.push(&key, &value, exclusive, number)?;
+            let mut entry = match stored.filter(|_| table.holds_rows(index)) {
+                Some(value) if row::is_partial(value) => {
+                    return Err(SqlError::internal("a row is copied without its large values"));
+                }
+                Some(value) => Entry {
+                    key: store::entry_key(table, index, row)?,
+                    value: Bytes::copy_from_slice(value),
+                    exclusive: store::is_exclusive(table, index, row),
+                },
+                None => store::entry(table, index, row)?,
+            };
+            let side = store::side_entries((table, index), row, &mut entry, self.db.version())?;
+            writer.push(&entry.key, &entry.value, entry.exclusive, number)?;
+            if !side.is_empty() {
+                sides.push((index.id, side, entry.exclusive));
             }
         }
+        for (id, side, exclusive) in sides {
+            // These keys repeat only if the entry's key does, which is then reported first.
+            let writer = self.side_writer(id)?;
+            side.iter().try_for_each(|(key, value)| writer.push(key, value, exclusive, number))?;
+        }
         Ok(())
+    }
+
+    /// Returns the writer of an index's side span, which it creates for the first entry.
+    fn side_writer(&mut self, id: IndexId) -> SqlResult<&mut IndexWriter> {
+        let position = |id: IndexId| self.indexes.iter().position(|(index, _)| index.id == id);
+        let (own, side) = (position(id), position(id.side()));
+        let at = side.unwrap_or(self.indexes.len());
+        if side.is_none() {
+            let index =
+                self.indexes[own.ok_or_else(|| SqlError::internal("no such index"))?].0.side();
+            let span = row::index_span(self.table.place(), index.id);
+            let mut writer = IndexWriter::new(&self.db, span.start.len());
+            if let Some(fence) = self.fence {
+                writer.make_repeatable(span, fence, None);
+            }
+            self.indexes.push((index, writer));
+        }
+        Ok(&mut self.indexes[at].1)
     }
 
     /// Sends or spills buffered entries. Call it after each batch of rows.
@@ -185,7 +243,8 @@ impl BulkWriter {
             }
             ts = ts.max(ingested.max_ts);
         }
-        let has_rows = self.indexes.iter().any(|(index, _)| self.table.holds_rows(index));
+        let has_rows =
+            self.indexes.iter().any(|(index, _)| !index.is_side && self.table.holds_rows(index));
         let first = (self.indexes.iter_mut())
             .filter_map(|(index, writer)| Some((index.clone(), writer.duplicate.take()?)))
             .min_by_key(|(_, entry)| entry.row);

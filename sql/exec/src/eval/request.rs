@@ -100,7 +100,8 @@ impl Run<'_> {
             SizeTarget::Nothing => return Ok(Datum::Null),
             SizeTarget::Indexes { database, table, indexes } => {
                 let place = DatabaseId(database).place(TableId(table));
-                indexes.into_iter().map(|index| row::index_span(place, IndexId(index))).collect()
+                let ids = indexes.into_iter().map(IndexId).flat_map(|id| [id, id.side()]);
+                ids.map(|id| row::index_span(place, id)).collect()
             }
             SizeTarget::Database(id) => {
                 vec![row::prefix_span(&row::database_prefix(DatabaseId(id)))]

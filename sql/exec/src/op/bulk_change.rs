@@ -13,7 +13,7 @@
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Node, node};
-use sql_rows::row;
+use sql_rows::{large, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -47,6 +47,18 @@ fn repeatable_scan<'n>(
     let is_plain =
         table.triggers.is_empty() && table.building.is_empty() && table.layout.transition.is_none();
     (is_alone && is_plain && is_pure(input)).then_some(scan)
+}
+
+/// Returns whether a statement must continue row by row, to learn which large values it frees.
+pub(super) async fn meets_large_values(node: &Node, run: &mut Run<'_>) -> SqlResult<bool> {
+    match node {
+        Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. })
+            if run.ctx.may_repeat =>
+        {
+            large::are_in(run.txn, table).await
+        }
+        _ => Ok(false),
+    }
 }
 
 /// Returns the UPDATE with a plain scan, if it may start over with that.
@@ -122,7 +134,8 @@ async fn delete_all(
     let scan = Node::Scan(scan);
     let (mut input, mut row) = (Input::new(&scan), vec![Datum::Null; table.columns.len()]);
     let indexes = table.indexes.iter().map(|index| (index, false));
-    let (mut count, mut writer) = (0, SortedWriter::new(table, indexes, &run.shared.pool));
+    let (mut count, mut writer) =
+        (0, SortedWriter::new(table, indexes, &run.shared.pool).with_sides(table));
     let prefix = |index: &IndexDescriptor| row::index_prefix(table.place(), index.id);
     let prefixes: Vec<_> = table.indexes.iter().map(prefix).collect();
     let (mut key, mut value, mut unchecked) = (Vec::new(), Vec::new(), 0);
@@ -140,6 +153,13 @@ async fn delete_all(
                 value.clear();
                 row::append_index_entry(table, index, &row, (&mut key, &mut value))?;
                 writer.push(at, (&key, None), count)?;
+                if index.stores_include {
+                    writer.push(
+                        table.indexes.len() + at,
+                        (&row::side_key(table, index, &key), None),
+                        count,
+                    )?;
+                }
             } else {
                 for entry in entries(table, index, &row)? {
                     writer.push(at, (&entry.key, None), count)?;

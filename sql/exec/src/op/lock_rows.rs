@@ -112,8 +112,10 @@ impl LockRows {
                 (&node.table, &node.columns),
                 &types,
                 &self.missing,
+                node.filter.as_ref(),
                 run,
-            )?;
+            )
+            .await?;
             locked = match (&node.filter, batch) {
                 (Some(filter), Some(batch)) => run.select(filter, batch).await?,
                 (_, batch) => batch,

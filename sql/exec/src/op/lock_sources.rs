@@ -203,6 +203,7 @@ async fn lock(
             rows[at] = None;
             continue;
         };
+        run.record_large(table, table.primary_id(), &stored)?;
         let mut old: Vec<(ColumnId, Datum)> = Vec::new();
         if compares {
             for (id, value) in &source.unchanged {
@@ -216,12 +217,12 @@ async fn lock(
                 continue;
             }
             read::recheck::accept_newer(Some(source.lock), run)?;
-            let ids = table.columns.iter().map(|column| column.id);
-            old.extend(ids.zip(row::decode_row(table, seen)?));
+            let values = run.decode(table, None, seen).await?;
+            old.extend(table.columns.iter().map(|column| column.id).zip(values));
         }
         if !old.is_empty() {
             let ids: Vec<_> = old.iter().map(|(id, _)| *id).collect();
-            let both = old.into_iter().zip(row::decode_wanted(table, &ids, &stored)?);
+            let both = old.into_iter().zip(run.decode(table, Some(&ids), &stored).await?);
             let changed = both.filter(|((_, old), new)| !is_same(old, new));
             parts[at].changed = changed.map(|(old, _)| old).collect();
         }

@@ -162,7 +162,9 @@ impl InnerRows {
             self.fetch = read::next_count(self.fetch, &self.rows, MAX_ROWS);
             self.owners = owners;
         }
-        let Some(batch) = self.decoder.batch(scan, &mut self.rows, run)? else { return Ok(0) };
+        let Some(batch) = self.decoder.batch(scan, &mut self.rows, run).await? else {
+            return Ok(0);
+        };
         run.ctx.changes.count_reads(scan, 0, batch.len());
         let passes = match &scan.filter {
             Some(filter) => holds_for(filter, &batch, run).await?,

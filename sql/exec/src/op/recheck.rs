@@ -80,7 +80,7 @@ pub(super) async fn row(
         let Some(stored) = stored.as_ref().filter(|_| !changed.is_empty()) else { continue };
         let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
         let selection = selection.ok_or_else(|| SqlError::internal("a lock without a scan"))?;
-        let new = row::decode_row(&scan.table, stored)?;
+        let new = run.decode(&scan.table, None, stored).await?;
         let mut qualifies =
             selection.is_correlated || recheck::scanned(scan, stored, run).await?.is_some();
         for (id, old) in changed {
@@ -158,7 +158,7 @@ async fn merged(
 ) -> SqlResult<Option<Row>> {
     let is_target = |origin: &Origin<'_>| std::ptr::eq(origin.scan, scan);
     if let Some(stored) = &locked.stored {
-        let new = row::decode_row(&scan.table, stored)?;
+        let new = run.decode(&scan.table, None, stored).await?;
         let has_changed = |id: ColumnId| locked.changed.iter().any(|(known, _)| *known == id);
         for (slot, all) in origins.iter().enumerate() {
             let Some(origin) = all.iter().find(|it| is_target(it) && has_changed(it.column)) else {

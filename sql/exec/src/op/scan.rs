@@ -271,7 +271,7 @@ impl Scan {
                 started.rows = started.fetch_rows(node, how, run).await?;
                 started.fetch = next_count(started.fetch, &started.rows, MAX_ROWS);
             }
-            let batch = started.decoder.batch(node, &mut started.rows, run)?;
+            let batch = started.decoder.batch(node, &mut started.rows, run).await?;
             let Some(batch) = batch else { continue };
             if !is_counted {
                 run.ctx.changes.count_reads(node, 0, batch.len());

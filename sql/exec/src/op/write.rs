@@ -52,7 +52,11 @@ impl Write {
                 let more = self.write_batch(node, most, &mut written, run).await?;
                 // These read at the transaction's timestamp, and cannot hide their writes from a cursor.
                 may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
-                if may_erase && written.affected >= run.txn.erases_from() as u64 {
+                let is_large = written.affected >= run.txn.erases_from() as u64;
+                if may_erase && is_large {
+                    may_erase = !Box::pin(bulk_change::meets_large_values(node, run)).await?;
+                }
+                if may_erase && is_large {
                     if try_delete_range(run, node, &mut written).await? {
                         break;
                     }

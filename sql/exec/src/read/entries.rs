@@ -40,15 +40,23 @@ impl EntryDecoder {
     }
 
     /// Removes up to one batch from the front of `rows`.
-    pub(crate) fn batch(
+    pub(crate) async fn batch(
         &self,
         scan: &node::Scan,
         rows: &mut Rows,
-        run: &Run<'_>,
+        run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         let node::Scan { table, columns, .. } = scan;
         if !self.is_index_only {
-            return super::batch(rows, (table, columns), &self.types, &self.missing, run);
+            return super::batch(
+                rows,
+                (table, columns),
+                &self.types,
+                &self.missing,
+                scan.filter.as_ref(),
+                run,
+            )
+            .await;
         }
         let layout = row::EntryLayout::new(table, index_of(scan)?, columns)?;
         let mut builder = BatchBuilder::new(&self.types, &run.shared.pool);

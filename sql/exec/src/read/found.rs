@@ -114,7 +114,9 @@ impl FoundRows {
                     self.fetch = next_count(self.fetch, &self.rows, MAX_ROWS);
                 }
                 let source = (&*scan.table, &self.columns[..]);
-                super::batch(&mut self.rows, source, &self.types, &self.missing, run)?
+                let filter = scan.filter.as_ref().filter(|_| !self.is_exact);
+                super::batch(&mut self.rows, source, &self.types, &self.missing, filter, run)
+                    .await?
             };
             let Some(batch) = batch else { continue };
             run.ctx.changes.count_reads(scan, 0, batch.len());

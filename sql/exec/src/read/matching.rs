@@ -229,7 +229,7 @@ impl<'n> Matcher<'n> {
         let node::Scan { table, columns, filter, .. } = self.scan;
         let matches = match filter {
             Some(filter) => {
-                let values = row::decode_wanted(table, columns, &row.value)?;
+                let values = run.decode_for(filter, (table, columns), &row.value).await?;
                 run.holds(filter, &values).await?
             }
             None => true,

@@ -126,7 +126,7 @@ async fn first_passing<'e>(
             for (key, row) in untested.into_iter().zip(rows) {
                 run.step().await?;
                 let row = row.ok_or_else(|| store::missing_row(table, index))?;
-                let row = row::decode_wanted(table, &scan.columns, &row)?;
+                let row = run.decode_for(filter, (table, &scan.columns), &row).await?;
                 verdicts.insert(key.clone(), run.holds(filter, &row).await?);
             }
         }

@@ -75,7 +75,7 @@ pub(crate) async fn follows(
     }
     accept_newer(scan.lock.or(scan.looks), run)?;
     let (table, index) = (&scan.table, index_of(scan)?);
-    let (old, new) = (row::decode_row(table, old)?, row::decode_row(table, new)?);
+    let (old, new) = (run.decode(table, None, old).await?, run.decode(table, None, new).await?);
     let has_moved = store::entry_key(table, index, &old)? != store::entry_key(table, index, &new)?;
     if has_moved && !is_in_spans(scan, &new, run).await? {
         return Ok(false);
@@ -108,7 +108,8 @@ pub(crate) fn keeps_old(
     if lock.strength != LockStrength::KeyShare || old == new || !run.txn.has_snapshot() {
         return Ok(false);
     }
-    Ok(!store::changes_key(table, &row::decode_row(table, old)?, &row::decode_row(table, new)?))
+    let keys = |stored| row::decode_row(table, &row::without_large(stored)?);
+    Ok(!store::changes_key(table, &keys(old)?, &keys(new)?))
 }
 
 /// Call before using a newer version of a row than the snapshot has (C4).
@@ -126,10 +127,11 @@ pub(crate) async fn scanned(
     stored: &[u8],
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
-    if !is_in_spans(scan, &row::decode_row(&scan.table, stored)?, run).await? {
+    if !is_in_spans(scan, &row::decode_row(&scan.table, &row::without_large(stored)?)?, run).await?
+    {
         return Ok(None);
     }
-    let values = row::decode_wanted(&scan.table, &scan.columns, stored)?;
+    let values = run.decode(&scan.table, Some(&scan.columns), stored).await?;
     let holds = match &scan.filter {
         Some(filter) => run.holds(filter, &values).await?,
         None => true,

@@ -58,16 +58,30 @@ impl Run<'_> {
     }
 
     /// NOT NULL and CHECK, over a row about to be written.
-    pub(super) async fn check(
+    pub(super) fn check(
         &mut self,
         table: &TableDescriptor,
         row: &[Datum],
         rules: &WriteRules,
+    ) -> impl Future<Output = SqlResult<()>> {
+        self.check_except(table, row, rules, &[])
+    }
+
+    /// Like [`Run::check`], but accepts NULL in the `unread` columns.
+    pub(super) async fn check_except(
+        &mut self,
+        table: &TableDescriptor,
+        row: &[Datum],
+        rules: &WriteRules,
+        unread: &[ColumnId],
     ) -> SqlResult<()> {
         let will_refuse =
             |id| table.layout.transition.as_ref().is_some_and(|next| next.not_null.contains(id));
         for (column, value) in table.columns.iter().zip(row) {
-            if value.is_null() && (column.not_null || will_refuse(&column.id)) {
+            if value.is_null()
+                && (column.not_null || will_refuse(&column.id))
+                && !unread.contains(&column.id)
+            {
                 let (name, table_name) = (table.display_name(column), &table.name);
                 let message = format!(
                     "null value in column \"{name}\" of relation \"{table_name}\" violates not-null constraint"

@@ -72,7 +72,8 @@ async fn whole_spans(run: &mut Run<'_>, node: &Node) -> SqlResult<Option<(KeySpa
     let Some(primary) = table.primary().filter(|primary| primary.id == *index) else {
         return Ok(None);
     };
-    let others = table.maintained().skip(1).map(|index| row::index_span(table.place(), index.id));
+    let others = table.maintained().skip(1).flat_map(|index| table.span_ids(index.id));
+    let others = others.map(|id| row::index_span(table.place(), id));
     let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
     if !others.is_empty() && !spans.is_empty() {
         return Ok(None);

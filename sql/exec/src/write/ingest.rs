@@ -30,7 +30,9 @@ pub(super) async fn load_batch(
         run.check(table, row, rules).await.map_err(failed)?;
         match &mut load.phase {
             Phase::Ingesting(writer) => writer.add(row, load.rows).map_err(failed)?,
-            Phase::Inserting(inserter) => inserter.add(row, load.rows).map_err(failed)?,
+            Phase::Inserting(inserter) => {
+                inserter.add(row, load.rows, run.txn.version()).map_err(failed)?
+            }
             Phase::Undecided | Phase::Intents => {}
         }
         load.rows += 1;

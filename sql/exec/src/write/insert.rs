@@ -119,6 +119,12 @@ impl Run<'_> {
             if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
             }
+            if self.may_have_large((table, index), &entry.value) {
+                entry.value =
+                    Box::pin(self.store_large((table, index), (&claimed.key, entry.value), None))
+                        .await?;
+            }
+            self.write_copy((table, index), None, &row)?;
             self.shared.pending.set(claimed.key, Some(entry.value))?;
         }
         if !claims.is_empty() {
@@ -214,7 +220,7 @@ impl Run<'_> {
             ));
         }
         let value = value.ok_or_else(|| store::missing_row(table, index))?;
-        let existing = row::decode_row(table, &value)?;
+        let existing = self.decode(table, None, &value).await?;
         // The clause's expressions use the column layout of the statement's target table.
         let over: Row = match leaf {
             Some((leaf, _)) => {

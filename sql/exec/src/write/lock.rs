@@ -131,7 +131,7 @@ impl Run<'_> {
             let Some(row) = self.txn.peek(key).await.or_sql()? else { return Ok(false) };
             stored = row;
         }
-        let old = row::decode_wanted(table, &scan.columns, &stored)?;
+        let old = self.decode(table, Some(&scan.columns), &stored).await?;
         for (at, value) in set {
             // The row may fail the filter, so only the update itself may report an error.
             if !self.eval(value, &old).await.is_ok_and(|new| old.get(*at) == Some(&new)) {

@@ -29,6 +29,7 @@ mod delete_range;
 mod global_key;
 mod ingest;
 mod insert;
+mod large;
 mod leaves;
 mod lock;
 mod merge;

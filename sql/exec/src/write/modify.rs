@@ -4,6 +4,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, PolicyStage, WriteRules};
+use sql_rows::large::Loader;
 use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
@@ -26,6 +27,13 @@ enum EntryState {
     /// The row has no entry, and another row holds its key. That entry must stay, because the
     /// backfill may have passed the other row.
     Duplicate,
+}
+
+/// The updated row that has claimed a primary key from its holder (W9), if any.
+#[derive(Default)]
+struct Successor {
+    row: Option<Row>,
+    stored: Bytes,
 }
 
 impl Run<'_> {
@@ -90,7 +98,7 @@ impl Run<'_> {
         self.ctx.changes.count(table.id, 1, -1);
         let forgets =
             table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
-        let mut successor: Option<Row> = None;
+        let mut successor = Successor::default();
         for (position, index) in table.maintained().enumerate() {
             if forgets && position >= table.indexes.len() {
                 break;
@@ -99,27 +107,55 @@ impl Run<'_> {
                 || Box::pin(self.standing(table, index, row)).await? == EntryState::Entered
             {
                 if !index.is_ordered() {
-                    let rows = [Some(row), None, successor.as_deref()];
+                    let rows = [Some(row), None, successor.row.as_deref()];
                     search_entries::replace(self, (table, index), rows)?;
                     continue;
                 }
                 let key = store::entry_key(table, index, row)?;
                 if table.holds_rows(index) {
-                    successor = self.successor(table, &key).await?;
+                    successor = self.successor((table, index), &key).await?;
                 }
-                self.give_up((table, index), (row, key), successor.as_deref())?;
+                self.give_up((table, index), (row, key), &successor)?;
             }
         }
         Ok(())
     }
 
-    /// Returns the updated row that has claimed this primary key from its holder (W9).
-    async fn successor(&mut self, table: &TableDescriptor, key: &Bytes) -> SqlResult<Option<Row>> {
+    async fn successor(
+        &mut self,
+        (table, index): (&TableDescriptor, &IndexDescriptor),
+        key: &Bytes,
+    ) -> SqlResult<Successor> {
         if !self.shared.pending.is_contested(key) {
-            return Ok(None);
+            return Ok(Successor::default());
         }
-        let stored = Box::pin(self.locked(key)).await?;
-        stored.map(|stored| row::decode_row(table, &stored)).transpose()
+        let Some(stored) = Box::pin(self.locked(key)).await? else {
+            return Ok(Successor::default());
+        };
+        let (loader, mut rows) =
+            (Loader::new(table, None).in_index(table, index.id), [stored.clone()]);
+        Box::pin(self.load(&loader, &mut rows)).await?;
+        Ok(Successor { row: Some(row::decode_row(table, &rows[0])?), stored })
+    }
+
+    /// Writes the covering copy of a row's entry, unless the `old` row has an equal one.
+    pub(super) fn write_copy(
+        &mut self,
+        (table, index): (&TableDescriptor, &IndexDescriptor),
+        old: Option<&[Datum]>,
+        new: &[Datum],
+    ) -> SqlResult<()> {
+        if !table.has_copies(index) {
+            return Ok(());
+        }
+        let copy = row::covering_copy(table, index, new)?;
+        if let Some(old) = old
+            && row::covering_copy(table, index, old)? == copy
+        {
+            return Ok(());
+        }
+        let key = row::side_key(table, index, &store::entry_key(table, index, new)?);
+        self.shared.pending.set(key, Some(copy))
     }
 
     /// Releases a row's key in an ordered index. A key that ends in the primary key stays if the
@@ -128,9 +164,10 @@ impl Run<'_> {
         &mut self,
         (table, index): (&TableDescriptor, &IndexDescriptor),
         (old, key): (&[Datum], Bytes),
-        successor: Option<&[Datum]>,
+        successor: &Successor,
     ) -> SqlResult<()> {
-        if let Some(row) = successor
+        self.delete_large((table, index), &key, &successor.stored)?;
+        if let Some(row) = &successor.row
             && !store::is_exclusive(table, index, row)
             && store::entry_key(table, index, row)? == key
         {
@@ -140,6 +177,9 @@ impl Run<'_> {
         let is_stored_soon = self.ctx.may_repeat || self.shared.pending.has_written_through();
         if !is_stored_soon && !table.holds_rows(index) && store::is_exclusive(table, index, old) {
             self.shared.rekeyed.push(key.clone());
+        }
+        if table.has_copies(index) && !self.shared.pending.is_contested(&key) {
+            self.shared.pending.set(row::side_key(table, index, &key), None)?;
         }
         self.shared.pending.give_up(key)
     }
@@ -157,6 +197,9 @@ impl Run<'_> {
             return Ok(if transition.is_due(row) {
                 EntryState::Absent
             } else {
+                if table.holds_rows(index) {
+                    self.record_in_new_primary((table, index), row).await?;
+                }
                 EntryState::Entered
             });
         }
@@ -178,7 +221,14 @@ impl Run<'_> {
         new: &[Datum],
         rules: &WriteRules,
     ) -> SqlResult<()> {
-        self.check(table, new, rules).await?;
+        let current = match self.shared.large_values.is_empty() {
+            true => None,
+            false => Box::pin(self.current(table, old)).await?,
+        };
+        match &current {
+            Some(current) => Box::pin(self.check_update(table, (current, new), rules)).await?,
+            None => self.check(table, new, rules).await?,
+        }
         if store::changes_key(table, old, new) {
             self.shared.rekeyed.push(row_key(table, old)?);
         }
@@ -187,7 +237,7 @@ impl Run<'_> {
             Box::pin(global_key::lock(&claims, IfTaken::Fail, self)).await?;
             Box::pin(global_key::check(&claims, table, new, self)).await?;
         }
-        let mut successor: Option<Row> = None;
+        let mut successor = Successor::default();
         for (position, index) in table.maintained().enumerate() {
             let standing = match position < table.indexes.len() {
                 true => EntryState::Entered,
@@ -198,12 +248,13 @@ impl Run<'_> {
                 search_entries::replace(
                     self,
                     (table, index),
-                    [old, Some(new), successor.as_deref()],
+                    [old, Some(new), successor.row.as_deref()],
                 )?;
                 continue;
             }
             let keeps_key = store::keeps_key(table, index, old, new);
             if keeps_key && standing == EntryState::Entered && !table.holds_rows(index) {
+                self.write_copy((table, index), Some(old), new)?;
                 continue;
             }
             let after = store::entry(table, index, new)?;
@@ -212,14 +263,14 @@ impl Run<'_> {
                 false => store::entry_key(table, index, old)?,
             };
             if table.holds_rows(index) {
-                successor = self.successor(table, &before).await?;
+                successor = self.successor((table, index), &before).await?;
             }
             if position == 0 && before != after.key {
                 moves::record(&before, self)?;
             }
             if before != after.key || standing == EntryState::Absent {
                 if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
-                    self.give_up((table, index), (old, before), successor.as_deref())?;
+                    self.give_up((table, index), (old, before), &successor)?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
                 let claimed = UniqueKey { table, index, key: after.key.clone() };
@@ -235,11 +286,24 @@ impl Run<'_> {
             } else if !table.holds_rows(index)
                 && store::entry(table, index, old)?.value == after.value
             {
+                if standing == EntryState::Entered {
+                    self.write_copy((table, index), Some(old), new)?;
+                }
                 continue;
             } else if standing == EntryState::Duplicate {
                 return Err(self.duplicate(table, index, new));
             }
-            let value = xmin::append(self.txn, (table, index), after.value)?;
+            let mut value = after.value;
+            if self.may_have_large((table, index), &value) {
+                value = Box::pin(self.store_large(
+                    (table, index),
+                    (&after.key, value),
+                    current.as_ref(),
+                ))
+                .await?;
+            }
+            self.write_copy((table, index), None, new)?;
+            let value = xmin::append(self.txn, (table, index), value)?;
             self.shared.pending.set(after.key, Some(value))?;
         }
         log_change(self, table, old)?;

@@ -76,6 +76,22 @@ impl Scan {
         })
     }
 
+    /// True if the scan could take `columns` from the covering copies of an index.
+    pub fn is_copied(
+        &self,
+        index: &IndexDescriptor,
+        mut columns: impl Iterator<Item = ColumnId>,
+    ) -> bool {
+        self.table.has_copies(index)
+            && !self.is_locking()
+            && columns.all(|id| self.table.is_copied(index, id))
+    }
+
+    /// True if it reads only the entries of a secondary index, or only their covering copies.
+    pub fn reads_no_rows(&self) -> bool {
+        self.is_index_only() || self.table.index(self.index).is_some_and(|index| index.is_side)
+    }
+
     /// Returns the indexes that its search reads.
     pub fn searched_indexes(&self) -> impl Iterator<Item = &IndexDescriptor> {
         let all = self.search.iter().flat_map(|search| search.condition.indexes());
@@ -129,7 +145,7 @@ impl Scan {
         if let Some(limit) = limit {
             let _ = write!(text, " limit {limit}");
         }
-        if self.is_index_only() {
+        if self.reads_no_rows() {
             text.push_str(" index-only");
         }
         if *reverse {

@@ -7,6 +7,7 @@ mod computed;
 mod constraint;
 mod correlation;
 mod cost;
+mod covering;
 mod ctid;
 mod ctid_operands;
 mod decorrelate_aggregate;
@@ -51,6 +52,7 @@ mod span;
 mod statistics;
 mod subquery;
 mod unmapped;
+mod unread;
 mod with;
 
 use sql_plan::{Effects, Expr, Node, Plan, node};
@@ -101,7 +103,10 @@ pub(crate) fn optimize_with(
     if let Some(error) = facts.interruption.take() {
         return Err(error);
     }
-    plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)
+    plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)?;
+    plan.ctes.iter_mut().chain([&mut plan.root]).for_each(covering::read_copies);
+    plan.unread = unread::columns(plan);
+    Ok(())
 }
 
 /// Applies the rewrite rules to one plan tree.

@@ -69,8 +69,10 @@ pub(super) fn of_spans(
     let needed = scan.columns.iter().enumerate().filter(|(slot, _)| slots.contains(*slot));
     let per_entry = if scan.table.holds_rows(index) {
         cost::SCAN_ROW
-    } else if scan.is_covered(index.id, needed.map(|(_, id)| *id)) {
+    } else if scan.is_covered(index.id, needed.clone().map(|(_, id)| *id)) {
         cost::SCAN_ENTRY
+    } else if scan.is_copied(index, needed.map(|(_, id)| *id)) {
+        cost::SCAN_ROW
     } else {
         requests += 1.0;
         cost::SCAN_ENTRY + cost::FETCH

@@ -3,6 +3,7 @@
 
 mod decoder;
 mod encoded;
+pub(super) mod large;
 
 use std::sync::Arc;
 
@@ -56,6 +57,11 @@ const LABELLED: u8 = 24;
 const DECLARED: u8 = 25;
 /// Followed by a comparison pattern and the record. Never stored.
 const PATTERNED: u8 = 26;
+/// Followed by the length-prefixed reference to a large value. It is only ever a whole column.
+const REFERENCE: u8 = 27;
+
+/// The version of a row that has a reference.
+const WITH_REFERENCES: u8 = 2;
 
 /// Encodes a row. `row` has all columns, in table order, and may end with an `xmin` to keep.
 pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
@@ -79,6 +85,19 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     Ok(out.freeze())
 }
 
+/// Builds a row from the stored IDs and the values of some columns.
+pub(super) fn of_values<'v>(
+    columns: impl Iterator<Item = (ColumnId, &'v Datum)>,
+) -> SqlResult<Bytes> {
+    let mut out = BytesMut::with_capacity(64);
+    out.put_u8(VALUE_VERSION);
+    for (column, value) in columns {
+        put_varint(&mut out, u64::from(column.0));
+        put_datum(&mut out, value, MAX_DEPTH)?;
+    }
+    Ok(out.freeze())
+}
+
 /// Builds a row from the stored IDs and the encoded values of its columns.
 pub fn of_encoded<'v>(columns: impl Iterator<Item = (ColumnId, &'v [u8])>) -> Bytes {
     let mut out = BytesMut::with_capacity(128);
@@ -86,6 +105,9 @@ pub fn of_encoded<'v>(columns: impl Iterator<Item = (ColumnId, &'v [u8])>) -> By
     for (column, value) in columns {
         put_varint(&mut out, u64::from(column.0));
         out.put_slice(value);
+        if value.first() == Some(&REFERENCE) {
+            out[0] = WITH_REFERENCES;
+        }
     }
     out.freeze()
 }
@@ -103,7 +125,7 @@ pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<B
 pub fn with_columns(row: &[u8], columns: &[ColumnId], values: &[Datum]) -> SqlResult<Bytes> {
     let xmin = decode_columns(row, &[XMIN])?.pop().flatten();
     let (mut out, mut rest) = (BytesMut::with_capacity(row.len() + 32), &row[1..]);
-    out.put_u8(VALUE_VERSION);
+    out.put_u8(row[0]);
     while !rest.is_empty() {
         let start = rest;
         let id = get_varint(&mut rest)?;
@@ -165,7 +187,7 @@ impl<'c> Projection<'c> {
     ) -> SqlResult<()> {
         let mut rest = bytes;
         let version = rest.try_get_u8().map_err(|_| corrupted("a row is empty"))?;
-        if version != VALUE_VERSION {
+        if !matches!(version, VALUE_VERSION | WITH_REFERENCES) {
             return Err(corrupted("a row has an unknown version"));
         }
         // Columns are stored in table order and usually requested in that order.
@@ -592,6 +614,7 @@ fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
                 _ => return Err(corrupted("row has field names for a non-record")),
             }
         }
+        REFERENCE => return Err(corrupted("a large value was not loaded with its row")),
         _ => return Err(corrupted("a row has an unknown tag")),
     })
 }

@@ -29,7 +29,9 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
         byte: 23,
         gate: Gate::Definitions4,
-        is_needed: |table| maintained(table).any(|index| index.canonical_keys),
+        is_needed: |table| {
+            maintained(table).any(|index| index.canonical_keys || index.stores_include)
+        },
     },
     GatedVersion {
         byte: 23,

@@ -54,6 +54,9 @@ pub(super) struct Index {
     /// Gated.
     #[prost(bool, tag = "110")]
     canonical_keys: bool,
+    /// Gated.
+    #[prost(bool, tag = "111")]
+    stores_include: bool,
     /// Since version 17.
     #[prost(message, repeated, tag = "102")]
     options: Vec<StorageOption>,
@@ -91,6 +94,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         partial: index.partial,
         predicate_buckets: index.predicate_buckets,
         canonical_keys: index.canonical_keys,
+        stores_include: index.stores_include,
         include: numbers(&index.include),
         buckets: index.buckets.into(),
         method: number_of(&IndexMethod::ALL, &index.method),
@@ -122,6 +126,8 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         partial: index.partial,
         predicate_buckets: index.predicate_buckets,
         canonical_keys: index.canonical_keys,
+        stores_include: index.stores_include,
+        is_side: false,
         include: column_ids(&index.include)?,
         method: numbered(&IndexMethod::ALL, index.method)?,
         exclusion: exclusion.collect::<SqlResult<_>>()?,

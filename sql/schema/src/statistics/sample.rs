@@ -287,7 +287,8 @@ impl Sample<'_> {
     }
 
     fn keep(&mut self, hash: u64, encoded: &[u8]) -> SqlResult<()> {
-        let mut values = row::decode_row(self.table, encoded)?;
+        let mut values = row::decode_row(self.table, &row::without_large(encoded)?)?;
+        let large = row::references(encoded)?;
         for (_, expression) in &self.expressions {
             self.sampler.interrupt.spend(EXPRESSION_WORK)?;
             let value = expression.evaluate(&values);
@@ -296,7 +297,9 @@ impl Sample<'_> {
         self.decoded += 1;
         let mut row = SampledRow { number: self.decoded, values, wide: Vec::new() };
         for (at, value) in row.values.iter_mut().enumerate() {
-            let width = width(value, self.column(at).1);
+            let stored = self.table.columns.get(at).map(|it| self.table.layout.stored(it.id));
+            let reference = large.iter().find(|it| Some(it.column) == stored);
+            let width = reference.map_or_else(|| width(value, self.column(at).1), |it| it.bytes);
             if width > MAX_VALUE_BYTES {
                 row.wide.push((at, width));
                 if !matches!(value, Datum::Array(array) if width <= MAX_ARRAY_BYTES

@@ -351,8 +351,13 @@ async fn copy_entries(
 ) -> SqlResult<()> {
     let (table, mut source) = (&*staging.table, snapshot(&cx.session.engine.db, ts));
     staging.check_claimed(&mut source).await?;
+    let mut spans = Vec::new();
     for (index, target) in table.indexes.iter().zip(&staging.replaced) {
-        let [from, to] = [index.id, *target].map(|id| row::index_prefix(table.place(), id));
+        spans
+            .extend(table.span_ids(index.id).zip([*target, target.side()]).map(|ids| (index, ids)));
+    }
+    for (index, (staged, target)) in spans {
+        let [from, to] = [staged, target].map(|id| row::index_prefix(table.place(), id));
         let mut pages = Pages::new(row::prefix_span(&from));
         while let Some(page) = pages.next(&mut source).await? {
             let entries = page.to_vec();
@@ -360,7 +365,7 @@ async fn copy_entries(
                 .iter()
                 .map(|entry| [&to[..], &entry.key[from.len()..]].concat().into())
                 .collect();
-            if index.unique && !store::is_random(table, index) {
+            if staged == index.id && index.unique && !store::is_random(table, index) {
                 let (found, _) = cx.open.txn.get_many_newest_for_update(&keys).await.or_sql()?;
                 if let Some(at) = found.iter().position(Option::is_some) {
                     let entry = (&entries[at].key, &entries[at].value);
@@ -370,8 +375,8 @@ async fn copy_entries(
             }
             for (key, entry) in keys.into_iter().zip(entries) {
                 cx.open.txn.put(key, entry.value).or_sql()?;
+                cx.open.txn.make_room().await.or_sql()?;
             }
-            cx.open.txn.make_room().await.or_sql()?;
             cx.session.interrupt.give_way().await?;
         }
     }

@@ -239,7 +239,7 @@ impl<'p> Describer<'p> {
         let table = &*scan.table;
         let index = sql_exec::access::index_used(scan);
         let step = index.map_or(Step::new("Seq Scan"), |index| {
-            let node_type = if scan.is_index_only() { "Index Only Scan" } else { "Index Scan" };
+            let node_type = if scan.reads_no_rows() { "Index Only Scan" } else { "Index Scan" };
             let backward = if scan.reverse { " Backward" } else { "" };
             let name = if index.name.is_empty() { "rowid" } else { index.name.as_str() };
             Step::titled(

@@ -2,7 +2,7 @@
 
 use super::{
     ARRAY, BYTEA, DATE, FALSE, FLOAT4, FLOAT8, INT2, INT4, INT8, INTERVAL, NULL, NUMERIC, OID,
-    PACKED, TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, TRUE, UUID,
+    PACKED, REFERENCE, TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, TRUE, UUID,
 };
 use crate::decimal::Decimal;
 
@@ -84,7 +84,7 @@ fn skip_scalar(bytes: &[u8]) -> Option<&[u8]> {
         FLOAT8 => (8, rest),
         UUID => (16, rest),
         INT2 | INT4 | INT8 | DATE | TIME | TIMESTAMP | TIMESTAMPTZ => (0, varint(rest)?.1),
-        TEXT | BYTEA => varint(rest)?,
+        TEXT | BYTEA | REFERENCE => varint(rest)?,
         PACKED => varint(varint(rest)?.1)?,
         NUMERIC => varint(rest.get(6..)?).map(|(digits, rest)| (2 * digits, rest))?,
         INTERVAL => (0, varint(varint(varint(rest)?.1)?.1)?.1),
