@@ -153,6 +153,7 @@ impl PgSession for NodeSession {
         SessionHandles {
             interrupt: Some(self.0.interrupt()),
             row_aliases: self.0.row_aliases(),
+            memory: Some(self.0.node_memory()),
             keepalive: Some(self.1.subscribe()),
         }
     }

@@ -11,8 +11,8 @@ use super::text::{list, quote};
 use super::{dump, fallback, slot};
 use crate::args::Migrate;
 
-/// Meridian's limit for a row.
-const MAX_ROW_BYTES: usize = 7 << 20;
+/// The size of a row that a node with the default `--sql-memory` can copy.
+const MAX_ROW_BYTES: usize = 256 << 20;
 
 /// Earlier versions leave a key out of the log if it is an unchanged TOAST value.
 const MIN_VERSION: u32 = 140_003;
@@ -154,9 +154,9 @@ async fn check_row_sizes(
     for table in tables.iter().filter(|table| toasted.contains(&table.oid.to_string())) {
         let count = count_large_rows(source, table).await?;
         if count > 0 {
-            findings.refuse(
-                format!("{} has rows above Meridian's limit of 7 MiB: {count}.", table.name),
-                "Shorten them, or move their large values into large objects.",
+            findings.warn(
+                format!("{} has rows above 256 MiB: {count}.", table.name),
+                "Raise --sql-memory to four times their size. A row's text may have 576 MiB.",
             );
         }
     }

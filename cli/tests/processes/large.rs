@@ -62,13 +62,16 @@ async fn large_things(cluster: &Cluster) {
     assert_eq!(client.execute("DELETE FROM t", &[]).await.unwrap(), 500);
     all_answer(cluster).await;
 
-    // Try an oversized value through each node, since the leaseholder's own gateway bypasses the
-    // network.
+    // Try an oversized row through each node, since the leaseholder's own gateway bypasses the
+    // network. None of its values is large enough to leave it.
+    let columns: Vec<_> =
+        (0..500).map(|at| format!("c{at} text DEFAULT repeat('x', 16000)")).collect();
+    client.batch_execute(&format!("CREATE TABLE wide ({})", columns.join(", "))).await.unwrap();
     for address in addresses {
         let client = connect(address).await.unwrap();
         let start = Instant::now();
         let refused = client
-            .execute("INSERT INTO t SELECT 1, repeat('x', 34000000)", &[])
+            .execute("INSERT INTO wide DEFAULT VALUES", &[])
             .await
             .expect_err("no range holds it");
         assert_eq!(state(&refused), "54000");
@@ -84,8 +87,10 @@ async fn large_things(cluster: &Cluster) {
     client.batch_execute("DROP INDEX t_v_idx").await.unwrap();
     all_answer(cluster).await;
 
-    // The largest supported value, then 40 values of 1 MB in one transaction.
-    client.execute("INSERT INTO t SELECT 2, repeat('x', 7000000)", &[]).await.unwrap();
+    // A value that exceeds every buffer, then 40 values of 1 MB in one transaction.
+    let huge = "0123456".repeat(10_000_000);
+    client.execute("INSERT INTO t VALUES (2, $1)", &[&huge]).await.unwrap();
+    assert!(client.query_one("SELECT v FROM t", &[]).await.unwrap().get::<_, &str>(0) == huge);
     client.execute("UPDATE t SET v = repeat('y', 7000000)", &[]).await.unwrap();
     client.batch_execute("BEGIN").await.unwrap();
     for k in 10..50_i32 {
@@ -99,9 +104,9 @@ async fn large_things(cluster: &Cluster) {
 
     let lines = (0..2_000).map(|k| format!("{k}\t{}\n", "c".repeat(40_000)));
     assert_eq!(copy(&client, lines).await.unwrap(), 2_000);
-    let lines = (5_000..5_003).map(|k| format!("{k}\t{}\n", "c".repeat(8_000_000)));
-    assert_eq!(state(&copy(&client, lines).await.expect_err("too large")), "54000");
-    assert_eq!(count(&client, "count(*) FROM t").await, 2_000);
+    let lines = (5_000..5_001).map(|k| format!("{k}\t{}\n", "c".repeat(17_000_000)));
+    assert_eq!(copy(&client, lines).await.unwrap(), 1);
+    assert_eq!(count(&client, "count(*) FROM t").await, 2_001);
     all_answer(cluster).await;
 }
 

@@ -205,7 +205,7 @@ fn refusals_schema_changes_and_differences_stop_a_migration_that_can_then_be_aba
     let servers = Servers::start();
     servers.in_source(SCHEMA);
     servers.in_source(
-        "CREATE TABLE \"wide\n\" AS SELECT repeat('x', 8000000); CREATE TABLE drawing (a path)",
+        "CREATE TABLE \"wide\n\" AS SELECT repeat('x', 270000000); CREATE TABLE drawing (a path)",
     );
     let output = servers.migrate(&["--check"]).exits_with(1);
     for expected in

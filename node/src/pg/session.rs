@@ -9,6 +9,7 @@ use kv::mutant::Mutant;
 use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
+use sql::memory::Memory;
 use sql::plan::OutputColumn;
 use sql::session::{
     Description, Keepalive, Notification, Remote, ResultSink, StandbyStatus, Step, StreamMessage,
@@ -56,6 +57,8 @@ pub struct SessionHandles {
     pub interrupt: Option<Interrupt>,
     /// The aliases under which the client receives long `ctid` values in binary.
     pub row_aliases: RowAliases,
+    /// The budget for parameters and COPY data that exceed the input buffer.
+    pub memory: Option<Memory>,
     /// The TCP keepalive settings, updated by [`PgSession::set_idle`].
     pub keepalive: Option<watch::Receiver<Keepalive>>,
 }

@@ -6,6 +6,7 @@
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
+use sql::memory::{Memory, Reservation};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use super::codec::{Frame, FrameError, InputItem, tags, take_frame, take_startup};
@@ -28,12 +29,14 @@ pub(super) enum WireError {
     Frame(#[from] FrameError),
 }
 
-/// The remainder of an oversized message.
+/// A message that is too long for the input buffer.
 struct Excess {
     tag: u8,
     length: usize,
     /// Bytes that are still to come, or to be taken off the input.
     left: usize,
+    /// The body so far and its memory, unless the message is being thrown away.
+    kept: Option<(BytesMut, Reservation)>,
 }
 
 /// A buffered stream, split for concurrent reading and writing.
@@ -46,7 +49,8 @@ pub(super) struct Wire<T> {
 pub(super) struct Reader<T> {
     io: ReadHalf<T>,
     input: BytesMut,
-    /// A message that is too long, and is being thrown away.
+    /// After the login, pays for long messages with values.
+    pub(super) memory: Option<Memory>,
     excess: Option<Excess>,
     /// The stream has ended.
     ended: bool,
@@ -72,7 +76,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
     pub(super) fn new(io: T) -> Self {
         let (read, write) = tokio::io::split(io);
         Wire {
-            reader: Reader { io: read, input: BytesMut::new(), excess: None, ended: false },
+            reader: Reader {
+                io: read,
+                input: BytesMut::new(),
+                memory: None,
+                excess: None,
+                ended: false,
+            },
             writer: Writer {
                 io: write,
                 out: BytesMut::new(),
@@ -116,10 +126,20 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         loop {
             if let Some(excess) = &mut self.excess {
                 let count = excess.left.min(self.input.len());
+                excess.kept.take_if(|(_, held)| held.grow(count).is_err());
+                if let Some((body, _)) = &mut excess.kept {
+                    body.extend_from_slice(&self.input[..count]);
+                }
                 self.input.advance(count);
                 excess.left -= count;
                 if excess.left == 0 {
-                    let frame = Frame::too_long(excess.tag, excess.length);
+                    let frame = match excess.kept.take() {
+                        // The session charges the values again when it decodes them.
+                        Some((body, _)) => {
+                            Frame { tag: excess.tag, body: body.freeze(), thrown_away: None }
+                        }
+                        None => Frame::too_long(excess.tag, excess.length),
+                    };
                     self.excess = None;
                     return Ok(Some(frame));
                 }
@@ -127,7 +147,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
                 match take_frame(&mut self.input)? {
                     Some(InputItem::Frame(frame)) => return Ok(Some(frame)),
                     Some(InputItem::TooLong { tag, length }) => {
-                        self.excess = Some(Excess { tag, length, left: length });
+                        let memory = self.memory.as_ref().filter(|_| matches!(tag, b'B' | b'd'));
+                        let kept =
+                            memory.map(|it| (BytesMut::new(), it.statement(usize::MAX).reserve()));
+                        self.excess = Some(Excess { tag, length, left: length, kept });
                         continue;
                     }
                     None => {}

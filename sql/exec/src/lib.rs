@@ -314,7 +314,7 @@ impl Execution {
         let mut shared = Shared::new(memory.clone(), open_subplan);
         shared.has_ctes = !plan.ctes.is_empty();
         shared.in_batches = plan.in_batches;
-        shared.writes = plan.writes;
+        shared.writes = plan.writes || plan.root.is_modification();
         shared.hides_rows = plan.row_security.iter().any(|applied| applied.positions.is_some());
         shared.rereads_ctid = plan.rereads_ctid;
         shared.unread.clone_from(&plan.unread);

@@ -121,6 +121,7 @@ impl DeferredRow {
     async fn insert(root: &Node, run: &mut Run<'_>) -> Option<DeferredRow> {
         let insert = single_insert(root)?;
         let row = direct::chain(&insert.input, run).await.ok()??;
+        (sql_values::memory::row_bytes(&row) < sql_rows::row::LARGE_BYTES).then_some(())?;
         let (table, key) = match &insert.leaves {
             Some(leaves) => {
                 let (leaf, row) = run.placed(&insert.table, leaves, &row).await.ok()?;
@@ -134,6 +135,7 @@ impl DeferredRow {
         let mut written = WriteResult::new(run);
         written.write_all(root, vec![row], run).await.ok()?;
         let (proposed, xmin) = (run.shared.pending.known(&key)?.clone()?, write::xmin_of(run.txn));
+        (!sql_rows::row::is_partial(&proposed)).then_some(())?;
         let (program, returning) =
             insert_program(insert, &proposed, &xmin, &Evaluator::new(run.ctx, &[]))?;
         // Only the written row shows whether the call has inserted or updated it.

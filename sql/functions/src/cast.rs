@@ -185,6 +185,9 @@ pub fn parsed_bytes(ty: SqlType, text: &str) -> usize {
         // A one-digit coordinate takes eight bytes, in a growing list and then in the value.
         return text.len().saturating_mul(24);
     }
+    if ty == SqlType::Bytea && text.starts_with("\\x") {
+        return text.len() / 2;
+    }
     if ty.element().is_none() {
         return text.len();
     }

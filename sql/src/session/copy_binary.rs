@@ -10,7 +10,7 @@ use sql_values::types::{Datum, SqlType};
 /// The file signature.
 const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 /// Estimated ratio of decoded to encoded size, based on array elements.
-pub(super) const GROWTH: usize = 8;
+const GROWTH: usize = 8;
 
 fn wrong(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text)
@@ -106,7 +106,10 @@ pub(super) fn read_row(
         rest = after;
     }
     let length = data.len() - rest.len();
-    count(length)?;
+    let is_flat = |ty: &SqlType| ty.is_text() || ty.base() == SqlType::Bytea;
+    let flat = values.iter().zip(types).filter(|(_, ty)| is_flat(ty));
+    let flat: usize = flat.map(|(value, _)| value.map_or(0, <[u8]>::len)).sum();
+    count(flat + GROWTH * (length - flat))?;
     let values = values.into_iter().zip(types).map(|(value, ty)| match value {
         Some(value) => recode::read_binary(ty.base(), value, encoding),
         None => Ok(Datum::Null),

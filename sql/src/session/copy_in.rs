@@ -301,6 +301,11 @@ impl Session {
         result.map_err(|error| self.failed(error))
     }
 
+    /// Returns the node's SQL memory, which also pays for a client's long messages.
+    pub fn node_memory(&self) -> sql_values::memory::Memory {
+        self.engine.memory.clone()
+    }
+
     async fn take_data(&mut self, data: &[u8], end: bool) -> SqlResult<()> {
         // If this future is dropped, the COPY ends and cancellation fails the transaction (S1).
         let Some(mut copy) = self.copy.take() else {
@@ -324,6 +329,7 @@ impl Session {
                 true => copy.read_rows(end),
                 false => copy.read_lines(end),
             };
+            copy.shrink_buffer()?;
             // Insert the preceding lines before reporting an unreadable one.
             if end && self.engine.env.mutation(Mutant::CopyLosesItsEnd) {
                 copy.rows += std::mem::take(&mut copy.waiting).len() as u64;

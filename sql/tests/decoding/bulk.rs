@@ -169,3 +169,13 @@ async fn a_backlog_with_catalog_changes_costs_one_scan_and_no_lookups() {
     let work = world.cluster.take_work();
     assert!(work.scanned < 2 * ROWS + 200 && work.lookups < 200, "{work:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn changes_have_the_large_values_of_their_time() {
+    let table = "create table t (id int primary key, n int, body text); alter table t replica identity full; create publication p for all tables";
+    let mut world = World::new(table).await;
+    let text = "insert into t values (1, 0, repeat('a', 20000))\nupdate t set n = 1\nupdate t set body = repeat('b', 20000)\ndelete from t";
+    let lines = world.changes_of(text).await.join(" ");
+    let short = lines.replace(&"a".repeat(20_000), "a").replace(&"b".repeat(20_000), "b");
+    assert_eq!(short, "I t N(1|0|a) U t O(1|0|a) N(1|1|a) U t O(1|1|a) N(1|1|b) D t O(1|1|b)");
+}

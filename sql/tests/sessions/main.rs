@@ -37,6 +37,7 @@ mod job_history;
 mod job_queue;
 mod jobs;
 mod large_changes;
+mod large_values;
 mod loaded_types;
 mod lock_levels;
 mod lock_matrix;

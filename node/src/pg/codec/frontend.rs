@@ -115,7 +115,10 @@ impl Message {
     pub fn decode_from(frame: Frame, encoding: Encoding) -> SqlResult<Message> {
         if let Some(length) = frame.thrown_away {
             let text = format!("a message of {length} bytes is too long");
-            let detail = format!("A message has at most {MAX_MESSAGE_BYTES} bytes.");
+            let detail = format!(
+                "A message has at most {MAX_MESSAGE_BYTES} bytes, unless it has parameters or COPY \
+                 data and fits in the free part of --sql-memory."
+            );
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).detail(detail));
         }
         let mut fields = Fields::encoded(frame.body, encoding);

@@ -16,7 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 /// Longest first message: PostgreSQL's own bound.
 pub const MAX_STARTUP_BYTES: usize = 10_000;
 /// Size limit for messages with SQL text or data. A longer one is read and discarded, so the client
-/// gets an error and the connection stays usable.
+/// gets an error and the connection stays usable, unless the node's SQL memory pays for its values.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// PostgreSQL's limit on the declared length. Exceeding it is a fatal framing error.
 pub const MAX_ANNOUNCED_BYTES: usize = (1 << 30) - 1;

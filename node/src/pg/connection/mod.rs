@@ -256,7 +256,8 @@ where
 
     /// Serves the connection until it closes.
     pub async fn serve(self) {
-        let Established { wire, session, handles, registration, permit: _permit, clock } = self;
+        let Established { mut wire, session, handles, registration, permit: _permit, clock } = self;
+        wire.reader.memory = handles.memory;
         let mut values = ValueFormat::new(handles.row_aliases);
         for (name, value) in session.parameters() {
             values.setting(&name, &value);

@@ -40,6 +40,7 @@ pub(crate) async fn on_leaf(root: &Node, run: &mut Run<'_>) -> Option<Node> {
     let leaf = leaves.all.get(leaves.find(scan.table.id.0)?)?;
     let width = table.columns.len();
     let is_alike = leaf.table.columns.len() == width
+        && leaf.virtual_columns.is_empty()
         && leaf.places.iter().enumerate().all(|(at, place)| *place == Some(at));
     // The input's later slots are the leaf's OID and its whole row.
     let reads_columns = |expr: &Expr| expr.slots().iter().all(|slot| *slot < width);

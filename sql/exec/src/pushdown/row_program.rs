@@ -95,7 +95,10 @@ pub(super) fn modify(
     if program.insert.is_some() && program.xmin.is_none() {
         return program.keeps_existing.then_some(RowChange::KeepLocked);
     }
-    TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))
+    // Only the ordinary path writes and deletes large values.
+    let change = TaskContext::new(functions).run(|evaluator| program.run(stored, evaluator))?;
+    let is_large = matches!(&change, RowChange::Put(new) if new.len() > row::LARGE_BYTES);
+    (!is_large && !row::is_partial(stored)).then_some(change)
 }
 
 /// Returns the row that an UPDATE's program writes in place of `stored`, unless it keeps the row or

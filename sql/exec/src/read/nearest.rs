@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_plan::node;
-use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 

@@ -20,8 +20,8 @@ use super::{CopyIn, Line};
 use crate::session::copy_binary::{self, Next};
 use crate::session::copy_lines::Field;
 
-/// Longest line.
-const MAX_LINE: usize = 16 << 20;
+/// Longest line: 256 MiB of `bytea` as text, and other columns.
+const MAX_LINE: usize = 576 << 20;
 /// Batch limits in lines and bytes. The last line may exceed the byte limit.
 const BATCH_LINES: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
@@ -37,8 +37,19 @@ impl CopyIn {
     /// Accounts for `more` bytes in the buffer.
     pub(super) fn count(&mut self, more: usize) -> SqlResult<()> {
         let bytes = self.buffer.len() + more;
-        self.held.resize(self.counted, bytes)?;
+        self.held.resize(self.counted, bytes).map_err(|error| {
+            error.hint("Check the line for a quote that is not closed, or raise --sql-memory.")
+        })?;
         self.counted = bytes;
+        Ok(())
+    }
+
+    /// Frees the room of a long line, because its row needs that memory next.
+    pub(super) fn shrink_buffer(&mut self) -> SqlResult<()> {
+        if self.counted > 2 * self.buffer.len() + 16 * BATCH_BYTES {
+            self.buffer.shrink_to_fit();
+            self.count(0)?;
+        }
         Ok(())
     }
 
@@ -109,7 +120,7 @@ impl CopyIn {
                     Err(error) => return Err(error),
                 }
             }
-            let count = |bytes| self.memory.add_scratch(copy_binary::GROWTH * bytes);
+            let count = |bytes| self.memory.add_scratch(bytes);
             let next = copy_binary::read_row(rest, &self.types, self.dialect.encoding, count);
             let checked = next.and_then(|next| {
                 if let Next::Row(row, _) = &next {
