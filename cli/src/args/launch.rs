@@ -6,6 +6,10 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub(crate) struct LaunchArgs {
+    /// Let an idle worker sleep at once. By default it polls a busy client's socket for up to
+    /// 150 µs, which answers that client sooner but can keep a core busy.
+    #[arg(long)]
+    pub no_socket_polling: bool,
     /// Accept SQL clients on a Unix socket in this directory. Only the user who runs the node can
     /// connect to it.
     #[arg(long, value_name = "DIR")]

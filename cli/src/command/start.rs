@@ -117,6 +117,9 @@ async fn serve(
 ) -> anyhow::Result<ExitCode> {
     options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
     let store = options.store.clone();
+    if launch.no_socket_polling {
+        node::real::disable_socket_polling();
+    }
     let security = options.security.clone();
     let tls = security.as_ref().map(|security| security.tls.clone());
     if let Some(tls) = &tls {

@@ -13,6 +13,7 @@
 use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::mem::MaybeUninit;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,19 @@ const ALLOWANCE: i64 = 1;
 const MAX_CREDIT: i64 = 2_000;
 /// Bounds the effect of one long preemption.
 const MIN_CREDIT: i64 = -5_000;
+
+static IS_DISABLED: AtomicBool = AtomicBool::new(false);
+
+/// Turns polling off for the nodes that this process starts from now on.
+pub fn disable_socket_polling() {
+    IS_DISABLED.store(true, Ordering::Relaxed);
+}
+
+/// Returns whether a new node's workers may poll. With one core, the client could not run meanwhile.
+pub(super) fn is_enabled() -> bool {
+    !IS_DISABLED.load(Ordering::Relaxed)
+        && std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1)
+}
 
 thread_local! {
     static WORKER: RefCell<Worker> = RefCell::default();

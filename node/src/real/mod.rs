@@ -53,8 +53,8 @@ mod unix_socket;
 mod unsynced_log;
 mod watermark_file;
 
+pub use busy_poll::disable_socket_polling;
 pub use object_stores::object_stores;
-pub use ports::SparePort;
 pub use rebuild_error::RebuildError;
 pub use rng::os_rng;
 pub use store_lock::URL_FILE;

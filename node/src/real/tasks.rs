@@ -56,8 +56,7 @@ impl WorkRuntime {
     /// Starts one thread per CPU, with stacks sized for statement recursion.
     pub(super) fn start() -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
-        // With one core, the client could not run meanwhile.
-        if thread::available_parallelism().is_ok_and(|cores| cores.get() > 1) {
+        if busy_poll::is_enabled() {
             builder.on_thread_park(busy_poll::before_sleep);
         }
         let runtime = builder
