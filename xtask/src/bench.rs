@@ -6,6 +6,7 @@ mod faults;
 mod measurements;
 mod replication;
 mod report;
+mod resources;
 mod scaling;
 mod start;
 mod wire;
@@ -75,6 +76,8 @@ const PROCEDURES: &[Procedure] = &[
     ("capacity", scaling::capacity),
     ("divided-jobs", scaling::divided_jobs),
     ("counts", scaling::counts),
+    ("idle-ranges", resources::idle_ranges),
+    ("space", resources::space),
     ("failover", faults::failover),
     ("regions", faults::regions),
     ("replication-lag", replication::lag),

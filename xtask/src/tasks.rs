@@ -144,8 +144,6 @@ const LONG_TESTS: &[Task] = &[
 const BENCHMARKS: &[Task] = &[
     task("bench", "SQL benchmarks, compared with PostgreSQL or another binary: [CASE...] [--help]", &[BUILD_BOTH]),
     task("figures", "Measure and write the manual's and the README's figures: [SECTION...] [--trial]", &[BUILD_BOTH]),
-    task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
-    task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
     task("hot-functions", "Rewrite the link order from profiles: BINARY PERF_DATA... (needs perf)", &[]),
     task("build-times", "Clean and incremental builds: CLONE [FILE...]", &["cli/benches/build_times.sh"]),
 ];

@@ -187,7 +187,7 @@ fn used_since(nodes: &Processes, before: Vec<f64>) -> anyhow::Result<Vec<f64>> {
 }
 
 async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
-    let nodes = Processes::start(size, options.ports_from).await?;
+    let nodes = Processes::start(size, options.ports_from)?;
     let target = Target {
         workload: Kind::Oltp,
         url: Some(nodes.urls[0].clone()),

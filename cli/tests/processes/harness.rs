@@ -1,13 +1,12 @@
 //! Runs nodes and clusters as child processes.
 
-use std::fs::File;
 use std::io::{Read, Write};
 use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use node::real::SparePort;
+use launch::{Role, Service, SparePort};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
@@ -15,8 +14,6 @@ use tokio_postgres::{Client, NoTls};
 /// Startup timeout, sized for a debug build on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// Lines of each node's log that a test shows when it fails.
-const LAST_LINES: usize = 20;
 
 /// Returns the binary under test: the absolute path in `MERIDIAN` (a release build, for example),
 /// or the one built with these tests.
@@ -63,10 +60,8 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// A node process. Killed on drop.
 pub(crate) struct Node {
-    process: Child,
+    process: Service,
     pub(crate) sql: String,
-    /// The file that receives its stderr.
-    log: PathBuf,
     _temporary: Option<TempDir>,
 }
 
@@ -74,23 +69,22 @@ impl Drop for Node {
     fn drop(&mut self) {
         // Print the log now: it is deleted with the test directory, and the failure may not recur.
         if std::thread::panicking() {
-            let log = text(&std::fs::read(&self.log).unwrap_or_default());
-            let earlier = log.lines().count().saturating_sub(LAST_LINES);
-            eprintln!("the node at {}, ended: {:?}", self.sql, self.process.try_wait());
-            log.lines().skip(earlier).for_each(|line| eprintln!("  {line}"));
+            let reason = format!("at {}, ended: {:?}", self.sql, self.process.status());
+            eprintln!("{}", self.process.failure(&reason));
         }
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
 impl Node {
     /// Spawns a node with its log file next to the store.
     pub(crate) fn spawn(mut command: Command, sql: &str, store: &Path) -> Node {
-        let log = store.with_extension("log");
-        let stderr = File::options().create(true).append(true).open(&log).unwrap();
-        let process = command.stdin(Stdio::null()).stderr(stderr).spawn().unwrap();
-        Node { process, sql: sql.to_owned(), log, _temporary: None }
+        let process = Service::spawn(command.stdin(Stdio::null()), &store.with_extension("log"));
+        Node { process: process.unwrap(), sql: sql.to_owned(), _temporary: None }
+    }
+
+    fn launch(node: launch::Node, sql: &str, rpc: &str) -> Node {
+        let process = node.at(sql, rpc).flags(["--insecure"]).take().unwrap();
+        Node { process, sql: sql.to_owned(), _temporary: None }
     }
 
     /// Starts a single node whose store is deleted on drop.
@@ -116,9 +110,8 @@ impl Node {
         let mut command = Command::new("sh");
         command.env_remove("RUST_MIN_STACK");
         command.args(["-c", &format!("{setup}; trap '' XFSZ; exec \"$0\" \"$@\"")]).arg(binary());
-        command.args(["start-single-node", "--insecure", "--sql-addr", sql]);
-        command.args(["--rpc-addr", rpc, "--http-addr", http, "--store"]).arg(&store);
-        Node::spawn(command, sql, &store)
+        let node = launch::Node::new(command, Role::Single, &store);
+        Node::launch(node.flags(["--http-addr", http]), sql, rpc)
     }
 
     /// A node that begins a cluster, or joins one through the node at an address.
@@ -129,12 +122,9 @@ impl Node {
         join: Option<&str>,
         others: &[&str],
     ) -> Node {
-        let mut command = meridian(&["start", "--insecure", "--sql-addr", sql, "--rpc-addr", rpc]);
-        if let Some(join) = join {
-            command.args(["--join", join]);
-        }
-        command.args(others).arg("--store").arg(store);
-        Node::spawn(command, sql, store)
+        let join = join.map(str::to_owned);
+        let node = launch::Node::new(meridian(&[]), Role::Member(join.as_slice()), store);
+        Node::launch(node.flags(others), sql, rpc)
     }
 
     pub(crate) fn url(&self) -> String {
@@ -158,17 +148,17 @@ impl Node {
 
     /// Everything that it has logged.
     pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap()
+        self.process.log()
     }
 
     /// Sends the process a signal.
     pub(crate) fn signal(&self, signal: &str) {
-        assert!(Command::new("kill").args([signal, &self.id()]).status().unwrap().success());
+        self.process.signal(signal.trim_start_matches('-')).unwrap();
     }
 
     /// Whether the process runs.
     pub(crate) fn is_alive(&mut self) -> bool {
-        self.process.try_wait().unwrap().is_none()
+        self.process.is_running()
     }
 
     /// The id of the process.
@@ -178,19 +168,17 @@ impl Node {
 
     /// Returns a memory figure of the process's status, such as `VmHWM`.
     pub(crate) fn memory_kib(&self, field: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
-        line.expect("the node has stopped").trim_start_matches(':').trim().parse().unwrap()
+        self.process.usage().memory_kib(field).unwrap()
     }
 
     /// Waits for the process to exit and returns its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
-        eventually("the process ends", || self.process.try_wait().unwrap()).code()
+        eventually("the process ends", || self.process.status()).code()
     }
 
     /// Sends SIGTERM and returns the exit code.
     pub(crate) fn terminate(mut self) -> Option<i32> {
-        assert!(Command::new("kill").arg(self.id()).status().unwrap().success());
+        self.signal("TERM");
         self.process.wait().unwrap().code()
     }
 }
@@ -312,11 +300,8 @@ impl Cluster {
     /// Starts a node on its existing store.
     pub(crate) fn restart(&mut self, index: usize) {
         let (sql, rpc, http) = (&self.sql[index], &self.rpc[index], &self.http[index]);
-        let mut command = meridian(&["start", "--insecure", "--sql-addr", sql, "--rpc-addr", rpc]);
-        command.args(["--http-addr", http, "--join", &self.rpc.join(","), "--store"]);
-        let store = self.store(index);
-        command.arg(&store);
-        self.nodes[index] = Some(Node::spawn(command, sql, &store));
+        let node = launch::Node::new(meridian(&[]), Role::Member(&self.rpc), &self.store(index));
+        self.nodes[index] = Some(Node::launch(node.flags(["--http-addr", http]), sql, rpc));
     }
 
     /// Stops all nodes and returns their exit codes. They can be restarted.

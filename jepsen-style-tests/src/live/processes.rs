@@ -1,18 +1,18 @@
 //! A three-process cluster of the release binary, with fault injection.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
+use launch::{Node, Role, Service, SparePort};
+use node::real::os_rng;
 use node::real::setup::{StoreFile, StoreState};
-use node::real::{SparePort, os_rng};
 use tokio::net::TcpStream;
 use tokio_postgres::Config;
 
@@ -53,7 +53,7 @@ struct NodeProcess {
     sql: SocketAddr,
     rpc: SocketAddr,
     store: PathBuf,
-    process: Option<Child>,
+    node: Node,
 }
 
 /// A cluster of processes, killed on drop.
@@ -92,9 +92,14 @@ impl Processes {
         // Members are numbered by their addresses.
         addresses.sort_unstable();
         let (rpc, sql) = addresses.split_at(NODES.len());
+        let join: Vec<String> = rpc.iter().map(ToString::to_string).collect();
         let host = |(place, id): (usize, &NodeId)| {
             let store = directory.join(format!("n{}", id.0));
-            (*id, NodeProcess { sql: sql[place], rpc: rpc[place], store, process: None })
+            let (sql, rpc) = (sql[place], rpc[place]);
+            let node = Node::new(Command::new(&binary), Role::Member(&join), &store);
+            let mut node = node.at(sql, rpc).flags(["--insecure"]);
+            machines.iter().for_each(|machines| machines.configure(*id, &mut node.command));
+            (*id, NodeProcess { sql, rpc, store, node })
         };
         let hosts = NODES.iter().enumerate().map(host).collect();
         let processes = Processes {
@@ -179,53 +184,32 @@ impl Processes {
         self.hosts.borrow()[&id].store.clone()
     }
 
+    fn node(&self, id: NodeId) -> RefMut<'_, Node> {
+        RefMut::map(self.hosts.borrow_mut(), |hosts| {
+            &mut hosts.get_mut(&id).expect("one of NODES").node
+        })
+    }
+
     fn restart(&self, id: NodeId) -> anyhow::Result<()> {
-        let mut hosts = self.hosts.borrow_mut();
-        let join: Vec<String> = hosts.values().map(|host| host.rpc.to_string()).collect();
-        let host = hosts.get_mut(&id).context("one of NODES")?;
-        if host.process.is_some() {
-            return Ok(());
-        }
-        let log = File::options().create(true).append(true).open(log_of(&host.store))?;
-        let mut command = Command::new(&self.binary);
-        command.args(["start", "--insecure", "--join", &join.join(",")]);
-        command.args(["--sql-addr", &host.sql.to_string(), "--rpc-addr", &host.rpc.to_string()]);
-        command.arg("--store").arg(&host.store).stdin(Stdio::null()).stderr(log);
-        self.machines.iter().for_each(|machines| machines.configure(id, &mut command));
-        let process = command.spawn().with_context(|| self.binary.display().to_string())?;
-        host.process = Some(process);
+        self.node(id).start()?;
         Ok(())
     }
 
     fn signal(&self, id: NodeId, signal: &str) -> anyhow::Result<()> {
-        let hosts = self.hosts.borrow();
-        if let Some(process) = &hosts[&id].process {
-            Command::new("kill").args([signal, &process.id().to_string()]).status()?;
-        }
-        Ok(())
-    }
-
-    /// As `kill -9` does.
-    fn kill(&self, id: NodeId) -> anyhow::Result<()> {
-        let process = self.hosts.borrow_mut().get_mut(&id).and_then(|host| host.process.take());
-        if let Some(mut process) = process {
-            process.kill()?;
-            process.wait()?;
-        }
-        Ok(())
+        let mut node = self.node(id);
+        let is_running = node.is_running();
+        Ok(node.process.iter().filter(|_| is_running).try_for_each(|it| it.signal(signal))?)
     }
 
     /// Tells a node to end, and waits until it has.
     async fn end(&self, id: NodeId) -> anyhow::Result<()> {
-        self.signal(id, "-TERM")?;
-        let process = self.hosts.borrow_mut().get_mut(&id).and_then(|host| host.process.take());
+        self.signal(id, "TERM")?;
+        let process = self.node(id).process.take();
         let Some(mut process) = process else { return Ok(()) };
         let mut waited = Duration::ZERO;
-        while process.try_wait()?.is_none() {
+        while process.is_running() {
             if waited > MAX_END {
                 self.report_violation(format!("{id} did not shut down within {MAX_END:?}"));
-                process.kill()?;
-                process.wait()?;
                 break;
             }
             tokio::time::sleep(POLL).await;
@@ -243,15 +227,10 @@ impl Processes {
     /// Reports and restarts processes that exited unexpectedly.
     fn revive(&self) {
         for id in NODES.into_iter().filter(|id| !self.may_end(*id)) {
-            let mut ended = None;
-            if let Some(host) = self.hosts.borrow_mut().get_mut(&id)
-                && let Some(process) = &mut host.process
-                && let Ok(Some(status)) = process.try_wait()
-            {
-                host.process = None;
-                ended = Some((status, log_of(&host.store)));
-            }
-            if let Some((status, log)) = ended {
+            let ended = self.node(id).process.as_mut().and_then(Service::status);
+            if let Some(status) = ended {
+                self.node(id).kill();
+                let log = self.node(id).log.clone();
                 self.report_violation(format!(
                     "{id} exited unexpectedly: {status}; see {}",
                     log.display()
@@ -269,9 +248,9 @@ impl Processes {
     /// When the operating system refuses.
     pub(super) async fn inflict(&self, fault: Fault) -> anyhow::Result<()> {
         match &fault {
-            Fault::Crash(id) => self.kill(*id)?,
-            Fault::CrashAll => NODES.iter().try_for_each(|id| self.kill(*id))?,
-            Fault::Pause(id) => self.signal(*id, "-STOP")?,
+            Fault::Crash(id) => self.node(*id).kill(),
+            Fault::CrashAll => NODES.iter().for_each(|id| self.node(*id).kill()),
+            Fault::Pause(id) => self.signal(*id, "STOP")?,
             Fault::Drain(id) => self.end(*id).await?,
             // Link, clock and disk faults are applied below.
             _ => {}
@@ -287,14 +266,14 @@ impl Processes {
     /// When a system call fails.
     pub(super) async fn heal(&self, fault: &Fault) -> anyhow::Result<()> {
         if let Fault::ClockBeyond { node, .. } = fault
-            && self.runs(*node)?
+            && self.node(*node).is_running()
         {
             self.report_violation(format!(
                 "{node} did not stop, though its clock went beyond the offset"
             ));
         }
         if fault.stops() {
-            fault.struck().iter().try_for_each(|id| self.kill(*id))?;
+            fault.struck().iter().for_each(|id| self.node(*id).kill());
         }
         self.in_force.borrow_mut().retain(|other| other != fault);
         self.shape_links();
@@ -305,22 +284,16 @@ impl Processes {
             Fault::DiskStall(id) => {
                 // A node that detected the stall exits once its threads unblock.
                 tokio::time::sleep(EXIT_GRACE).await;
-                if !self.runs(*id)? {
-                    self.kill(*id)?;
+                if !self.node(*id).is_running() {
+                    self.node(*id).kill();
                     self.restart(*id)?;
                 }
             }
             Fault::CrashAll => NODES.iter().try_for_each(|id| self.restart(*id))?,
-            Fault::Pause(id) => self.signal(*id, "-CONT")?,
+            Fault::Pause(id) => self.signal(*id, "CONT")?,
             _ => {}
         }
         Ok(())
-    }
-
-    fn runs(&self, id: NodeId) -> anyhow::Result<bool> {
-        let mut hosts = self.hosts.borrow_mut();
-        let process = hosts.get_mut(&id).and_then(|host| host.process.as_mut());
-        Ok(process.map(Child::try_wait).transpose()?.is_some_and(|ended| ended.is_none()))
     }
 
     /// Applies all active clock and disk faults to the nodes that `changed` affects.
@@ -351,10 +324,6 @@ impl Processes {
         }
         self.links.set(links);
     }
-}
-
-fn log_of(store: &Path) -> PathBuf {
-    store.with_extension("log")
 }
 
 impl Nemesis for Processes {
@@ -402,16 +371,4 @@ impl Servers for Processes {
     }
 
     fn note(&self, _line: &dyn Fn() -> String) {}
-}
-
-impl Drop for Processes {
-    fn drop(&mut self) {
-        for host in self.hosts.get_mut().values_mut() {
-            if let Some(process) = &mut host.process {
-                // The process may already have exited.
-                let _ = process.kill();
-                let _ = process.wait();
-            }
-        }
-    }
 }

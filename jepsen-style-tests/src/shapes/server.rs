@@ -6,14 +6,13 @@
     reason = "processes have real ports, and take real time"
 )]
 
-use std::fs::{self, File};
 use std::io;
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use node::real::SparePort;
+use launch::{Node, Role, Service, SparePort, Usage};
 
 /// Connection attempts during startup, and the pause between them.
 const ATTEMPTS: u32 = 600;
@@ -33,7 +32,7 @@ struct ManagedProcess {
     store: PathBuf,
     nodes: u64,
     preload: Option<PathBuf>,
-    process: Option<Child>,
+    process: Option<Service>,
     _port: SparePort,
 }
 
@@ -103,18 +102,12 @@ impl Server {
         }
         let Some(own) = &mut self.own else { return Ok(()) };
         let mut command = Command::new(&own.binary);
-        match own.nodes {
-            1 => command.args(["start-single-node", "--insecure"]),
-            // `demo` runs until its standard input closes.
-            nodes => command.args(["demo", "--nodes", &nodes.to_string()]).stdin(Stdio::piped()),
+        command.envs(own.preload.iter().map(|library| ("LD_PRELOAD", library)));
+        let node = match own.nodes {
+            1 => Node::new(command, Role::Single, &own.store).flags(["--insecure"]),
+            nodes => Node::new(command, Role::Demo(nodes), &own.store),
         };
-        command.args(["--sql-addr", &self.address]).arg("--store").arg(&own.store);
-        if let Some(library) = &own.preload {
-            command.env("LD_PRELOAD", library);
-        }
-        let log =
-            File::options().create(true).append(true).open(own.store.with_extension("log"))?;
-        let process = command.stdout(Stdio::null()).stderr(log).spawn()?;
+        let process = node.flags(["--sql-addr", &self.address]).take()?;
         self.id = Some(process.id());
         own.process = Some(process);
         Ok(())
@@ -123,37 +116,21 @@ impl Server {
     /// Returns true if the managed process runs, or the external server accepts connections.
     pub fn is_alive(&mut self) -> bool {
         match &mut self.own {
-            Some(own) => {
-                own.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
-            }
+            Some(own) => own.process.as_mut().is_some_and(Service::is_running),
             None => TcpStream::connect(&self.address).is_ok(),
         }
     }
 
     /// Kills a managed server.
     pub fn stop(&mut self) {
-        if let Some(mut process) = self.own.as_mut().and_then(|own| own.process.take()) {
-            // The process may already have exited.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.own.iter_mut().for_each(|own| own.process = None);
     }
 
     /// Returns the peak memory in bytes since the last call, or 0 if unknown.
     pub fn take_peak(&self) -> u64 {
-        let Some(id) = self.id else { return 0 };
-        let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let peak = peak.and_then(|line| line.trim().strip_suffix("kB")).map(str::trim);
-        // Reset the peak.
-        let _ = fs::write(format!("/proc/{id}/clear_refs"), "5");
-        peak.and_then(|kilobytes| kilobytes.parse::<u64>().ok())
-            .map_or(0, |kilobytes| kilobytes << 10)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.stop();
+        let Some(usage) = self.id.map(Usage) else { return 0 };
+        let peak = usage.memory_kib("VmHWM").unwrap_or(0);
+        let _ = usage.reset_peak();
+        peak << 10
     }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use kv::env::Rng;
 use kv::ids::NodeId;
+use launch::SparePort;
+use node::real::os_rng;
 use node::real::rpc::Address;
 use node::real::setup::{
     Access, Membership, SetupError, StoreFile, StoreState, Waiting, request_init,
     wait_for_membership,
 };
-use node::real::{SparePort, os_rng};
 use tokio::net::TcpListener;
 
 async fn bind(count: usize) -> Vec<(Address, TcpListener)> {

@@ -83,7 +83,7 @@ impl Context {
 
     /// Starts a command in the background.
     pub(super) fn start(&self, command: &mut Command) -> Result<Service> {
-        Service::start(command, &self.log)
+        Ok(Service::start(command, &self.log)?)
     }
 
     /// Sends a request such as `GET /path` to a loopback port and returns the successful response.

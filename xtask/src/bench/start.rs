@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use launch::{Node, Role};
+
 use super::measurements::median;
 use super::wire::Client;
 use super::{Measurements, Options};
@@ -56,13 +58,11 @@ impl System {
     /// Starts a server with its socket and its store in `directory`. Creates a missing store.
     fn start(&self, directory: &Path) -> Result<Service> {
         let log = directory.with_extension("log");
-        let mut command = match self {
+        let mut server = match self {
             System::Meridian(binary) => {
                 fs::create_dir_all(directory)?;
-                let mut node = isolated(binary);
-                node.current_dir(directory).args(["start-single-node", "--store", "store"]);
-                node.args(["--insecure", "--no-tcp", "--socket-dir"]);
-                node
+                let node = Node::new(isolated(binary), Role::Single, &directory.join("store"));
+                node.flags(["--insecure", "--no-tcp", "--socket-dir"]).flags([directory]).take()?
             }
             System::Postgres(bin) => {
                 create_unprivileged_dir(directory)?;
@@ -73,10 +73,9 @@ impl System {
                 }
                 let mut postgres = program("postgres");
                 postgres.args(["-D", "store", "-h", "", "-p", "26257", "-k"]);
-                postgres
+                Service::start(postgres.arg(directory), &log)?
             }
         };
-        let mut server = Service::start(command.arg(directory), &log)?;
         server.stop_signal = "INT";
         Ok(server)
     }
@@ -167,8 +166,8 @@ fn memory(server: &Service) -> Result<f64> {
         let lines = rollup.lines().filter(|line| line.starts_with(field));
         lines.filter_map(|line| line.split_whitespace().nth(1)?.parse::<f64>().ok()).sum()
     };
-    let mut total = kib(&server.proc_file("smaps_rollup")?, "Rss:");
-    let children = server.proc_file(&format!("task/{}/children", server.id()))?;
+    let mut total = kib(&server.usage().file("smaps_rollup")?, "Rss:");
+    let children = server.usage().file(&format!("task/{}/children", server.id()))?;
     for child in children.split_whitespace() {
         // The child may have exited.
         let rollup = fs::read_to_string(format!("/proc/{child}/smaps_rollup")).unwrap_or_default();

@@ -3,10 +3,12 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+
+use launch::{Node, Role};
 
 use super::install;
 use super::process::{Result, Service, create_unprivileged_dir, free_port, run, unprivileged};
@@ -88,8 +90,8 @@ pub(crate) struct Server {
     /// The SQL ports of the nodes after the first.
     other_ports: Vec<u16>,
     processes: Vec<Service>,
-    /// The command and the log of each Meridian node.
-    nodes: Vec<(Command, PathBuf)>,
+    /// Restarts each Meridian node.
+    nodes: Vec<Node>,
     data: PathBuf,
 }
 
@@ -115,12 +117,9 @@ impl Server {
     /// As [`Server::meridian_single`], with a chosen binary.
     pub(crate) fn single_of(binary: &Path, directory: &Path) -> Result<Server> {
         let mut server = Server::new(directory, "defaultdb")?;
-        let mut node = server.meridian(binary);
-        node.args(["start-single-node", "--insecure", "--store", "store"]);
-        node.args(["--sql-addr", &address(server.root.port), "--rpc-addr", &address(free_port()?)]);
-        let log = directory.join("server.log");
-        server.processes.push(Service::start(&mut node, &log)?);
-        server.nodes.push((node, log));
+        let node = Node::new(server.meridian(binary), Role::Single, Path::new("store"));
+        let node = node.at(address(server.root.port), address(free_port()?)).flags(["--insecure"]);
+        server.add(node, directory.join("server.log"))?;
         server.ready()
     }
 
@@ -147,15 +146,11 @@ impl Server {
         server.other_ports = sql[1..].to_vec();
         let rpc = [free_port()?, free_port()?, free_port()?];
         for index in 0..3 {
-            let (mut node, name) = (server.meridian(binary), format!("node{}", index + 1));
-            node.args(["start", "--store", &name, "--join", &rpc.map(address).join(",")]);
-            node.args(["--sql-addr", &address(sql[index]), "--rpc-addr", &address(rpc[index])]);
-            node.args(security).args(password);
-            let log = directory.join(name).with_extension("log");
-            let mut process = Service::start(&mut node, &log)?;
-            process.wait_for_port(rpc[index])?;
-            server.processes.push(process);
-            server.nodes.push((node, log));
+            let (name, join) = (format!("node{}", index + 1), rpc.map(address));
+            let node = Node::new(server.meridian(binary), Role::Member(&join), Path::new(&name));
+            let node = node.at(address(sql[index]), &join[index]).flags(security).flags(password);
+            server.add(node, directory.join(name).with_extension("log"))?;
+            server.processes[index].wait_for_port(rpc[index])?;
         }
         let init = ["init", "--rpc-addr", &address(rpc[0])];
         run(server.meridian(binary).args(init).args(security), &directory.join("init.log"))?;
@@ -201,9 +196,8 @@ impl Server {
         let login = self.logins().swap_remove(index);
         drop(self.processes.remove(index));
         std::thread::sleep(downtime);
-        let (command, log) = &mut self.nodes[index];
-        self.processes.insert(index, Service::start(command, log)?);
-        self.processes[index].wait_until(|| login.sql("SELECT 1").is_ok())
+        self.processes.insert(index, self.nodes[index].take()?);
+        Ok(self.processes[index].wait_until(|| login.sql("SELECT 1").is_ok())?)
     }
 
     /// Returns the superuser's login for each node.
@@ -219,27 +213,35 @@ impl Server {
 
     /// Returns the CPU time of the processes, without that of their children.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        let mut ticks = 0.0;
-        for process in &self.processes {
-            let stat = process.proc_file("stat")?;
-            // User and system time follow the name, which may contain spaces.
-            for field in stat.rsplit(')').take(1).flat_map(str::split_whitespace).skip(11).take(2) {
-                ticks += field.parse::<f64>()?;
-            }
-        }
-        Ok(ticks / 100.0)
+        self.processes.iter().map(|process| Ok(process.usage().cpu_seconds()?)).sum()
     }
 
     /// Returns the peak resident memory of the first process.
     pub(crate) fn peak_kib(&self) -> Result<u64> {
-        let status = self.processes[0].proc_file("status")?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-        Ok(peak.ok_or("no VmHWM in the process's status")?.trim().parse()?)
+        Ok(self.processes[0].usage().memory_kib("VmHWM")?)
     }
 
     /// Lowers [`Server::peak_kib`] to the present resident memory.
     pub(crate) fn reset_peak(&self) -> Result<()> {
-        Ok(fs::write(self.processes[0].proc_path("clear_refs"), "5")?)
+        Ok(self.processes[0].usage().reset_peak()?)
+    }
+
+    /// Returns the allocated megabytes of the data, as `du` counts them.
+    pub(crate) fn megabytes(&self) -> f64 {
+        fn of(path: &Path) -> f64 {
+            match fs::read_dir(path) {
+                Ok(entries) => entries.flatten().map(|entry| of(&entry.path())).sum(),
+                Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512) as f64 / 1e6,
+            }
+        }
+        of(&self.data)
+    }
+
+    fn add(&mut self, mut node: Node, log: PathBuf) -> Result<()> {
+        node.log = log;
+        self.processes.push(node.take()?);
+        self.nodes.push(node);
+        Ok(())
     }
 
     fn meridian(&self, binary: &Path) -> Command {

@@ -129,7 +129,7 @@ impl Installed {
         python.env("SUITE_OUTCOMES", &file).env("HOME", &directory);
         let mut tests = Service::start(&mut python, &directory.join("tests.log"))?;
         tests.deadline = DEADLINE;
-        let ending = tests.finish();
+        let ending: Result<()> = tests.finish().map_err(Into::into);
         let outcomes = fs::read_to_string(file).unwrap_or_default();
         if outcomes::is_complete(&outcomes) {
             return Ok(outcomes);
