@@ -9,6 +9,7 @@ mod report;
 mod resources;
 mod scaling;
 mod start;
+mod web;
 mod wire;
 
 use std::fs;
@@ -72,6 +73,7 @@ type Procedure = (&'static str, fn(&Options, &Path) -> Result<Measurements>);
 
 const PROCEDURES: &[Procedure] = &[
     ("start", start::compare),
+    ("web", web::compare),
     ("split-tpcb", scaling::split_tpcb),
     ("capacity", scaling::capacity),
     ("divided-jobs", scaling::divided_jobs),
@@ -287,13 +289,7 @@ fn run_group(
     let workload = |action: &str, peer: Option<&Server>, flags: &[String]| -> Result<String> {
         let mut command = options.client_of(&target);
         command.args(["workload", action, name]).args(flags);
-        for (server, first, other) in
-            [(Some(&target), "--url", "--gateway"), (peer, "--compare", "--compare-gateway")]
-        {
-            for (index, url) in server.map(Server::urls).iter().flatten().enumerate() {
-                command.args([if index == 0 { first } else { other }, url]);
-            }
-        }
+        command.args(url_flags(&[target.urls(), peer.map(Server::urls).unwrap_or_default()]));
         capture(&mut command, &[0])
     };
     workload(
@@ -330,6 +326,14 @@ fn run_group(
     }
     println!("peak memory of target: {} MiB\n", target.peak_kib()? >> 10);
     Ok(())
+}
+
+/// Returns the flags of `meridian workload` that name the target's nodes and the peer's.
+fn url_flags(urls: &[Vec<String>; 2]) -> impl Iterator<Item = &str> {
+    let flags = [["--url", "--gateway"], ["--compare", "--compare-gateway"]];
+    urls.iter().zip(flags).flat_map(|(urls, flags)| {
+        urls.iter().enumerate().flat_map(move |(index, url)| [flags[index.min(1)], url])
+    })
 }
 
 /// Runs a program, which must exit with one of `codes`. Prints its report and returns it.

@@ -20,6 +20,7 @@ mod throughput;
 mod tpcc;
 mod tpch;
 mod vector;
+mod web;
 mod ycsb;
 
 use std::io::Write;
@@ -65,6 +66,7 @@ async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
         Kind::Orm => db.script(&query::sized(include_str!("orm_schema.sql"), scale)).await?,
         Kind::Large => db.script(&query::sized(include_str!("large_schema.sql"), scale)).await?,
         Kind::Oltp => db.script(&query::sized(include_str!("oltp_schema.sql"), scale)).await?,
+        Kind::Web => db.script(&query::sized(include_str!("web_schema.sql"), scale)).await?,
         Kind::Shapes => db.script(&query::sized(include_str!("shapes_schema.sql"), scale)).await?,
         Kind::Bulk => db.script(&query::sized(bulk::SCHEMA, scale)).await?,
         Kind::Search => search::load(&mut db, scale).await?,
@@ -84,6 +86,11 @@ async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
             split::table(&mut db, &table, init.split).await?;
         }
         db.query(&format!("VACUUM ANALYZE {table}")).await?;
+    }
+    if splits && kind == Kind::Web {
+        for [index, table, column] in web::INDEXES {
+            split::index(&mut db, index, table, column, init.split).await?;
+        }
     }
     // Written last, so that `run` refuses a partial load.
     db.query(&format!("CREATE TABLE loaded AS SELECT {scale}::float8 AS scale")).await?;
@@ -105,7 +112,7 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
     let scale = scales[0];
     ensure!(scales.iter().all(|other| *other == scale), "the servers' scales differ: {scales:?}");
     let queries = match run.target.workload {
-        Kind::Kv | Kind::Ycsb | Kind::Tpcc | Kind::Oltp | Kind::Vector => None,
+        Kind::Kv | Kind::Ycsb | Kind::Tpcc | Kind::Oltp | Kind::Vector | Kind::Web => None,
         Kind::Tpch => Some(tpch::queries(scale)),
         Kind::Orm => Some(query::parse(include_str!("orm_queries.sql"), scale)),
         Kind::Large => Some(query::parse(include_str!("large_queries.sql"), scale)),
@@ -117,6 +124,10 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
     ensure!(
         run.churn.is_none() || run.target.workload == Kind::Oltp,
         "--churn needs the workload oltp"
+    );
+    ensure!(
+        run.request.is_none() || run.target.workload == Kind::Web,
+        "--request needs the workload web"
     );
     ensure!(run.beside.is_none() || queries.is_none(), "--beside does not apply to a query suite");
     ensure!(run.rate.is_none() || queries.is_none(), "--rate does not apply to a query suite");

@@ -2,6 +2,11 @@
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 
+/// What the production checklist recommends for an application's role.
+const WEB_SETTINGS: &str = "SET statement_timeout = '30s'; \
+    SET idle_in_transaction_session_timeout = '60s'; \
+    SET default_transaction_isolation = 'read committed';";
+
 #[derive(Debug, Args)]
 pub(crate) struct Workload {
     #[command(subcommand)]
@@ -107,6 +112,8 @@ pub(super) enum Kind {
     Vector,
     /// Catalog queries and DDL; 10,000 tables at scale 1.
     Catalog,
+    /// A web application's requests; 100,000 posts at scale 1.
+    Web,
 }
 
 impl Kind {
@@ -156,13 +163,13 @@ pub(super) struct Init {
 pub(super) struct Run {
     #[command(flatten)]
     pub target: Target,
-    /// Concurrent connections (kv, ycsb, tpcc, oltp, vector).
+    /// Concurrent connections (kv, ycsb, tpcc, oltp, vector, web).
     #[arg(long, default_value_t = 8, value_parser = value_parser!(u32).range(1..=10_000))]
     pub clients: u32,
-    /// Seconds of load on each server (kv, ycsb, tpcc, oltp, vector).
+    /// Seconds of load on each server (kv, ycsb, tpcc, oltp, vector, web).
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
-    /// Start this many operations a second over all clients (kv, ycsb, tpcc, oltp, vector).
+    /// Start this many operations a second over all clients (kv, ycsb, tpcc, oltp, vector, web).
     /// [default: no pauses]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub rate: Option<u32>,
@@ -175,10 +182,13 @@ pub(super) struct Run {
     /// The statement or transaction (oltp).
     #[arg(long, default_value = "point-read")]
     pub operation: Operation,
+    /// Send only this request (web). [default: all, equally often]
+    #[arg(long)]
+    pub request: Option<Request>,
     /// Update this percentage of the accounts each second, in the background (oltp).
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     pub churn: Option<f64>,
-    /// Repeat this in the background on the first server only (kv, ycsb, tpcc, oltp, vector).
+    /// Repeat this in the background on the first server only (kv, ycsb, tpcc, oltp, vector, web).
     #[arg(long, value_name = "SQL")]
     pub beside: Option<String>,
     /// Connections that repeat the statement of --beside.
@@ -191,10 +201,10 @@ pub(super) struct Run {
     /// Run only these queries (query suites).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub queries: Vec<String>,
-    /// Cancel statements that run longer than this.
+    /// Cancel statements that run longer than this. [default: 30 for web, otherwise none]
     #[arg(long, value_name = "SECONDS")]
     statement_timeout: Option<u16>,
-    /// The isolation level. By default, each server uses its own default.
+    /// The isolation level. [default: read-committed for web, otherwise each server's own]
     #[arg(long, value_parser = ["read-committed", "repeatable-read", "serializable"])]
     isolation: Option<String>,
     /// The seed for random parameters.
@@ -212,7 +222,8 @@ impl Run {
         let isolation = self.isolation.as_ref().map(|level| {
             format!("SET default_transaction_isolation = '{}';", level.replace('-', " "))
         });
-        timeout.into_iter().chain(isolation).collect()
+        let defaults = (self.target.workload == Kind::Web).then(|| WEB_SETTINGS.to_owned());
+        defaults.into_iter().chain(timeout).chain(isolation).collect()
     }
 }
 
@@ -260,6 +271,26 @@ pub(super) enum Operation {
     Scan,
     /// A sort of a whole table.
     Sort,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Request {
+    /// One row by its primary key.
+    Read,
+    /// One row by a unique index, with a computed key.
+    Lookup,
+    /// Ten rows with two joins.
+    Page,
+    /// Ten rows with JSON from two levels of subqueries.
+    Nested,
+    /// An update of one row.
+    Update,
+    /// An insert with an identity key, a random UUID, three indexes and a foreign key.
+    Insert,
+    /// A block of a read, two inserts and an update.
+    Block,
+    /// Add a job, and take the oldest with SKIP LOCKED.
+    Queue,
 }
 
 fn percent(text: &str) -> Result<f64, &'static str> {

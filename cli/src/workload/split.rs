@@ -1,4 +1,4 @@
-//! Splits Meridian's tables into ranges with equal numbers of rows.
+//! Splits Meridian's tables and indexes into ranges with equal numbers of rows.
 
 use anyhow::Context;
 
@@ -9,26 +9,47 @@ const MIN_ROWS: u64 = 1_000;
 
 /// Splits a table of the current schema, unless it is small or has no primary key.
 pub(super) async fn table(db: &mut Connection, table: &str, ranges: u64) -> anyhow::Result<()> {
-    let rows = first(db.query(&format!("SELECT count(*) FROM {table}")).await?);
-    let rows: u64 = rows.context("no row count")?.parse()?;
     let definition = "SELECT pg_get_constraintdef(oid) FROM pg_constraint \
         WHERE conrelid = $1::text::regclass AND contype = 'p'";
+    let Some(definition) = first(db.execute(definition, &[&table]).await?) else { return Ok(()) };
+    let key = definition.trim_start_matches("PRIMARY KEY (").trim_end_matches(')');
+    divide(db, ["TABLE", table], table, key, ranges).await
+}
+
+/// Splits an index by its first column, unless its table is small.
+pub(super) async fn index(
+    db: &mut Connection,
+    index: &str,
+    table: &str,
+    column: &str,
+    ranges: u64,
+) -> anyhow::Result<()> {
+    divide(db, ["INDEX", index], table, column, ranges).await
+}
+
+async fn divide(
+    db: &mut Connection,
+    [kind, name]: [&str; 2],
+    table: &str,
+    key: &str,
+    ranges: u64,
+) -> anyhow::Result<()> {
+    let rows = first(db.query(&format!("SELECT count(*) FROM {table}")).await?);
+    let rows: u64 = rows.context("no row count")?.parse()?;
     if rows < MIN_ROWS {
         return Ok(());
     }
-    let Some(definition) = first(db.execute(definition, &[&table]).await?) else { return Ok(()) };
-    let key = definition.trim_start_matches("PRIMARY KEY (").trim_end_matches(')');
     let boundaries = format!(
         "SELECT {key} FROM (SELECT {key}, row_number() OVER (ORDER BY {key}) - 1 AS n FROM {table}) r \
         WHERE n > 0 AND n % {} = 0 ORDER BY n",
         rows.div_ceil(ranges)
     );
     let boundaries = db.query(&boundaries).await?;
-    eprintln!("  {table}: {} ranges", boundaries.len() + 1);
+    eprintln!("  {name}: {} ranges", boundaries.len() + 1);
     for boundary in boundaries {
-        // The workloads' keys are integers, which need no quotes.
-        let values = boundary.into_iter().flatten().collect::<Vec<_>>().join(", ");
-        db.query(&format!("ALTER TABLE {table} SPLIT AT VALUES ({values})")).await?;
+        // The workloads' keys contain no quotes.
+        let values = boundary.into_iter().flatten().collect::<Vec<_>>().join("', '");
+        db.query(&format!("ALTER {kind} {name} SPLIT AT VALUES ('{values}')")).await?;
     }
     Ok(())
 }

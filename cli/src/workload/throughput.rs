@@ -13,9 +13,9 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::connection::{Connection, Server, is_retryable};
-use super::options::{Kind, Operation, Run};
+use super::options::{Kind, Operation, Request, Run};
 use super::ycsb::Ycsb;
-use super::{kv, oltp, tpcc, vector};
+use super::{kv, oltp, tpcc, vector, web};
 
 /// The servers alternate, and progress is printed, after this many seconds.
 const ROUND_SECONDS: u32 = 2;
@@ -35,6 +35,10 @@ enum Driver {
         operation: Operation,
     },
     Vector,
+    Web {
+        scale: f64,
+        request: Option<Request>,
+    },
     /// Background updates, ten times a second.
     Churn {
         scale: f64,
@@ -106,6 +110,7 @@ impl Worker {
             Driver::Oltp { scale, operation } => {
                 oltp::run(db, rng, *scale, *operation).await.map(|()| "operation")
             }
+            Driver::Web { scale, request } => web::run(db, rng, *scale, *request).await,
             Driver::Vector => vector::search(db, rng).await.map(|()| "search"),
             Driver::Churn { scale, percent } => {
                 let next = tokio::time::sleep(Duration::from_millis(100));
@@ -155,6 +160,7 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
         Kind::Ycsb => Driver::Ycsb(Ycsb::new(&mut server.connect().await?, scale, run.mix).await?),
         Kind::Tpcc => Driver::Tpcc { scale },
         Kind::Oltp => Driver::Oltp { scale, operation: run.operation },
+        Kind::Web => Driver::Web { scale, request: run.request },
         Kind::Vector => Driver::Vector,
         _ => Driver::Kv { scale, read_percent: run.read_percent },
     });
@@ -218,6 +224,11 @@ pub(super) async fn run(servers: &[Server], scale: f64, run: &Run) -> anyhow::Re
         for (label, workers, _) in &mut sides {
             tpcc::check(&mut workers[0].db).await.context(*label)?;
             eprintln!("{label}: the consistency checks passed");
+        }
+    }
+    if run.target.workload == Kind::Web {
+        for (label, workers, _) in &mut sides {
+            web::check(&mut workers[0].db, scale).await.context(*label)?;
         }
     }
     if run.target.workload == Kind::Vector {

@@ -58,6 +58,23 @@ fn tpcc_stays_consistent_and_its_checks_find_damage() {
 }
 
 #[test]
+fn web_sends_every_request_and_its_check_finds_a_partial_block() {
+    let node = Node::temporary();
+    workload(&node, "init web --scale 0.01 --split 2").unwrap();
+    assert_eq!(node.sql("SHOW RANGES FROM INDEX workload_web.posts_token").lines().count(), 2);
+    let (mut requests, mut seed) = (std::collections::BTreeSet::new(), 0);
+    crate::harness::wait_until("all requests have run", || {
+        seed += 1;
+        let mix = report(&node, &format!("web --seconds 1 --clients 2 --seed {seed}"));
+        requests.extend(mix["target"]["operations"].as_object().unwrap().keys().cloned());
+        requests.len() == 8
+    });
+    node.sql("DELETE FROM workload_web.comments WHERE post_id > 1000");
+    let failure = workload(&node, "run web --seconds 1 --clients 1 --request read").unwrap_err();
+    assert!(failure.contains("counters differ"), "{failure}");
+}
+
+#[test]
 fn a_comparison_fails_when_answers_differ() {
     let node = Node::temporary();
     node.sql("CREATE DATABASE peer");

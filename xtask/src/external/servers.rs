@@ -179,16 +179,36 @@ impl Server {
     pub(crate) fn postgres_of(bin: &Path, directory: &Path, settings: &[&str]) -> Result<Server> {
         let (mut server, log) = (Server::new(directory, "postgres")?, directory.join("server.log"));
         create_unprivileged_dir(&server.data)?;
-        let program = |name| unprivileged(isolated(bin.join(name)), &server.data);
-        run(program("initdb").args(["-D", ".", "-U", "root", "--auth=trust"]), &log)?;
-        let arguments =
-            ["-D", ".", "-h", "127.0.0.1", "-k", "", "-p", &server.root.port.to_string()];
-        let mut command = program("postgres");
-        command.args(arguments).args(settings.iter().flat_map(|setting| ["-c", setting]));
+        let mut initdb = unprivileged(isolated(bin.join("initdb")), &server.data);
+        run(initdb.args(["-D", "server", "-U", "root", "--auth=trust"]), &log)?;
+        server.add_postgres(bin, "server", server.root.port, settings)?;
+        server.ready()
+    }
+
+    /// Gives PostgreSQL two standbys, one of which must have synced a commit, as with three nodes.
+    pub(crate) fn add_standbys(&mut self, bin: &Path) -> Result<()> {
+        for name in ["standby1", "standby2"] {
+            let mut copy = unprivileged(self.root.command(bin.join("pg_basebackup")), &self.data);
+            copy.args(["-D", name, "--write-recovery-conf", "--checkpoint=fast"]);
+            run(&mut copy, &self.data.with_file_name("copy.log"))?;
+            self.add_postgres(bin, name, free_port()?, &[])?;
+        }
+        self.root.sql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'")?;
+        self.root.sql("SELECT pg_reload_conf()")?;
+        let voters = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'";
+        Ok(self.processes[0]
+            .wait_until(|| self.root.sql(voters).is_ok_and(|count| count == "2"))?)
+    }
+
+    fn add_postgres(&mut self, bin: &Path, name: &str, port: u16, settings: &[&str]) -> Result<()> {
+        let mut command = unprivileged(isolated(bin.join("postgres")), &self.data);
+        command.args(["-D", name, "-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]);
+        command.args(settings.iter().flat_map(|setting| ["-c", setting]));
+        let log = self.data.with_file_name(name).with_extension("log");
         let mut postgres = Service::start(&mut command, &log)?;
         postgres.stop_signal = "QUIT";
-        server.processes.push(postgres);
-        server.ready()
+        self.processes.push(postgres);
+        Ok(())
     }
 
     /// Kills a Meridian node, starts it again after `downtime`, and waits until it serves.

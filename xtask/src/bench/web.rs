@@ -1,0 +1,68 @@
+//! The case `web`: an application's requests, beside a PostgreSQL with as many copies of the data.
+
+use std::path::Path;
+
+use super::{Measurements, Options, capture, report, wait_until_idle};
+use crate::external::process::Result;
+use crate::external::servers::Server;
+
+const REQUESTS: [&str; 8] =
+    ["read", "lookup", "page", "nested", "update", "insert", "block", "queue"];
+const CLIENTS: u32 = 9;
+/// A name, the ranges of each large table and index, and whether the clients use all nodes.
+const PLACEMENTS: [(&str, u32, bool); 3] =
+    [("leaseholder", 1, false), ("all-nodes", 1, true), ("split", 4, true)];
+
+/// Returns the rates as `PLACEMENT/REQUEST/SERVER`, and their geometric means as `PLACEMENT/SERVER`.
+pub(super) fn compare(options: &Options, directory: &Path) -> Result<Measurements> {
+    let mut measured = Measurements::default();
+    let placements = if options.is_cluster { &PLACEMENTS[..] } else { &PLACEMENTS[..1] };
+    for &(name, ranges, uses_all) in placements {
+        println!("\n== web: {name}, {CLIENTS} clients, {}", options.isolation);
+        measured.nest(name, run(options, &directory.join(name), ranges, uses_all)?);
+    }
+    Ok(measured)
+}
+
+fn run(options: &Options, directory: &Path, ranges: u32, uses_all: bool) -> Result<Measurements> {
+    let target = options.start_target(&directory.join("target"))?;
+    let mut peer = options.start_peer(&directory.join("peer"), &[])?;
+    if options.is_cluster && options.peer.is_none() {
+        peer.add_standbys(&options.postgres()?)?;
+    }
+    let workload = |line: String, urls: [Vec<String>; 2]| {
+        let mut command = options.client_of(&target);
+        command.arg("workload").args(line.split(' ')).args(super::url_flags(&urls));
+        capture(&mut command, &[0])
+    };
+    let init = format!("init web --scale={} --split={ranges}", options.scaled(1.0));
+    workload(init, [target.urls(), peer.urls()])?;
+    let Options { isolation, seconds, .. } = options;
+    let (mut measured, mut means) = (Measurements::default(), [("target", 1.0), ("peer", 1.0)]);
+    for request in REQUESTS {
+        wait_until_idle(&target, &peer)?;
+        let line = format!(
+            "run web --request={request} --clients={CLIENTS} --isolation={isolation} --seconds={seconds}"
+        );
+        let urls = [gateways(&target, uses_all)?, gateways(&peer, uses_all)?];
+        let rates = report::parse(&workload(line, urls)?)?;
+        for (server, mean) in &mut means {
+            *mean *= rates.get(server)?.powf(1.0 / REQUESTS.len() as f64);
+        }
+        measured.nest(request, rates);
+    }
+    println!("geometric mean of target / peer: {:.2}", means[0].1 / means[1].1);
+    means.into_iter().for_each(|(server, mean)| measured.set(server, mean));
+    Ok(measured)
+}
+
+/// Returns the URLs of all nodes, or that of the data's leaseholder.
+fn gateways(server: &Server, uses_all: bool) -> Result<Vec<String>> {
+    let mut urls = server.urls();
+    if uses_all || urls.len() == 1 {
+        return Ok(urls);
+    }
+    let holder = "SELECT node_id FROM meridian_table_ranges('workload_web.posts') LIMIT 1";
+    // The founders are numbered by their addresses, as the URLs are ordered.
+    Ok(vec![urls.swap_remove(server.root.sql(holder)?.parse::<usize>()? - 1)])
+}
