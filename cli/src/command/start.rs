@@ -115,7 +115,7 @@ async fn serve(
     launch: LaunchArgs,
     is_in_memory: bool,
 ) -> anyhow::Result<ExitCode> {
-    options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
+    options.range_options.engine.caches.columns = limits.sql_memory / CACHE_PART;
     let store = options.store.clone();
     if launch.no_socket_polling {
         node::real::disable_socket_polling();
