@@ -154,7 +154,7 @@ async fn check_row_sizes(
     for table in tables.iter().filter(|table| toasted.contains(&table.oid.to_string())) {
         let count = count_large_rows(source, table).await?;
         if count > 0 {
-            findings.warn(
+            findings.differ(
                 format!("{} has rows above 256 MiB: {count}.", table.name),
                 "Raise --sql-memory to four times their size. A row's text may have 576 MiB.",
             );
