@@ -200,7 +200,11 @@ impl Evaluation<'_> {
             outcome.newer.retain(|key| !left_out.contains(&key[..]));
             return Ok(());
         }
-        let found = outcome.conflicts.clone();
+        let mut found = outcome.conflicts.clone();
+        // The request asks only for the first intent's owner, so that must be one it does not know.
+        if mode.is_some_and(|mode| mode.policy == WaitPolicy::Skip) {
+            found.retain(|conflict| !is_alive(conflict));
+        }
         Err(Stop::Conflict(Conflict::Intents { found, mode }))
     }
 
