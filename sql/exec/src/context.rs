@@ -336,8 +336,8 @@ pub(crate) struct Shared {
     pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
     /// The timestamp at which the first of those scans began.
     pub(crate) watched_since: Option<txn::Timestamp>,
-    /// The statement has deleted a row that an exclusion constraint covers.
-    pub(crate) frees_exclusion: bool,
+    /// A locking read has waited (C5 of `read::recheck`).
+    pub(crate) has_waited: bool,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
@@ -391,7 +391,7 @@ impl Shared {
             found_key: None,
             watched: Vec::new(),
             watched_since: None,
-            frees_exclusion: false,
+            has_waited: false,
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,

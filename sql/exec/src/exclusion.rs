@@ -9,6 +9,8 @@
 //!   each other. A first read waits for open transactions without the lock.
 //! - C4. READ COMMITTED refreshes validated reads at every statement, which would take quadratic
 //!   time. Its checks are therefore provisional, and the caller repeats them before the commit.
+//! - C5. A transaction locks the entries whose removal it buffers, and a check waits for those locks.
+//!   Above READ COMMITTED a removal fails the waiter with 40001, so it waits only after a conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,7 +24,7 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Range as RangeValue, TextFormat};
-use txn::db::{Isolation, Txn};
+use txn::db::{Isolation, LockStrength, RowLock, Txn, WaitPolicy};
 
 use crate::pending::Pending;
 use crate::search::ExclusionPlace;
@@ -100,6 +102,11 @@ impl ExclusionCheck<'_> {
             Box::pin(txn.write_through([])).await.or_sql()?;
             txn.rollback_to(unlocked).or_sql()?;
         }
+        if found.is_some() && txn.isolation() != Isolation::ReadCommitted {
+            // The remover may go on to write to the same group.
+            txn.rollback_to(unlocked).or_sql()?;
+            self.wait_for_removals(&probes, txn).await?;
+        }
         txn.release(unlocked).or_sql()?;
         txn.resume(visible);
         Ok(found)
@@ -152,7 +159,10 @@ impl ExclusionCheck<'_> {
     async fn lock(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
         let mut names: Vec<Bytes> = probes.iter().map(|it| it.space.start.clone().into()).collect();
         names.dedup();
-        self.wait_for_writers(probes, txn).await?;
+        match txn.isolation() {
+            Isolation::ReadCommitted => self.wait_for_removals(probes, txn).await?,
+            _ => drop(self.wait_for_writers(probes, txn).await?),
+        }
         txn.get_many_for_update(&names).await.or_sql()?;
         if txn.isolation() == Isolation::ReadCommitted {
             self.wait_for_writers(probes, txn).await?;
@@ -160,22 +170,40 @@ impl ExclusionCheck<'_> {
         Ok(())
     }
 
-    /// At READ COMMITTED, this read does not tie the transaction to its timestamp.
-    async fn wait_for_writers(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
+    /// Waits for the intents in the probes' spans, and for the locks of C5.
+    async fn wait_for_removals(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
+        let share = |policy| RowLock { strength: LockStrength::Share, policy };
+        let entries = self.wait_for_writers(probes, txn).await?;
+        let free = txn.look_at_many(&entries, share(WaitPolicy::Skip)).await.or_sql()?;
+        // One at a time, because a remover may need the other entries too.
+        for (entry, _) in entries.into_iter().zip(free).filter(|(_, value)| value.is_none()) {
+            let mut locks = txn.begin_locks().or_sql()?;
+            txn.lock_newest(&[entry], share(WaitPolicy::Block), Some(&mut locks)).await.or_sql()?;
+            txn.give_up_locks(locks, &[]).await.or_sql()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the keys of the first entries of each probe. At READ COMMITTED, this read does not tie
+    /// the transaction to its timestamp.
+    async fn wait_for_writers(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<Vec<Bytes>> {
         let catches_up = txn.isolation() == Isolation::ReadCommitted;
         let outer = match catches_up {
             true => Some(txn.begin_nested_statement().await.or_sql()?),
             false => None,
         };
         let awaited = txn.await_writers(true);
+        let mut entries = Vec::new();
         for probe in probes {
-            txn.scan_spans(&probe.spans(), PAGE).await.or_sql()?;
+            let pages = txn.scan_spans(&probe.spans(), PAGE).await.or_sql()?;
+            let found = pages.iter().flat_map(|(page, _)| page.iter()).take(PAGE);
+            entries.extend(found.map(|(key, _)| Bytes::copy_from_slice(key)));
         }
         txn.await_writers(awaited);
         if let Some(outer) = outer {
             txn.end_nested_statement(outer);
         }
-        Ok(())
+        Ok(entries)
     }
 
     /// Returns the first conflict. With `pending`, the checked rows are not in the table.

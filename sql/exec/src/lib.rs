@@ -557,12 +557,6 @@ impl Execution {
         };
         moves::check_watched(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
-        // Exclusion checks wait only for intents (C2 of `exclusion`). Above READ COMMITTED, readers
-        // that pass those could fail the commit.
-        let is_read_committed = run.txn.isolation() == txn::db::Isolation::ReadCommitted;
-        if run.shared.frees_exclusion && is_read_committed && !ctx.may_repeat {
-            Box::pin(run.txn.write_through([])).await.or_sql()?;
-        }
         if let Some(start) = run.shared.start.take() {
             run.txn.release(start).or_sql()?;
         }

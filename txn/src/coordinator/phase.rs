@@ -49,6 +49,8 @@ pub(super) struct StatementMode {
     pub(super) validates_reads: bool,
     /// Plain reads wait for the owners of intents.
     pub(super) awaits_writers: bool,
+    /// Plain reads use the transaction's timestamp.
+    pub(super) bypasses_snapshots: bool,
 }
 
 /// The running operation. `Txn::settle` resets it, so that no state outlasts a dropped future.

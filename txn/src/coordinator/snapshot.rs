@@ -120,6 +120,12 @@ impl Txn {
         std::mem::replace(&mut self.snapshots.is_used, is_used)
     }
 
+    /// Sets whether plain reads use the transaction's timestamp, also in nested statements. Returns
+    /// the previous setting.
+    pub fn bypass_snapshots(&mut self, bypasses: bool) -> bool {
+        std::mem::replace(&mut self.statement.bypasses_snapshots, bypasses)
+    }
+
     /// True if the next plain read uses a statement snapshot.
     pub fn has_snapshot(&self) -> bool {
         self.snapshots.is_used && self.snapshots.current.is_some() && self.allows_snapshots()
@@ -174,6 +180,7 @@ impl Txn {
         self.isolation == Isolation::ReadCommitted
             && !self.statement.validates_reads
             && !self.statement.awaits_writers
+            && !self.statement.bypasses_snapshots
     }
 
     /// Prepares for a plain read.

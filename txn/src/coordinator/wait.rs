@@ -224,9 +224,9 @@ impl Txn {
     }
 
     /// Sets whether a deadlock only ends the wait, as a lock timeout does. The caller must then roll
-    /// back, at least to a savepoint.
-    pub fn survive_deadlocks(&mut self, survives: bool) {
-        self.waits.survives_deadlocks = survives;
+    /// back, at least to a savepoint, or do without the lock. Returns the previous setting.
+    pub fn survive_deadlocks(&mut self, survives: bool) -> bool {
+        std::mem::replace(&mut self.waits.survives_deadlocks, survives)
     }
 
     /// Returns whether the transaction has survived a deadlock since the last call.

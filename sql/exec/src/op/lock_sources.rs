@@ -18,7 +18,7 @@ use super::recheck::{self, Locked, is_same};
 use super::{Op, lock_rows};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
-use crate::{moves, read, store};
+use crate::{moves, read};
 
 /// Maximum number of reruns of the input when other transactions lock all of its first rows.
 const MAX_PASSES: u32 = 16;
@@ -170,7 +170,7 @@ async fn lock(
     let (places, keys) = keys_of(node, source, rows, run).await?;
     let read_ts = run.txn.read_ts();
     let lock = run.shared.lock_of(table.id, source.lock);
-    let locked = run.txn.get_many_locked(&keys, store::txn_lock(lock)).await;
+    let locked = read::locking::seen_keys(&keys, lock, run).await;
     let mut locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
     if run.shared.is_paused {
         let written = run.txn.written_since_pin(&keys).await.or_sql()?;

@@ -5,7 +5,7 @@
 //! for. It therefore first tries without waiting, and reads the rows at its snapshot if that fails.
 
 use bytes::Bytes;
-use sql_plan::RowLock;
+use sql_plan::{LockStrength, RowLock};
 use txn::db::{self, TxnError, WaitPolicy};
 use txn::mvcc::Order;
 use txn::rows::Rows;
@@ -32,8 +32,22 @@ pub(super) async fn keys(
             Err(TxnError::Locked) => drop(run.txn.look_at_many(keys, lock).await?),
             values => return values,
         }
+        run.shared.has_waited = true;
     }
     run.txn.get_many_locked(keys, lock).await
+}
+
+/// Locks and reads keys that the statement has read at its snapshot.
+pub(crate) async fn seen_keys(
+    seen: &[Bytes],
+    lock: RowLock,
+    run: &mut Run<'_>,
+) -> Result<Vec<Option<Bytes>>, TxnError> {
+    match lock.strength {
+        // Only this lock must know whether it waits (C5 of `read::recheck`).
+        LockStrength::KeyShare => Box::pin(keys(seen, lock, run)).await,
+        _ => run.txn.get_many_locked(seen, store::txn_lock(lock)).await,
+    }
 }
 
 /// Locks and reads the first `limit` rows of a span. Also returns the last key that it has examined,
@@ -47,7 +61,7 @@ pub(crate) async fn span(
     let lock = store::txn_lock(lock);
     let first = without_wait(lock, run);
     match run.txn.scan_rows(span.clone(), order, limit, first.or(Some(lock))).await {
-        Err(TxnError::Locked) if first.is_some() => {}
+        Err(TxnError::Locked) if first.is_some() => run.shared.has_waited = true,
         rows => return rows.map(|rows| with_last(rows, limit)),
     }
     // A scan would also wait for the rows that others are inserting.

@@ -187,7 +187,7 @@ impl<'n> Matcher<'n> {
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let values = run.txn.get_many_locked(&keys, store::txn_lock(self.lock)).await;
+            let values = super::locking::seen_keys(&keys, self.lock, run).await;
             let values = values.or_sql()?;
             let is_as_tested = |(key, value): (&Bytes, &Option<Bytes>)| {
                 self.tested.get(key).map(|(old, _)| old) == value.as_ref()

@@ -9,7 +9,7 @@
 //! - C4. A `ctid` that the statement has read stands for one version, but encodes only the key. A
 //!   newer version therefore restarts the statement.
 //! - C5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version of such
-//!   a row.
+//!   a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -105,7 +105,9 @@ pub(crate) fn keeps_old(
     (old, new): (&[u8], &[u8]),
     run: &Run<'_>,
 ) -> SqlResult<bool> {
-    if lock.strength != LockStrength::KeyShare || old == new || !run.txn.has_snapshot() {
+    // A single read may as well have begun after any wait.
+    let is_late = run.shared.has_waited || run.shared.is_single_read;
+    if lock.strength != LockStrength::KeyShare || is_late || old == new || !run.txn.has_snapshot() {
         return Ok(false);
     }
     Ok(!store::changes_key(table, &row::decode_row(table, old)?, &row::decode_row(table, new)?))

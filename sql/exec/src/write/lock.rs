@@ -4,15 +4,16 @@
 //!   loses the value of a key, it is locked FOR UPDATE before its batch ends.
 //! - L2. The holder of FOR KEY SHARE may go on to update the row, so a wait under the weaker lock
 //!   could deadlock. A statement that can restart releases its locks before that wait.
-//! - L3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless it has one
-//!   row, and an unlocked read shows that its keys will stay.
+//! - L3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless an
+//!   unlocked read shows that its keys will stay. That read covers upserts, and updates without joins.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::node::MergeAction;
-use sql_plan::{Expr, Leaves, Node, node};
-use sql_rows::{OrSql, row};
+use sql_plan::{Expr, Leaves, Node, OnConflict, node};
+use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
+use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{LockStrength, RowLock, TentativeLocks, TxnError, WaitPolicy};
 use txn::mvcc::Order;
@@ -31,6 +32,8 @@ const MAX_YIELDING_ATTEMPTS: u32 = 3;
 pub(super) const PREFETCHED_KEYS: usize = 1_000;
 /// Minimum number of keys for which one span read replaces per-key locking reads.
 const ABSENT_KEYS: usize = 32;
+/// The most rows that an update reads in advance (L3).
+const PREVIEWED_ROWS: usize = 256;
 
 /// True if `count` sorted keys from `first` to `last` end in consecutive integers.
 fn is_dense(count: usize, first: &[u8], last: &[u8]) -> bool {
@@ -58,8 +61,11 @@ pub(crate) fn assigns_keys(node: &Node) -> bool {
 fn names_keys(node: &Node) -> bool {
     let Some((table, _)) = updated_tables(node) else { return false };
     let assigns = |set: &[(usize, Expr)]| {
-        let is_set =
-            |at: usize| set.iter().any(|it| it.0 == at) || table.columns[at].generated.is_some();
+        let changes = |at: usize, value: &Expr| !matches!(value, Expr::Slot(own, _) if *own == at);
+        let is_set = |at: usize| {
+            set.iter().any(|it| it.0 == at && changes(at, &it.1))
+                || table.columns[at].generated.is_some()
+        };
         store::key_columns(table).any(is_set)
     };
     match node {
@@ -82,6 +88,18 @@ pub(super) fn locks_for_removal(node: &Node) -> bool {
         Node::Merge(it) => !it.clauses.iter().any(|it| matches!(it.action, MergeAction::Update(_))),
         node => matches!(node, Node::Delete(_)),
     }
+}
+
+/// Returns the assignments to keys, if they can be evaluated in advance.
+fn key_assignments<'s>(
+    table: &TableDescriptor,
+    set: &'s [(usize, Expr)],
+) -> Option<Vec<&'s (usize, Expr)>> {
+    let keys: Vec<usize> = store::key_columns(table).collect();
+    let set: Vec<&(usize, Expr)> = set.iter().filter(|it| keys.contains(&it.0)).collect();
+    let is_predictable = set.iter().all(|it| is_pure(&it.1))
+        && keys.iter().all(|at| table.columns[*at].generated.is_none());
+    is_predictable.then_some(set)
 }
 
 impl Run<'_> {
@@ -111,34 +129,107 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Predicts whether an update of one row assigns its keys the values that they have.
+    /// Predicts whether an update assigns its rows' keys the values that they have.
     async fn will_keep_keys(&mut self, update: &node::Update) -> SqlResult<bool> {
         let (table, Node::Scan(scan)) = (&*update.table, &*update.input) else { return Ok(false) };
-        let keys: Vec<usize> = store::key_columns(table).collect();
-        let set: Vec<&(usize, Expr)> =
-            update.assignments.iter().filter(|it| keys.contains(&it.0)).collect();
-        let is_predictable = set.iter().all(|it| is_pure(&it.1))
-            && keys.iter().all(|at| table.columns[*at].generated.is_none())
-            && scan.spans.iter().all(|span| span.exprs().into_iter().all(is_pure));
-        let Some(index) = table.index(scan.index).filter(|_| is_predictable) else {
+        let is_predictable = scan.spans.iter().all(|span| span.exprs().into_iter().all(is_pure));
+        let index = table.index(scan.index).filter(|it| is_predictable && it.is_ordered());
+        let (Some(index), Some(set)) = (index, key_assignments(table, &update.assignments)) else {
             return Ok(false);
         };
-        let found = spans::keys(scan, index, self).await?;
-        let [Keys::Point(key)] = &found[..] else { return Ok(false) };
-        let Some(mut stored) = self.txn.peek(key.clone()).await.or_sql()? else { return Ok(false) };
-        if !table.holds_rows(index) {
-            let key = row::primary_key_of_entry(table, index, key, &stored)?;
-            let Some(row) = self.txn.peek(key).await.or_sql()? else { return Ok(false) };
-            stored = row;
+        let mut keys = Vec::new();
+        for found in spans::keys(scan, index, self).await? {
+            match found {
+                Keys::Point(key) => keys.push(key),
+                // The update itself reads several spans in one request.
+                Keys::Span(start, end) if keys.is_empty() => {
+                    let page =
+                        self.txn.peek_span((start, end), PREVIEWED_ROWS + 1).await.or_sql()?;
+                    keys.extend(page.iter().map(|(key, _)| Bytes::copy_from_slice(key)));
+                }
+                _ => return Ok(false),
+            }
+            if !(1..=PREVIEWED_ROWS).contains(&keys.len()) {
+                return Ok(false);
+            }
         }
-        let old = row::decode_wanted(table, &scan.columns, &stored)?;
-        for (at, value) in set {
-            // The row may fail the filter, so only the update itself may report an error.
-            if !self.eval(value, &old).await.is_ok_and(|new| old.get(*at) == Some(&new)) {
+        let filter = scan.filter.as_ref().filter(|it| is_pure(it));
+        for (_, stored) in self.peek_rows(table, index, &keys).await? {
+            let Ok(old) = row::decode_wanted(table, &scan.columns, &stored) else {
+                return Ok(false);
+            };
+            let is_rejected = match filter {
+                Some(filter) => matches!(self.holds(filter, &old).await, Ok(false)),
+                None => false,
+            };
+            if !is_rejected && !self.keeps_values(&set, &old).await {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Enforces L3 for one batch of an upsert.
+    pub(super) async fn choose_upsert_lock(
+        &mut self,
+        table: &TableDescriptor,
+        clause: &OnConflict,
+        rows: &[Row],
+    ) -> SqlResult<()> {
+        let set = clause.update.as_deref().and_then(|set| key_assignments(table, set));
+        let index = clause.index.and_then(|id| table.index(id)).filter(|it| it.is_ordered());
+        let (Some(set), Some(index)) = (set, index) else { return Ok(()) };
+        let (mut keys, mut proposed) = (Vec::new(), Vec::new());
+        for row in rows {
+            if let Ok(Some(key)) = store::exclusive_key(table, index, row) {
+                keys.push(key);
+                proposed.push(row);
+            }
+        }
+        self.shared.strongly_locked.retain(|id| *id != table.id);
+        for (at, stored) in self.peek_rows(table, index, &keys).await? {
+            let keeps_keys = match row::decode_row(table, &stored) {
+                Ok(old) => self.keeps_values(&set, &[old, proposed[at].clone()].concat()).await,
+                Err(_) => false,
+            };
+            if !keeps_keys {
+                self.shared.strongly_locked.push(table.id);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the rows behind keys of an index, each with the position of its key.
+    async fn peek_rows(
+        &mut self,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        keys: &[Bytes],
+    ) -> SqlResult<Vec<(usize, Bytes)>> {
+        let values = self.txn.look_at_many(keys, WRITE).await.or_sql()?;
+        let found: Vec<(usize, Bytes)> =
+            values.into_iter().enumerate().filter_map(|(at, it)| Some((at, it?))).collect();
+        if table.holds_rows(index) {
+            return Ok(found);
+        }
+        let mut owners = Vec::new();
+        for (at, value) in &found {
+            owners.push(row::primary_key_of_entry(table, index, &keys[*at], value)?);
+        }
+        let rows = self.txn.look_at_many(&owners, WRITE).await.or_sql()?;
+        Ok(found.iter().zip(rows).filter_map(|((at, _), row)| Some((*at, row?))).collect())
+    }
+
+    /// True if the assignments leave the row at the start of `over` as it is.
+    async fn keeps_values(&mut self, set: &[&(usize, Expr)], over: &[Datum]) -> bool {
+        for (at, value) in set {
+            // The write may skip the row, so only the write itself may report an error.
+            if !self.eval(value, over).await.is_ok_and(|new| over.get(*at) == Some(&new)) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Enforces L1 and L2 for the rows that have lost a key since the last call.

@@ -137,8 +137,10 @@ impl Run<'_> {
             return Ok(());
         }
         // Q1 of `write::unique`.
-        let is_stored_soon = self.ctx.may_repeat || self.shared.pending.has_written_through();
-        if !is_stored_soon && !table.holds_rows(index) && store::is_exclusive(table, index, old) {
+        if !self.stores_writes_soon()
+            && !table.holds_rows(index)
+            && store::is_exclusive(table, index, old)
+        {
             self.shared.rekeyed.push(key.clone());
         }
         self.shared.pending.give_up(key)

@@ -46,6 +46,9 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
             run.prefetch(keys, IfTaken::Fail).await
         }
         Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
+            if run.must_choose_lock(node) {
+                Box::pin(run.choose_upsert_lock(table, conflict, rows)).await?;
+            }
             prefetch_conflicts(run, table, conflict, rows).await
         }
         Node::Delete(node::Delete { input, .. }) if yields_rows_once(input, run) => Ok(()),

@@ -16,7 +16,8 @@ pub(super) fn replace(
     (table, index): (&TableDescriptor, &IndexDescriptor),
     [old, new, successor]: [Option<&[Datum]>; 3],
 ) -> SqlResult<()> {
-    run.shared.frees_exclusion |= new.is_none() && index.is_exclusion();
+    // C5 of `exclusion`.
+    let locks_removed = index.is_exclusion() && !run.stores_writes_soon();
     let mut removes = true;
     if let (Some(old), Some(new)) = (old, new) {
         let is_same = |id: ColumnId| table.position(id).is_some_and(|at| old[at] == new[at]);
@@ -38,6 +39,9 @@ pub(super) fn replace(
             set(key, Some(value))?;
         }
         if after.next_if_eq(&entry).is_none() && removes {
+            if locks_removed {
+                run.shared.rekeyed.push(entry.0.clone());
+            }
             set(entry.0, None)?;
         }
     }

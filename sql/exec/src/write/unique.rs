@@ -8,7 +8,8 @@
 //!   by one, each row before its entry.
 //! - Q3. DO NOTHING keeps no lock for a row that it skips. The exception is a primary key above READ
 //!   COMMITTED, if the role may lock that row anyway and the server cannot retry. The row is then in
-//!   the read set, and any update of it would reach the client as 40001.
+//!   the read set, and any update of it would reach the client as 40001. If the wait for that lock
+//!   deadlocks, a plain read of the row decides instead.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -72,7 +73,9 @@ impl Run<'_> {
         key: &UniqueKey<'_>,
         if_taken: IfTaken,
     ) -> SqlResult<Option<Bytes>> {
-        if self.shared.pending.known(&key.key).is_none() && !self.needs_only_lock(key, if_taken) {
+        if self.shared.pending.known(&key.key).is_none()
+            && (if_taken == IfTaken::Skip || !self.needs_only_lock(key, if_taken))
+        {
             Box::pin(self.claim_all(vec![vec![key.clone()]], if_taken)).await?;
         }
         self.locked(&key.key).await
@@ -114,7 +117,36 @@ impl Run<'_> {
             || self.txn.mutation(Mutant::UniqueKeyUnlocked)
     }
 
-    async fn claim_all(&mut self, mut rows: Vec<RowKeys<'_>>, if_taken: IfTaken) -> SqlResult<()> {
+    /// True if other writers will meet intents for the removed entries, or the commit (Q1).
+    pub(super) fn stores_writes_soon(&self) -> bool {
+        self.ctx.may_repeat || self.shared.pending.has_written_through()
+    }
+
+    async fn claim_all(&mut self, rows: Vec<RowKeys<'_>>, if_taken: IfTaken) -> SqlResult<()> {
+        // A plain read would miss the statement's flushed writes.
+        let may_read = if_taken == IfTaken::Skip
+            && !self.shared.pending.has_written_through()
+            && self.shared.rekeyed.is_empty();
+        let optional =
+            rows.iter().flatten().filter(|it| may_read && self.stays_locked(it, if_taken));
+        let optional: Vec<Bytes> = optional.map(|it| it.key.clone()).collect();
+        if !optional.is_empty() {
+            let survived = self.txn.survive_deadlocks(true);
+            let claimed = self.lock_all(rows.clone(), if_taken).await;
+            self.txn.survive_deadlocks(survived);
+            if claimed.is_ok() || !self.txn.take_survived_deadlock() {
+                return claimed;
+            }
+            // Q3. A deadlock over a free key recurs below.
+            let values = self.txn.get_many(&optional).await.or_sql()?;
+            for (key, value) in optional.iter().zip(values).filter(|it| it.1.is_some()) {
+                self.shared.pending.know(key, value)?;
+            }
+        }
+        self.lock_all(rows, if_taken).await
+    }
+
+    async fn lock_all(&mut self, mut rows: Vec<RowKeys<'_>>, if_taken: IfTaken) -> SqlResult<()> {
         if if_taken != IfTaken::Fail {
             self.lock_rekeyed().await?;
         }

@@ -909,8 +909,13 @@ impl StatementContext<'_> {
         let sees_all =
             self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
         let relied = self.open.txn.rely(!(sees_all && is_held));
-        let awaited = self.open.txn.await_writers(true);
+        // Under R4, an open writer's intents matter no more than its buffered writes. A wait for
+        // them would, without an index, be a wait for every writer of the table.
+        let passes = sees_all && is_held && self.open.can_repeat_statement();
+        let awaited = self.open.txn.await_writers(!passes);
+        let bypassed = self.open.txn.bypass_snapshots(true);
         let rows = self.look(text, types, values).await;
+        self.open.txn.bypass_snapshots(bypassed);
         self.open.txn.await_writers(awaited);
         self.open.txn.rely(relied);
         rows
