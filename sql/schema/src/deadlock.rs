@@ -8,6 +8,9 @@
 //! lock finds the records that wait for it and reports them to the lock table's detector, which
 //! breaks the cycle. Advisory locks have an owner of their own there, so a record names that too.
 //! A job's runner names the owner of the session that awaits it.
+//!
+//! A user of a table that only queues behind a waiting change needs no victim: it passes the change.
+//! It also does so if the change waits for the waiter of a row lock, which may be the user's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -88,6 +91,13 @@ pub(crate) struct Waiter {
     /// It waits for the leases in `drains` without owning the schema lock.
     #[prost(bool, tag = "371")]
     pub(crate) is_unlocked: bool,
+    /// It wants a lease, which it can take ahead of a change that is still draining. Requires
+    /// `Gate::StoredLocks`.
+    #[prost(bool, tag = "900")]
+    pub(crate) can_pass: bool,
+    /// It waits in the lock table, and not for `table`. Requires `Gate::StoredLocks`.
+    #[prost(bool, tag = "901")]
+    pub(crate) awaits_lock: bool,
 }
 
 impl Record for Waiter {
@@ -99,7 +109,7 @@ impl Record for Waiter {
 impl Waiter {
     fn waits_for(&self, other: &Waiter) -> bool {
         match self.drains {
-            _ if self.txn.id == other.txn.id => false,
+            _ if self.awaits_lock || self.txn.id == other.txn.id => false,
             Some(_) => other.holdings.block(TableId(self.table), self.drains()),
             None => {
                 self.is_queued_behind(other) || other.holdings.schema_locks.contains(&self.table)
@@ -111,6 +121,13 @@ impl Waiter {
         let owns_lock = other.drains.is_some() && !other.is_unlocked;
         self.drains.is_none() && owns_lock && self.table == other.table
     }
+
+    /// An owner that raises its schema lock may have shut it for this waiter already.
+    fn passes(&self, other: &Waiter) -> bool {
+        self.can_pass
+            && self.is_queued_behind(other)
+            && !other.holdings.schema_locks.contains(&self.table)
+    }
 }
 
 /// What the victim of a deadlock must do.
@@ -118,6 +135,8 @@ impl Waiter {
 pub(crate) enum Verdict {
     /// Release its schema lock, so that the transaction queued there goes first.
     Requeue,
+    /// Take its lease ahead of the change.
+    Pass,
     /// Fail with 40P01.
     Abort,
 }
@@ -149,6 +168,14 @@ fn verdict(all: &[Waiter], own: &Waiter) -> Option<Verdict> {
     let ahead = reachable(all, own, Waiter::waits_for);
     let behind = reachable(all, own, |from, to| to.waits_for(from));
     let cycle = || ahead.intersection(&behind).map(|at| &all[*at]);
+    let passes = |waiter: &Waiter| ahead.iter().any(|at| waiter.passes(&all[*at]));
+    if passes(own) && ahead.iter().any(|at| all[*at].awaits_lock) {
+        return Some(Verdict::Pass);
+    }
+    if let Some(first) = cycle().filter(|it| passes(it)).min_by_key(|it| (it.txn.began, &it.txn.id))
+    {
+        return (first.txn.id == own.txn.id).then_some(Verdict::Pass);
+    }
     let requeues =
         |waiter: &Waiter| waiter.can_requeue && cycle().any(|other| other.is_queued_behind(waiter));
     let victim = cycle().max_by_key(|waiter| (requeues(waiter), rank(waiter)))?;
@@ -181,12 +208,21 @@ pub(crate) struct Detector {
     claim: Option<Arc<Claim>>,
     next_check: Duration,
     is_suspect: bool,
+    /// The last check found a change that is draining, besides the awaited one.
+    has_company: bool,
 }
 
 impl Detector {
     pub(crate) fn new(leases: &Arc<Leases>, waiter: Waiter) -> Self {
         let next_check = leases.env().clock.monotonic() + FIRST_CHECK;
-        Detector { leases: leases.clone(), waiter, claim: None, next_check, is_suspect: false }
+        Detector {
+            leases: leases.clone(),
+            waiter,
+            claim: None,
+            next_check,
+            is_suspect: false,
+            has_company: false,
+        }
     }
 
     /// Runs a check if one is due. A check that fails is repeated later.
@@ -200,10 +236,12 @@ impl Detector {
             return None;
         }
         let verdict = Box::pin(self.check()).await.ok().flatten();
-        let delay = if verdict.is_some() { CONFIRMATION } else { Kind::WAIT.interval };
+        // A waiter that can pass begins anew after each standoff, and so has little time.
+        let is_urgent = verdict.is_some() || self.waiter.can_pass && self.has_company;
+        let delay = if is_urgent { CONFIRMATION } else { Kind::WAIT.interval };
         self.next_check = self.leases.env().clock.monotonic() + delay;
         let was_suspect = std::mem::replace(&mut self.is_suspect, verdict.is_some());
-        verdict.filter(|_| was_suspect)
+        verdict.filter(|it| was_suspect || *it == Verdict::Pass)
     }
 
     async fn check(&mut self) -> Result<Option<Verdict>, TxnError> {
@@ -220,7 +258,10 @@ impl Detector {
             Box::pin(std::future::ready(term.put(txn, &record).map(Some)))
         });
         written.await?;
-        Ok(verdict(&waiters(&self.leases).await?, &self.waiter))
+        let all = waiters(&self.leases).await?;
+        self.has_company =
+            all.iter().any(|it| it.drains.is_some() && it.table != self.waiter.table);
+        Ok(verdict(&all, &self.waiter))
     }
 }
 
@@ -282,9 +323,17 @@ impl LockWaitObserver for Holder {
         let report = async move {
             // If this fails, the next call tries again.
             let all = waiters(&leases).await.unwrap_or_default();
-            for at in reachable(&all, &own, |from, to| to.waits_for(from)) {
+            let stuck = reachable(&all, &own, |from, to| to.waits_for(from) && !to.passes(from));
+            for &at in &stuck {
                 for waiter in all[at].session.iter().chain([&all[at].txn]) {
                     leases.db().report_wait(waiter, &own.txn);
+                }
+            }
+            if stuck.iter().any(|at| all.iter().any(|queued| queued.passes(&all[*at]))) {
+                // The record lasts until the next call has written another.
+                let mut record = Detector::new(&leases, Waiter { awaits_lock: true, ..own });
+                if record.check().await.is_ok() {
+                    leases.env().clock.sleep(2 * REPORT_INTERVAL).await;
                 }
             }
         };

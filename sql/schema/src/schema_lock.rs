@@ -36,6 +36,7 @@ use sql_catalog::descriptor::TableId;
 use sql_rows::{OrSql, from_txn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
 use crate::claim::{self, Claim, Kind};
@@ -139,7 +140,7 @@ impl<'l> Wait<'l> {
     }
 
     /// Backs off, or fails with 55P03 or 40P01. Returns false if the caller must release its schema
-    /// lock.
+    /// lock, or pass the one that it waits for.
     async fn pause(&mut self) -> SqlResult<bool> {
         let waiter = &self.options.waiter;
         self.show(Some(match (self.lease, waiter.drains.map(|_| waiter.drains())) {
@@ -151,7 +152,7 @@ impl<'l> Wait<'l> {
             (None, Some(Level::Privileges)) => TableLock::Changes,
         }));
         match self.detector.poll().await {
-            Some(Verdict::Requeue) => return Ok(false),
+            Some(Verdict::Requeue | Verdict::Pass) => return Ok(false),
             Some(Verdict::Abort) => {
                 let detail = format!(
                     "The transaction waits for relation {}, whose holder in turn waits for it.",
@@ -194,12 +195,13 @@ pub async fn pass(
     leases: &Arc<Leases>,
     table: TableId,
     level: Level,
-    options: WaitOptions,
+    mut options: WaitOptions,
 ) -> SqlResult<WaitOutcome> {
     let found = read_lock(leases, table, &options).await.or_sql()?;
     let Some(mut schema_lock) = found.filter(|schema_lock| schema_lock.level <= level) else {
         return Ok(WaitOutcome::Open);
     };
+    options.waiter.can_pass = leases.db().version().is_active(Gate::StoredLocks);
     let mut wait = Wait::new(leases, table, options);
     wait.lease = Some(level);
     loop {
@@ -211,7 +213,9 @@ pub async fn pass(
         if wait.is_standoff(schema_lock, level) {
             return Ok(WaitOutcome::Waited);
         }
-        wait.pause().await?;
+        if !wait.pause().await? && !schema_lock.is_shut_for(level) {
+            return Ok(WaitOutcome::Awaited);
+        }
         match read_lock(leases, table, &wait.options).await.or_sql()? {
             Some(found) if found.owner == schema_lock.owner && found.level <= level => {
                 schema_lock = found;

@@ -223,6 +223,11 @@ impl TxnCatalog {
         Ok(table)
     }
 
+    /// Whether a change that excludes a table's writers must wait for this transaction.
+    pub fn has_write_lease(&self, id: TableId) -> bool {
+        self.holder.holdings().block(id, Level::Writes)
+    }
+
     /// Whether no other transaction can change the descriptor that this one reads.
     pub(super) fn is_exclusive(&self, id: TableId) -> bool {
         self.is_past || self.changing.contains(&id) || self.locked.contains(&id)

@@ -230,6 +230,15 @@ impl StatementContext<'_> {
             if lock.nowait {
                 return Err(not_available(table));
             }
+            // The advisory lock's owner may still be draining, and so wait for this transaction. A
+            // request for a lease can pass it, and a writer's lease excludes the strong modes too.
+            if shared && has_something && lock.mode >= TableLockMode::RowExclusive {
+                open.catalog.table_for_writes(&mut open.txn, id).await?;
+                if open.catalog.has_write_lease(id) {
+                    locks.ask(&mut open.txn, request(false)).await?;
+                    continue;
+                }
+            }
             open.catalog.do_without_lease(&mut open.txn, id);
             locks.ask(&mut open.txn, request(true)).await?;
         }
