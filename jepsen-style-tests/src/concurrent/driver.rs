@@ -57,11 +57,6 @@ impl<'a> Driver<'a> {
         self.running.is_empty()
     }
 
-    /// Returns true if a step has failed in this turn.
-    pub(super) fn has_new_failure(&self) -> bool {
-        self.outcomes.iter().any(|it| it.ended == self.turn() && it.answer.is_err())
-    }
-
     /// Records the next answer. Returns false if none arrives in time.
     pub(super) async fn receive(&mut self, limit: Duration) -> bool {
         let next = std::future::poll_fn(|cx| {

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::meridian::Meridian;
 use super::postgres::Postgres;
-use super::script::{Definition, Rule, Schedule, Script};
+use super::script::{Rule, Schedule, Script};
 use super::trace::{DEADLOCK, Trace};
 
 /// A step that Meridian held up, although PostgreSQL answered it.
@@ -56,31 +56,7 @@ impl<'a> ExtraWait<'a> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
         }
-        if self.is_for_absent_key(ours)? {
-            return Ok(Some("an absent key"));
-        }
-        Ok(self.is_for_unindexed_child()?.then_some("an unindexed child"))
-    }
-
-    /// The removal of a referenced key waits for each intent that its search for children meets. The
-    /// wait must vanish when the foreign keys have indexes.
-    fn is_for_unindexed_child(&self) -> Result<bool> {
-        let (step, mut indexed) = (&self.waiting.steps[self.at], self.script.setup.clone());
-        let mut names_parent = false;
-        for rule in self.script.setup.rules() {
-            if let Rule::References(from, to) = rule {
-                names_parent |= step.sql.split([' ', '_']).any(|word| word == to.table);
-                let sql = format!("CREATE INDEX ON {from}");
-                indexed.definitions.push(Definition { sql, is_shared: false, rules: Vec::new() });
-            }
-        }
-        if !names_parent || step.verb() == "SELECT" {
-            return Ok(false);
-        }
-        // A wait that depends on the cluster's past would vanish on any new cluster.
-        let (before, _) = Meridian::start(&self.script.setup, None)?.run(&self.waiting)?;
-        let (after, _) = Meridian::start(&indexed, None)?.run(&self.waiting)?;
-        Ok(before.outcomes[self.at].ended > self.turn && after.outcomes[self.at].ended <= self.turn)
+        Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
     }
 
     /// A lookup by primary key locks the key even if no row has it. The awaited key must have no

@@ -28,6 +28,7 @@ const LIMITS: &[Limit] = &[
     ("reads_unlooked", &[1, 10], |it, n| it.memory.reads_unlooked = n as u64),
     ("chunk_rows", &[2, 3], |it, n| it.memory.chunk_rows = n as u32),
     ("run_keys", &[1, 2], |it, n| it.memory.run_keys = n),
+    ("max_page_rows", &[1, 2], |it, n| it.max_page_rows = n),
 ];
 
 /// More locks than a node keeps in memory by default.

@@ -16,7 +16,7 @@ use txn::db::{ContendedLock, TxnOptions};
 use super::checks;
 use super::connection::Connection;
 use super::driver::Driver;
-use super::script::{ROLE, Rule, SESSIONS, Schedule, Setup, Step};
+use super::script::{ROLE, Rule, SESSIONS, Schedule, Setup};
 use super::trace::{Failure, Problem, Rows, Trace, WaitGraph, deadlocked};
 use crate::nemesis::{FaultKind, FaultPlan, Limits};
 use crate::rng::SeedRng;
@@ -233,13 +233,7 @@ impl Clients {
                     let end = Instant::now() + gap;
                     while driver.receive(end - Instant::now()).await {}
                 }
-                None => {
-                    self.settle(&mut driver).await;
-                    // A failed transaction releases its locks on other nodes after its answer.
-                    if driver.has_new_failure() && schedule.steps.iter().any(Step::avoids_waits) {
-                        sleep(RETRY).await;
-                    }
-                }
+                None => self.settle(&mut driver).await,
             }
         }
         let is_clean = driver.is_idle()

@@ -635,12 +635,15 @@ fn live(
     }
     transport.register(node.inbound());
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
-    let server = Arc::new(Server::new(
-        Sessions::new(&node, Memory::new(DEFAULT_NODE_BYTES))
-            .with_object_stores(object_store.client(node.env())),
-        clock,
-        rng,
-        limits,
-    ));
+    let server = Arc::new(
+        Server::new(
+            Sessions::new(&node, Memory::new(DEFAULT_NODE_BYTES))
+                .with_object_stores(object_store.client(node.env())),
+            clock,
+            rng,
+            limits,
+        )
+        .with_cancels(node.cancels().clone()),
+    );
     Ok(Incarnation { node, scope, engine, server, drained: Arc::default() })
 }

@@ -48,6 +48,8 @@ pub struct Config {
     pub max_read_span_bytes: usize,
     /// Maximum requests per batch.
     pub batch_requests: usize,
+    /// Caps the page sizes and thresholds of higher layers, so that tests reach them with few rows.
+    pub max_page_rows: usize,
     /// Maximum bytes per batch.
     pub batch_bytes: usize,
     /// Maximum writes in a one-phase commit, and further keys that it unlocks.
@@ -84,6 +86,7 @@ impl Default for Config {
             max_read_spans: 10_000,
             max_read_span_bytes: 4 << 20,
             batch_requests: 1_000,
+            max_page_rows: usize::MAX,
             batch_bytes: 2 << 20,
             one_phase_writes: MAX_ONE_PHASE_WRITES,
             one_phase_bytes: MAX_ONE_PHASE_BYTES,

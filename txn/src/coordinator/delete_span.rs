@@ -45,6 +45,11 @@ impl Txn {
         self.sender.config.erase_from
     }
 
+    /// Returns a page size or threshold, within [`crate::db::Config::max_page_rows`].
+    pub fn page_rows(&self, rows: usize) -> usize {
+        rows.min(self.sender.config.max_page_rows)
+    }
+
     /// Rejects operations after a span deletion (E1).
     pub(super) fn ensure_no_span_deletion(&self) -> Result<(), TxnError> {
         match self.erased.is_empty() {

@@ -25,7 +25,7 @@ use crate::moves;
 use crate::read::recheck;
 
 /// After this many runs of its join, a write restarts instead, which runs the join only once more.
-const MAX_RERUNS: u32 = 8;
+const MAX_RERUNS: usize = 8;
 
 /// One table's part of a row, after it was locked.
 #[derive(Clone, Default)]
@@ -107,7 +107,10 @@ pub(super) async fn row(
     }
     *reruns += 1;
     let is_write = node.sources.iter().any(|source| source.scan_may_lock);
-    if node.is_merge || input.contains(&lineage::locks_rows) || is_write && *reruns > MAX_RERUNS {
+    if node.is_merge
+        || input.contains(&lineage::locks_rows)
+        || is_write && *reruns as usize > run.txn.page_rows(MAX_RERUNS)
+    {
         return restart(run).await;
     }
     let own = scans.iter().zip(locked);

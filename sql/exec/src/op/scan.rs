@@ -326,7 +326,7 @@ impl ScanState {
         // Use smaller pages when locking, because unneeded locks block other transactions.
         let most = if matches!(how, ReadMode::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
-        let mut page = self.page.min(wanted).min(most);
+        let mut page = run.txn.page_rows(self.page.min(wanted).min(most));
         if exact && matches!(how, ReadMode::Locked(_)) {
             page = page.min(run.shared.demand.try_into().unwrap_or(usize::MAX));
         }
@@ -391,7 +391,7 @@ impl ScanState {
         index: &IndexDescriptor,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
-        let (table, page) = (&node.table, self.page.min(MAX_ROWS));
+        let (table, page) = (&node.table, run.txn.page_rows(self.page.min(MAX_ROWS)));
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let mut candidates = match self.candidates.take() {
             Some(candidates) => candidates,

@@ -47,7 +47,7 @@ impl Write {
             let (mut may_erase, mut may_defer) = (true, true);
             run.begin_write(node).await?;
             let singly = run.shared.pace.writes_singly(node, input_of(node)?);
-            let most = if singly { 1 } else { batch_rows(node) };
+            let most = if singly { 1 } else { run.txn.page_rows(batch_rows(node)) };
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
                 // These read at the transaction's timestamp, and cannot hide their writes from a cursor.

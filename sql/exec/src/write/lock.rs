@@ -327,7 +327,7 @@ impl Run<'_> {
     pub(super) async fn are_absent(&mut self, keys: &[Bytes]) -> SqlResult<bool> {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(false) };
         if !self.ctx.may_repeat
-            || keys.len() < ABSENT_KEYS
+            || keys.len() < self.txn.page_rows(ABSENT_KEYS)
             || self.shared.pending.has_written_through()
             || !keys.is_sorted_by(|a, b| a < b)
             || !is_dense(keys.len(), first, last)

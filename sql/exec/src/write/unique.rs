@@ -156,7 +156,8 @@ impl Run<'_> {
         }
         // Statements that wait in the same order do not deadlock.
         rows.sort_by(|a, b| a.last().map(|it| &it.key).cmp(&b.last().map(|it| &it.key)));
-        let mut parts: Vec<_> = rows.chunks(PREFETCHED_KEYS).rev().map(<[_]>::to_vec).collect();
+        let mut parts: Vec<_> =
+            rows.chunks(self.txn.page_rows(PREFETCHED_KEYS)).rev().map(<[_]>::to_vec).collect();
         while let Some(mut part) = parts.pop() {
             self.step().await?;
             part.retain_mut(|keys| {

@@ -548,7 +548,7 @@ impl StatementContext<'_> {
     /// Changes or deletes the rows that refer to keys.
     async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
         let types = link.referred.types();
-        for keys in gone.chunks(BATCH_ROWS) {
+        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -577,7 +577,7 @@ impl StatementContext<'_> {
         let referring = own(&link.referring.table);
         let is_held =
             link.uses_locks() || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
-        for keys in gone.chunks(BATCH_ROWS) {
+        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
             {
@@ -661,7 +661,7 @@ impl StatementContext<'_> {
             false => " for key share",
         };
         let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
-        for keys in distinct.chunks(BATCH_ROWS) {
+        for keys in distinct.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -787,7 +787,7 @@ impl StatementContext<'_> {
         }
         let table = own(table);
         let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
-        for keys in keys.chunks(BATCH_ROWS) {
+        for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
             {
