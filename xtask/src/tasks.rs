@@ -117,7 +117,7 @@ const LONG_TESTS: &[Task] = &[
     task("shapes", "Very deep, wide and long statements", harness!("shapes")),
     task("crash", "Kill a node and verify acknowledged writes", harness!("crash")),
     task("migrations", "Random migration histories, compared with PostgreSQL", &[BUILD_BOTH, "cli/clients/migrations.sh"]),
-    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
+    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster] [costs]", &[BUILD_BOTH]),
     task("consumers", "Consumers of logical replication (needs Java 17 and pgbench): [NAME...] [--seconds N] [--scale F]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context;
-use jepsen_style_tests::compare::{self, Difference, Run, expressions, prepared};
+use jepsen_style_tests::compare::{self, Difference, Run, costs, expressions, prepared};
 use jepsen_style_tests::shapes;
 use jepsen_style_tests::shapes::server::Server;
 
@@ -55,6 +55,23 @@ pub(crate) struct Compare {
     /// definitions, privileges, policies and settings.
     #[arg(long, conflicts_with_all = ["postgres", "first", "steer", "set", "pushdown"])]
     prepared: bool,
+    /// Rank statements on larger, skewed data by the rows that they read and by their CPU time,
+    /// relative to PostgreSQL.
+    #[arg(long, requires = "postgres", conflicts_with_all = ["expressions", "steer", "set", "pushdown"])]
+    costs: bool,
+    /// Take the tables and the grammar for --costs from this file.
+    #[arg(long, value_name = "FILE", requires = "costs")]
+    corpus: Option<PathBuf>,
+    /// Take the statements for --costs from a log that PostgreSQL wrote with log_statement = all.
+    /// Both databases must have the application's data.
+    #[arg(long, value_name = "FILE", requires_all = ["costs", "address"], conflicts_with = "corpus")]
+    statement_log: Option<PathBuf>,
+    /// How many of the most costly statements to shrink and print.
+    #[arg(long, default_value_t = 20)]
+    examples: usize,
+    /// The process ID of the Meridian at --address. Without it, --costs compares elapsed times.
+    #[arg(long, requires = "address")]
+    pid: Option<u32>,
     /// Print how often each construct was used.
     #[arg(long)]
     constructs: bool,
@@ -64,7 +81,7 @@ pub(crate) struct Compare {
 pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
     let directory = std::env::temp_dir().join(format!("meridian-compare-{}", std::process::id()));
     let mut server = match &compare.address {
-        Some(address) => Server::at(address.clone(), None),
+        Some(address) => Server::at(address.clone(), compare.pid),
         None => {
             std::fs::create_dir_all(&directory)?;
             let binary = compare.meridian.clone().map_or_else(shapes::binary, Ok)?;
@@ -102,6 +119,21 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
             println!("{outcome}");
             outcome.differences.is_empty()
         }
+        (None, false) if compare.costs => {
+            let read = |file: &PathBuf| {
+                let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+                anyhow::Ok(String::from_utf8_lossy(&bytes).into_owned())
+            };
+            let source = match (&compare.statement_log, &compare.corpus) {
+                (Some(file), _) => costs::Source::Log(read(file)?),
+                (None, Some(file)) => costs::Source::Corpus(read(file)?),
+                (None, None) => costs::Source::Corpus(costs::CORPUS.to_owned()),
+            };
+            let measured = Box::pin(costs::run(&run, &source, server.id(), compare.examples));
+            let outcome = runtime.block_on(measured)?;
+            println!("{outcome}");
+            outcome.has_passed()
+        }
         (None, false) => {
             let report = &mut |difference: &Difference| {
                 println!(
@@ -124,7 +156,7 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         }
     };
     let seconds = began.elapsed().as_secs_f64();
-    if compare.record.is_none() {
+    if compare.record.is_none() && !compare.costs {
         println!("{:.0} a second", compare.statements as f64 / seconds);
     }
     drop(server);

@@ -24,6 +24,7 @@
 //! worlds run concurrently.
 
 mod churn;
+pub mod costs;
 pub mod expressions;
 mod grammar;
 pub mod migrations;

@@ -126,6 +126,11 @@ impl Server {
         self.own.iter_mut().for_each(|own| own.process = None);
     }
 
+    /// Returns the process id, if it is known.
+    pub fn id(&self) -> Option<u32> {
+        self.id
+    }
+
     /// Returns the peak memory in bytes since the last call, or 0 if unknown.
     pub fn take_peak(&self) -> u64 {
         let Some(usage) = self.id.map(Usage) else { return 0 };

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "applications use real files and time")]
 
 mod context;
+mod costs;
 mod gitea;
 mod pgbouncer;
 mod scripted;
@@ -53,24 +54,33 @@ const TARGETS: &[Target] = &[
     Target { name: "cluster", start: Server::meridian_cluster },
 ];
 
+/// Counts as a target on the command line.
+const COSTS: &str = "costs";
+
 /// The arguments of `cargo xtask applications`.
 pub(crate) struct Options {
     applications: Vec<&'static Application>,
     targets: Vec<&'static Target>,
+    ranks_costs: bool,
 }
 
 impl Options {
     /// Parses names of applications and of targets. If a kind has no names, all are selected.
     pub(crate) fn parse(args: &[String]) -> Result<Options> {
         let applications = APPLICATIONS.iter().map(|application| application.name);
-        let known: Vec<_> = applications.chain(TARGETS.iter().map(|target| target.name)).collect();
+        let known: Vec<_> =
+            applications.chain(TARGETS.iter().map(|target| target.name)).chain([COSTS]).collect();
         if let Some(unknown) = args.iter().find(|name| !known.contains(&name.as_str())) {
             return Err(format!("unknown name \"{unknown}\": use {}", known.join(", ")).into());
         }
         let is_named = |name| args.iter().any(|argument| argument == name);
+        let names_target = TARGETS.iter().any(|target| is_named(target.name));
+        let mut targets = select(TARGETS, |target| is_named(target.name));
+        targets.retain(|_| names_target || !is_named(COSTS));
         Ok(Options {
             applications: select(APPLICATIONS, |application| is_named(application.name)),
-            targets: select(TARGETS, |target| is_named(target.name)),
+            targets,
+            ranks_costs: is_named(COSTS) || !names_target,
         })
     }
 }
@@ -120,8 +130,28 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             }
         }
     }
-    println!("{} passed, {failed} failed", options.targets.len() * installed.len() - failed);
+    if options.ranks_costs {
+        for (application, installed) in options.applications.iter().zip(&installed) {
+            let directory = directory.join(COSTS).join(application.name);
+            let ranking = match installed {
+                Ok(installed) => costs::rank(&directory, &database_of(application), &|root| {
+                    run_one(application, installed, root, &directory).map(drop)
+                }),
+                Err(error) => Err(format!("cannot install: {error}").into()),
+            };
+            failed += usize::from(ranking.is_err());
+            let text = ranking.unwrap_or_else(|error| format!("FAILED: {error}"));
+            println!("{COSTS:<10}{}\n{text}", application.name);
+        }
+    }
+    let runs = (options.targets.len() + usize::from(options.ranks_costs)) * installed.len();
+    println!("{} passed, {failed} failed", runs - failed);
     if failed == 0 { Ok(()) } else { Err(format!("see {}", directory.display()).into()) }
+}
+
+/// Returns the name of an application's database and role.
+fn database_of(application: &Application) -> String {
+    format!("app_{}", application.name.replace('-', "_"))
 }
 
 /// Runs an application as an ordinary role in its own database. Measures it unless it uses TLS.
@@ -131,8 +161,7 @@ fn run_one(
     root: &Login,
     directory: &Path,
 ) -> Result<Option<Profile>> {
-    let (name, password) =
-        (format!("app_{}", application.name.replace('-', "_")), random_secret()?);
+    let (name, password) = (database_of(application), random_secret()?);
     root.sql(&format!("CREATE ROLE {name} LOGIN PASSWORD '{password}'"))?;
     root.sql(&format!("ALTER ROLE {name} SET default_transaction_isolation = 'read committed'"))?;
     root.sql(&format!("CREATE DATABASE {name} OWNER {name} TEMPLATE template0 LOCALE 'C'"))?;

@@ -236,6 +236,11 @@ impl Server {
         self.processes.iter().map(|process| Ok(process.usage().cpu_seconds()?)).sum()
     }
 
+    /// Returns the ID of the first process.
+    pub(crate) fn pid(&self) -> u32 {
+        self.processes[0].id()
+    }
+
     /// Returns the peak resident memory of the first process.
     pub(crate) fn peak_kib(&self) -> Result<u64> {
         Ok(self.processes[0].usage().memory_kib("VmHWM")?)

@@ -25,7 +25,8 @@ impl<'t> Corpus<'t> {
                 rules.entry(name).or_default().push(line.trim());
             } else if !line.is_empty() && !line.starts_with('#') {
                 let parts = line.split_once(':');
-                let (new, rest) = parts.with_context(|| format!("line {number}: expected NAME:"))?;
+                let (new, rest) =
+                    parts.with_context(|| format!("line {number}: expected NAME:"))?;
                 name = new;
                 for choice in rest.split(" | ").map(str::trim).filter(|it| !it.is_empty()) {
                     rules.entry(name).or_default().push(choice);
@@ -63,7 +64,8 @@ impl<'t> Corpus<'t> {
         let mut tree = Tree::new(sort);
         loop {
             let rest = chars.as_str();
-            let (plain, rest) = rest.split_at(rest.find(['\\', '[', ']', '{']).unwrap_or(rest.len()));
+            let (plain, rest) =
+                rest.split_at(rest.find(['\\', '[', ']', '{']).unwrap_or(rest.len()));
             (tree, *chars) = (tree.and(plain), rest.chars());
             tree = match chars.next() {
                 Some('\\') => tree.and(chars.next().unwrap_or('\\')),
@@ -101,7 +103,8 @@ mod tests {
 
     #[test]
     fn optional_parts_vary_and_a_repeated_value_is_one_parameter() {
-        let found = generated("setup: x\nstatement:\n  \\[{$n}[ + {$n}]\\]\nn: {7..7}", 20).unwrap();
+        let found =
+            generated("setup: x\nstatement:\n  \\[{$n}[ + {$n}]\\]\nn: {7..7}", 20).unwrap();
         let expected = ["[$1]", "[$1 + $1]"].map(|it| format!("PREPARE q AS {it}; EXECUTE q(7)"));
         assert_eq!(found, BTreeSet::from(expected));
         for bad in ["{statement}", "{other}", "{2..1}"] {

@@ -20,7 +20,8 @@ pub(super) fn statements(log: &str) -> Vec<String> {
         let sql = sql.trim().trim_end_matches(';');
         // Every second part is a string.
         let shape: String = sql.split('\'').step_by(2).collect();
-        let shape = shape.to_lowercase().replace(|c: char| c.is_ascii_digit() || ", $".contains(c), "");
+        let shape =
+            shape.to_lowercase().replace(|c: char| c.is_ascii_digit() || ", $".contains(c), "");
         if (kind == "statement" || kind.starts_with("execute "))
             && VERBS.iter().any(|verb| shape.starts_with(verb))
             && !SKIPPED.iter().any(|name| shape.contains(name))

@@ -66,13 +66,18 @@ fn keys_read(line: &str) -> Option<u64> {
 
 impl Meter {
     /// Connects to Meridian, whose process is `pid`, and to PostgreSQL.
-    pub(super) async fn connect(ours: &str, theirs: &str, pid: Option<u32>) -> Result<(Meter, Meter)> {
+    pub(super) async fn connect(
+        ours: &str,
+        theirs: &str,
+        pid: Option<u32>,
+    ) -> Result<(Meter, Meter)> {
         let (ours, theirs) = (Session::connect(ours).await?, Session::connect(theirs).await?);
         ours.rows(TIMEOUT).await?;
         // Parallel workers would have their own counters.
         theirs.rows(&format!("{TIMEOUT}; SET max_parallel_workers_per_gather = 0")).await?;
         theirs.rows(ROWS_READ).await?;
-        let backend: u32 = theirs.rows("SELECT pg_backend_pid()").await?.concat().concat().parse()?;
+        let backend: u32 =
+            theirs.rows("SELECT pg_backend_pid()").await?.concat().concat().parse()?;
         let name = std::fs::read_to_string(format!("/proc/{backend}/comm")).unwrap_or_default();
         let pid = pid.filter(|pid| name.trim() == "postgres" && cpu_time(*pid).is_some());
         let began = Instant::now();
@@ -89,7 +94,9 @@ impl Meter {
     /// Runs set-up statements in a schema of their own, unless an earlier run has completed them.
     pub(super) async fn load(&self, setup: &[&str]) -> Result<()> {
         let schema = format!("costs_{:08x}", xxh3_64(setup.concat().as_bytes()) as u32);
-        self.session.rows(&format!("SET search_path = {schema}; SET statement_timeout = 0")).await?;
+        self.session
+            .rows(&format!("SET search_path = {schema}; SET statement_timeout = 0"))
+            .await?;
         if self.session.rows("TABLE is_loaded").await.is_err() {
             let clear = format!("DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema}");
             self.session.rows(&clear).await?;
@@ -116,7 +123,8 @@ impl Meter {
 
     async fn repeat(&self, sql: &str, runs: usize) -> Result<Answer> {
         let (mut times, mut result) = (Vec::<Duration>::new(), Vec::new());
-        while times.len() < 2 || times.len() < runs && times.iter().sum::<Duration>() < ENOUGH_TIME {
+        while times.len() < 2 || times.len() < runs && times.iter().sum::<Duration>() < ENOUGH_TIME
+        {
             self.session.rows(BEGIN).await?;
             let before = self.clock();
             let response = self.session.submit(sql).await;
@@ -127,7 +135,9 @@ impl Meter {
             times.push(self.clock().saturating_sub(before));
             match response {
                 Response::Rows(rows) => result = rows.concat(),
-                Response::Refused(state, message) => return Ok(Err(format!("{state} {message:?}"))),
+                Response::Refused(state, message) => {
+                    return Ok(Err(format!("{state} {message:?}")));
+                }
                 Response::Nothing(why) => bail!("{why}"),
             }
         }

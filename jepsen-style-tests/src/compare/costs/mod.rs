@@ -107,8 +107,12 @@ impl fmt::Display for Outcome {
             writeln!(f, "statement {number}: {ours}; PostgreSQL: {theirs}\n    {sql}")?;
         }
         self.differences.iter().try_for_each(|it| writeln!(f, "{it}"))?;
-        let (measured, refused, differ) = (self.ranking.len(), self.refused, self.differences.len());
-        writeln!(f, "{measured} statements measured, {refused} refused by PostgreSQL, {differ} differ")?;
+        let (measured, refused, differ) =
+            (self.ranking.len(), self.refused, self.differences.len());
+        writeln!(
+            f,
+            "{measured} statements measured, {refused} refused by PostgreSQL, {differ} differ"
+        )?;
         let kind = if self.has_cpu_times { "CPU" } else { "elapsed" };
         let slow = self.percent(self.much_time);
         writeln!(f, "{slow:.2}% take over {FACTOR} times PostgreSQL's {kind} time")?;
@@ -203,7 +207,9 @@ pub async fn run(run: &Run, source: &Source, pid: Option<u32>, shown: usize) -> 
                 outcome.differences.push(format!("statement {number} on PostgreSQL: {what}"));
             }
             Verdict::Refused(_) => outcome.refused += 1,
-            Verdict::Differs(what) => outcome.differences.push(format!("statement {number}: {what}")),
+            Verdict::Differs(what) => {
+                outcome.differences.push(format!("statement {number}: {what}"))
+            }
         }
     }
     outcome.ranking.sort_by(|a, b| b.1.ratio().total_cmp(&a.1.ratio()));

@@ -41,7 +41,8 @@ impl Text {
             }
         }
         let list = values.into_iter().map(literal).collect::<Vec<_>>().join(", ");
-        let run = if list.is_empty() { "EXECUTE q".to_owned() } else { format!("EXECUTE q({list})") };
+        let run =
+            if list.is_empty() { "EXECUTE q".to_owned() } else { format!("EXECUTE q({list})") };
         Text { prepare: Some(prepare), run }
     }
 }
