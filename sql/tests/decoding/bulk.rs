@@ -83,8 +83,8 @@ async fn write_runs_and_range_tombstones_are_single_rows() {
 #[tokio::test(start_paused = true)]
 async fn a_large_transaction_spills_and_keeps_its_messages() {
     let mut world = World::new(
-        "create table t (id int primary key, u int unique, pad text); create publication p for all tables
-         insert into t select g, g, repeat('x', 60000) from generate_series(1, 300) g",
+        "create table t (id int primary key, u int unique, a text, b text, c text, d text); create publication p for all tables
+         insert into t select g, g, x, x, x, x from generate_series(1, 300) g, repeat('x', 15000) x",
     )
     .await;
     // Over 16 MiB, so the feed returns it in parts. Each update waits for the next.

@@ -223,17 +223,17 @@ async fn cached_scans_prevent_write_skew() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_cursor_pauses_its_scan_and_closing_it_ends_the_scan() {
     let (cluster, mut client, _) = numbers(1).await;
-    let load = "insert into t select g, 0, repeat('x', 50000) from generate_series(2, 300) g";
+    let load = "insert into t select g, 0, repeat('x', 15000) from generate_series(2, 1000) g";
     ok(&mut client, load).await;
     ok(&mut client, "set scan_pushdown = always").await;
     let before = requests(&cluster);
-    ok(&mut client, "begin; declare c no scroll cursor for select * from t; move 40 in c").await;
+    ok(&mut client, "begin; declare c no scroll cursor for select * from t; move 130 in c").await;
     pause(1_000).await;
     let paused = requests(&cluster);
     ok(&mut client, "commit").await;
     pause(1_000).await;
     assert_eq!(requests(&cluster), paused);
-    assert_eq!(counters(&mut client, "select * from t").await[0], 300);
+    assert_eq!(counters(&mut client, "select * from t").await[0], 1_000);
     let (partial, whole) = (paused - before, requests(&cluster) - paused);
     assert!(2 < partial && partial < whole, "{partial} of {whole} requests");
 }

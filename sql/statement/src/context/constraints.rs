@@ -548,7 +548,7 @@ impl StatementContext<'_> {
     /// Changes or deletes the rows that refer to keys.
     async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
         let types = link.referred.types();
-        for keys in gone.chunks(BATCH_ROWS) {
+        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -577,7 +577,7 @@ impl StatementContext<'_> {
         let referring = own(&link.referring.table);
         let is_held =
             link.uses_locks() || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
-        for keys in gone.chunks(BATCH_ROWS) {
+        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
             {
@@ -661,7 +661,7 @@ impl StatementContext<'_> {
             false => " for key share",
         };
         let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
-        for keys in distinct.chunks(BATCH_ROWS) {
+        for keys in distinct.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -787,7 +787,7 @@ impl StatementContext<'_> {
         }
         let table = own(table);
         let firm = self.open.is_read_committed().then(|| self.open.txn.firm_reads());
-        for keys in keys.chunks(BATCH_ROWS) {
+        for keys in keys.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
             {
@@ -909,8 +909,13 @@ impl StatementContext<'_> {
         let sees_all =
             self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
         let relied = self.open.txn.rely(!(sees_all && is_held));
-        let awaited = self.open.txn.await_writers(true);
+        // Under R4, an open writer's intents matter no more than its buffered writes. A wait for
+        // them would, without an index, be a wait for every writer of the table.
+        let passes = sees_all && is_held && self.open.can_repeat_statement();
+        let awaited = self.open.txn.await_writers(!passes);
+        let bypassed = self.open.txn.bypass_snapshots(true);
         let rows = self.look(text, types, values).await;
+        self.open.txn.bypass_snapshots(bypassed);
         self.open.txn.await_writers(awaited);
         self.open.txn.rely(relied);
         rows
