@@ -592,7 +592,7 @@ pub enum RangeEvent {
 pub struct LeaseTransferState {
     /// The read summary for the next leaseholder.
     pub summary: ReadSummary,
-    /// The transfer loses no state. If false, the lease is transferred only when necessary.
+    /// The transfer loses no state. If false, the lease is not transferred.
     pub is_whole: bool,
     /// Blocks all requests to the range until dropped.
     pub held: Box<dyn Send>,
@@ -606,7 +606,7 @@ pub trait RangeObserver: Send + Sync {
     /// keys are recorded, including those begun on another range.
     fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState>;
     /// Writes to a range what its summary would have no room for, before a transfer that cannot be
-    /// put off. The range still serves, and the future may be dropped.
+    /// put off. The range still serves. The future may be dropped, and ends if it makes no progress.
     fn persist_for_transfer(&self, _range: &RangeDescriptor) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }

@@ -167,6 +167,19 @@ mutants! {
     /// L5 of `server::replicated`). Seeded clients write all keys that they lock, so
     /// `txn/testdata/transactions/locked_until_the_commit` covers this.
     LocksHeldForNothing "locks-held-for-nothing" Nowhere 0;
+    /// A lock request ignores the locks that have left the table (breaks I6 of `lock_table`).
+    /// This and the next five change no row, so txn's tests of locks detect them.
+    SpilledLocksIgnored "spilled-locks-ignored" Nowhere 0;
+    /// A new leaseholder forgets the locks that it does not load (breaks S1 of `lock_table::spilled`).
+    UnloadedLocksUnmarked "unloaded-locks-unmarked" Nowhere 0;
+    /// A check unmarks a range that has spilled locks (breaks S2 of `lock_table::spilled`).
+    SpillMarkEndsEarly "spill-mark-ends-early" Nowhere 0;
+    /// An undone intent takes earlier locks with it (breaks U2 of `server::roll_back`).
+    RollbackDropsLocks "rollback-drops-locks" Nowhere 0;
+    /// A lost lock passes although a rival has held it (breaks G1 of `lock_table::history`).
+    SecondHolderIgnored "second-holder-ignored" Nowhere 0;
+    /// A lease transfer does not carry the latest grants (breaks G3 of `lock_table::history`).
+    GrantsStayBehind "grants-stay-behind" Nowhere 0;
     /// A write does not check its row's pending lock (breaks A1 of `coordinator::async_locks`).
     WriteOverLostLock "write-over-lost-lock" Keys 10;
     /// A commit does not take its pending locks again (breaks A2 of `coordinator::async_locks`).

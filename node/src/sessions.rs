@@ -173,6 +173,10 @@ impl PgSession for NodeSession {
         self.0.fatal_error()
     }
 
+    fn await_release(&mut self) -> BoxFuture<'_, ()> {
+        self.0.await_release()
+    }
+
     fn drops_connection(&self) -> bool {
         self.0.drops_connection()
     }

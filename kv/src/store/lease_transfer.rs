@@ -13,6 +13,7 @@
 //!   its own clock reaches the start.
 //! - I3. A lease is transferred only to the process incarnation that has just accepted the offer.
 //! - I4. Every step has a timeout. A node that cannot transfer a lease keeps it, even at shutdown.
+//! - I5. A transfer loses no state. Only an expired lease does, which its successor can tell.
 //!
 //! Raft leadership follows the lease (I4 of `store::core`).
 
@@ -44,8 +45,6 @@ use crate::version::Gate;
 const ASK_TIMEOUT: Duration = Duration::from_millis(300);
 /// Timeout for in-flight requests to finish, and again for the command. New requests block.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for storing the locks that do not fit in a summary. Requests continue meanwhile.
-const PERSIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum lag of a transfer target, in entries.
 const BEHIND_MAX: u64 = 1_000;
 /// Maximum attempts when a transfer races with lease extensions.
@@ -131,11 +130,9 @@ impl StoreHandle {
         let (replica, taker) =
             self.find_transfer_target(range, &published, to).await.ok_or(TransferError::NoTaker)?;
         let observer = self.shared.observer().ok_or(TransferError::Refused)?;
-        let must_go = self.is_draining() || self.shared.is_damaged(&published.descriptor);
-        if must_go {
-            let persisted = observer.persist_for_transfer(&published.descriptor);
-            // After a timeout, the summary carries what it can.
-            let _ = self.env.clock.timeout(PERSIST_TIMEOUT, persisted).await;
+        let is_damaged = self.shared.is_damaged(&published.descriptor);
+        if is_damaged || self.is_draining() {
+            observer.persist_for_transfer(&published.descriptor).await;
         }
         // Stop serving before summarizing, or a later read would be missing from the summary (I1).
         let tracker = published.tracker.clone();
@@ -160,9 +157,9 @@ impl StoreHandle {
         if served.summary.0.len() > SUMMARY_BYTES_MAX {
             return Err(TransferError::Refused);
         }
-        // An incomplete summary loses locks, which can abort transactions. Accept that only if
-        // this node cannot keep serving.
-        if !served.is_whole && !must_go {
+        if !served.is_whole {
+            // A damaged replica may never manage to store the rest, so it lets the lease expire (I5).
+            revoked.restores = !is_damaged;
             return Err(TransferError::Busy);
         }
         let held = (!self.env.mutation(Mutant::HandOverWhileServing)).then_some(served.held);

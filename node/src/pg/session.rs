@@ -87,6 +87,10 @@ pub trait PgSession: Send + 'static {
     fn fatal_error(&self) -> Option<SqlError> {
         None
     }
+    /// Waits briefly until the locks of a failed statement are free.
+    fn await_release(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
     /// True if an injected fault closes the connection, in place of reporting the last error.
     fn drops_connection(&self) -> bool {
         false

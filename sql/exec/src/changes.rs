@@ -4,16 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sql_catalog::descriptor::foreign_key::ReferenceDescriptor;
+use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::statistics::RowChanges;
 use sql_plan::{TransitionLayout, node};
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::types::Datum;
 
 use crate::access::{Access, AccessKey};
+use crate::batch::next_batch;
+use crate::spill::Spool;
+
+/// This many references of one foreign key move to a spool, which is compact and can spill.
+const SPOOLED_KEYS: usize = 4_096;
 
 /// The side of a constraint that a write affects. Variants are in processing order: referential
 /// actions precede checks.
@@ -47,6 +53,13 @@ pub struct KeyChange {
     pub new: Option<Box<[Datum]>>,
 }
 
+impl KeyChange {
+    fn bytes(&self) -> usize {
+        let sides = [&self.old, &self.new].into_iter().flatten();
+        size_of::<KeyChange>() + sides.map(|side| row_bytes(side)).sum::<usize>()
+    }
+}
+
 /// The key changes that affect one constraint, in row order.
 #[derive(Clone)]
 pub struct ConstraintChanges {
@@ -54,10 +67,18 @@ pub struct ConstraintChanges {
     pub concern: AffectedConstraint,
     /// The changed keys.
     pub changes: Vec<KeyChange>,
+    /// For [`Side::Referring`], the new keys that precede `changes`.
+    spooled: Option<Arc<Spool>>,
     held: Arc<Reservation>,
 }
 
 impl ConstraintChanges {
+    /// Returns a block of the references that precede `changes`, or `None` after the last one.
+    pub fn earlier_references(&self, block: usize) -> SqlResult<Option<Vec<Row>>> {
+        let Some(spool) = &self.spooled else { return Ok(None) };
+        spool.read(block)?.map(|keys| (0..keys.len()).map(|at| keys.row(at)).collect()).transpose()
+    }
+
     /// Returns the bytes that its statement holds without having charged the node.
     pub fn uncharged(&self) -> usize {
         self.held.pool().uncharged()
@@ -149,6 +170,7 @@ pub struct ChangeLog {
 
 struct Inner {
     changes: BTreeMap<AffectedConstraint, Vec<KeyChange>>,
+    spools: BTreeMap<AffectedConstraint, Spool>,
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
@@ -173,6 +195,7 @@ impl ChangeLog {
         let (changes, calls) = (BTreeMap::new(), TriggerQueue::default());
         let inner = Inner {
             changes,
+            spools: BTreeMap::new(),
             held: pool.reserve(),
             calls,
             calls_held: pool.reserve(),
@@ -291,12 +314,13 @@ impl ChangeLog {
 
     /// Returns the key changes, grouped by constraint, and the queued trigger calls.
     pub fn into_parts(self) -> (impl Iterator<Item = ConstraintChanges>, TriggerQueue) {
-        let Inner { changes, held, mut calls, calls_held, .. } =
+        let Inner { changes, mut spools, held, mut calls, calls_held, .. } =
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = (!changes.is_empty()).then(|| Arc::new(held));
         let noted = move |(concern, changes)| {
-            Some(ConstraintChanges { concern, changes, held: held.clone()? })
+            let spooled = spools.remove(&concern).map(Arc::new);
+            Some(ConstraintChanges { concern, changes, spooled, held: held.clone()? })
         };
         (changes.into_iter().filter_map(noted), calls)
     }
@@ -309,10 +333,32 @@ impl ChangeLog {
         if changes.last() == Some(&change) {
             return Ok(());
         }
-        let sides = [&change.old, &change.new].into_iter().flatten();
-        held.grow(size_of::<KeyChange>() + sides.map(|side| row_bytes(side)).sum::<usize>())?;
+        held.grow(change.bytes())?;
         changes.push(change);
         Ok(())
+    }
+
+    /// Moves a foreign key's references to its spool, if there are many.
+    fn spool_references(
+        &self,
+        table: &TableDescriptor,
+        key: &ForeignKeyDescriptor,
+    ) -> SqlResult<()> {
+        let concern = AffectedConstraint { side: Side::Referring, oid: key.oid, table: table.id };
+        let mut inner = self.inner();
+        let Inner { changes, spools, held, .. } = &mut *inner;
+        let Some(changes) = changes.get_mut(&concern).filter(|it| it.len() >= SPOOLED_KEYS) else {
+            return Ok(());
+        };
+        let places = key.columns.iter().filter_map(|id| table.position(*id));
+        let types: Vec<_> = places.map(|at| table.columns[at].ty).collect();
+        let spool = spools.entry(concern).or_insert_with(|| Spool::new(&types, held.pool()));
+        held.shrink(changes.iter().map(KeyChange::bytes).sum());
+        let mut keys = changes.drain(..).filter_map(|change| change.new).map(Row::from);
+        while let Some(batch) = next_batch(&types, &mut keys, held.pool())? {
+            spool.push(batch)?;
+        }
+        spool.flush()
     }
 
     fn note_referenced(
@@ -380,6 +426,7 @@ impl ChangeLog {
                 false => is_whole(values),
             };
             note_new(Side::Referring, key.oid, &key.columns, &counts)?;
+            self.spool_references(table, key)?;
         }
         for index in table.maintained().filter(|index| index.is_checked_late()) {
             let columns: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();

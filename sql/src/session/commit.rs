@@ -1,5 +1,7 @@
 //! Ends a session's transaction: by a commit, a rollback or an error.
 
+use std::time::Duration;
+
 use sql_auth::redact;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::context::conflict;
@@ -18,7 +20,23 @@ const RETRY_HINT: &str = "The transaction might succeed if retried. If the appli
     run it at READ COMMITTED: ALTER ROLE ... SET default_transaction_isolation = 'read committed' \
     (or ALTER DATABASE ... SET).";
 
+/// The longest that an error waits for the release of its locks. A cancellation must stay prompt.
+const RELEASE_WAIT: Duration = Duration::from_millis(250);
+
 impl Session {
+    /// Waits until a failed statement's locks are free. Call before reporting its error, so that
+    /// NOWAIT and SKIP LOCKED do not meet them afterwards.
+    #[txn::boxed]
+    pub async fn await_release(&mut self) {
+        let mut all = std::mem::take(&mut self.running.advisory_releases);
+        all.extend(self.running.row_release.take());
+        if !all.is_empty() {
+            // After a timeout, the releases go on in the background.
+            let _ =
+                self.engine.env.clock.timeout(RELEASE_WAIT, futures::future::join_all(all)).await;
+        }
+    }
+
     /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
     /// T4 of `sql_statement::context::transaction`).
     pub(super) fn failed(&mut self, error: SqlError) -> SqlError {
@@ -47,11 +65,20 @@ impl Session {
                 } else {
                     open.release_denied(&error, &mut self.schema_locks);
                 }
+                if dead {
+                    open.txn.rollback();
+                }
+                self.running.row_release = open.txn.take_release();
                 self.resources.advisory.roll_back(savepoint);
                 self.state = State::Failed((!dead).then_some(open));
             }
             State::Failed(open) => self.state = State::Failed(open),
-            State::Open(_) | State::Idle => {
+            State::Open(mut open) => {
+                self.end_transaction(false);
+                open.txn.rollback();
+                self.running.row_release = open.txn.take_release();
+            }
+            State::Idle => {
                 self.end_transaction(false);
             }
         }
@@ -61,7 +88,7 @@ impl Session {
         if self.statements.settle() || self.resources.advisory.has_changed_session() {
             self.forbid_scope_retry();
         }
-        self.resources.advisory.settle();
+        self.running.advisory_releases = self.resources.advisory.settle();
         self.recorder.set_isolation(self.settings.present().modes.isolation);
         self.recorder.fail(&error, matches!(self.state, State::Idle));
         match error.state {
@@ -89,6 +116,9 @@ impl Session {
         self.recorder.end_transaction(committed);
         self.client.activity.iter().for_each(|entry| entry.end_transaction());
         self.events.end_transaction(&self.engine.events, &self.client, committed);
+        if let (false, State::Open(open)) = (committed, &mut self.state) {
+            self.running.row_release = open.txn.take_release();
+        }
         self.state = State::Idle;
         self.schema_locks.clear();
         self.resources.advisory.roll_back(None);

@@ -161,6 +161,9 @@ struct RunningStatement {
     has_left_block: bool,
     /// It has finished, and is waiting for its advisory lock releases to take effect.
     awaits_unlock: bool,
+    /// The lock releases that its failure has started: of rows, and of advisory locks.
+    row_release: Option<txn::db::Released>,
+    advisory_releases: Vec<txn::db::Released>,
     /// Set once a CALL or DO has ended a transaction.
     procedure: Option<Box<procedure::Resumption>>,
 }

@@ -70,3 +70,39 @@ async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
         assert_eq!(ok(older, "select n from p order by id").await[..3], ["1", "1", "2"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn spooled_references_are_checked() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    ok(client, TABLES).await;
+    let insert = |odd: usize| {
+        format!(
+            "insert into c select case n when {odd} then 999 else 1 + n % 2 end
+            from generate_series(1, 4100) n"
+        )
+    };
+    for odd in [2_000, 4_100] {
+        assert_eq!(state(client, &insert(odd)).await, "23503");
+    }
+    ok(client, &insert(0)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_locks_of_a_failed_statement_are_free_when_its_error_is_reported() {
+    for prefix in ["", "begin;", "begin; savepoint s;"] {
+        let cluster = LocalCluster::new();
+        let engine = engine(&cluster);
+        let client = &mut *Box::new(session(&engine));
+        ok(client, TABLES).await;
+        ok(client, "table p").await;
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        let before = cluster.server().locked_keys();
+        let text = format!(
+            "{prefix} select pg_advisory_xact_lock(1); update p set n = 1 / n where id = 1"
+        );
+        assert_eq!(state(client, &text).await, "22012");
+        client.await_release().await;
+        assert_eq!(cluster.server().locked_keys(), before, "{prefix}");
+    }
+}

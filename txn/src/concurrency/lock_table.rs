@@ -729,13 +729,15 @@ mod tests {
     }
 
     #[test]
-    fn a_large_holder_costs_no_other_its_place_in_a_transfer() {
+    fn a_transfer_leaves_out_only_the_locks_that_intents_have_replaced() {
         let (old, new) = (LockTable::default(), LockTable::default());
         (0..100).for_each(|n| acquire(&old, &format!("b{n}").into(), 1, 1, Update));
         acquire(&old, &"c".into(), 2, 1, Update);
-        let (locks, is_whole) = old.prepare_transfer(&"a".into(), &"z".into(), 200);
-        new.take_over(&locks);
-        assert!(!is_whole && new.len() == 1 && new.is_held_by(b"c", &txn(2).id));
+        let prepare = || old.prepare_transfer(&"a".into(), &"z".into(), 200);
+        assert!(prepare().is_none());
+        (0..100).for_each(|n| old.unpin(format!("b{n}").as_bytes(), &txn(1).id));
+        new.take_over(&prepare().unwrap());
+        assert!(new.len() == 1 && new.is_held_by(b"c", &txn(2).id));
     }
 
     /// PostgreSQL's table of conflicting row-level locks.

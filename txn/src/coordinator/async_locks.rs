@@ -28,7 +28,8 @@
 //! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
 //!
 //! Above READ COMMITTED, protected locks are pending too, so that A1 and A2 detect a second holder.
-//! They are never replicated, and A2 skips a few that are too young to have outlasted a failover.
+//! They are never replicated. A2 skips the anchor's lock if the commit must still create the record,
+//! which the failure that loses this lock prevents.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -57,8 +58,8 @@ use crate::sync::{Mutex, MutexGuard};
 const ROUND_DELAY: Duration = Duration::from_millis(100);
 /// That pause if consensus crosses regions, where a commit that meets a round waits much longer.
 const WIDE_AREA_ROUND_DELAY: Duration = Duration::from_secs(1);
-/// More locks may not fit in a lease transfer, which can lose them at any age.
-const FEW_LOCKS: usize = 100;
+/// The most locks that are taken again at a time, which bounds the memory of the responses.
+const ROUND_LOCKS: usize = 16_000;
 
 /// A lock that only a leaseholder's memory is known to have.
 #[derive(Clone, PartialEq)]
@@ -210,16 +211,20 @@ async fn take_again(
         requests: grants.iter().map(refresh).collect(),
         ..BatchRequest::default()
     };
-    let answers = sender.fan_out(grants, bound, batch).await.map_err(TxnError::from_send)?;
-    let Some(error) = answers.iter().find_map(|(_, answer)| answer.response.error.as_ref()) else {
-        return Ok(());
-    };
-    let key = match error.kind() {
-        ErrorKind::RefreshFailed => error.conflict_key.clone(),
-        ErrorKind::Locked => error.ticket.clone().unwrap_or_default().key,
-        _ => return Err(TxnError::from_server(error)),
-    };
-    Err(TxnError::retry_for(RetryCause::Conflict(key), LOCK_LOST))
+    for some in grants.chunks(ROUND_LOCKS) {
+        let answers = sender.fan_out(some.to_vec(), bound, batch).await;
+        let answers = answers.map_err(TxnError::from_send)?;
+        let Some(error) = answers.iter().find_map(|(_, it)| it.response.error.as_ref()) else {
+            continue;
+        };
+        let key = match error.kind() {
+            ErrorKind::RefreshFailed => error.conflict_key.clone(),
+            ErrorKind::Locked => error.ticket.clone().unwrap_or_default().key,
+            _ => return Err(TxnError::from_server(error)),
+        };
+        return Err(TxnError::retry_for(RetryCause::Conflict(key), LOCK_LOST));
+    }
+    Ok(())
 }
 
 /// The background task that replicates a transaction's pending locks.
@@ -478,11 +483,14 @@ impl Txn {
             grant.strength == LockStrength::KeyShare || self.buffer.get(&grant.key).is_none()
         };
         locks.unwritten = state.grants.values().filter(is_unwritten).cloned().collect();
+        let has_no_record =
+            |it: &Heartbeater| it.lasts().get() == Timestamp::ZERO && it.is_first_beat_queued();
+        // At READ COMMITTED, a transaction outlives the refusal of its record (A5).
         if self.isolation != Isolation::ReadCommitted
-            && (1..=FEW_LOCKS).contains(&locks.unwritten.len())
+            && !(locks.unwritten.is_empty() || self.flushed || self.buffer.is_empty())
+            && self.heartbeater.as_ref().is_some_and(has_no_record)
         {
-            let young = self.sender.env.clock.now().saturating_sub(ROUND_DELAY);
-            locks.unwritten.retain(|grant| grant.since < young);
+            locks.unwritten.retain(|grant| grant.key != self.state.meta.anchor);
         }
         locks.verified_at = Timestamp::ZERO;
     }

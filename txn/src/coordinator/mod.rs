@@ -676,6 +676,11 @@ impl Txn {
         self.locks.released(&self.sender.env.clock).await;
     }
 
+    /// Takes the signal that [`Txn::released`] would wait for, which outlives the transaction.
+    pub fn take_release(&mut self) -> Option<Released> {
+        self.locks.releasing.take()
+    }
+
     /// Returns whether the commit has anything to write.
     pub fn has_writes(&self) -> bool {
         !self.buffer.is_empty()

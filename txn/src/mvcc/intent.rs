@@ -55,6 +55,16 @@ pub struct Intent {
     /// Requires `Gate::StoredLocks`.
     #[prost(message, repeated, tag = "6")]
     pub locks: Vec<NumberedLock>,
+    /// Its owner has had some lock on the key since this timestamp. Stored and gated like `locks`.
+    #[prost(fixed64, optional, tag = "7")]
+    pub held_since: Option<u64>,
+}
+
+/// The locks that a write replaces: see [`Intent::locks`] and [`Intent::held_since`].
+#[derive(Default)]
+pub(crate) struct ReplacedLocks {
+    pub(crate) locks: Vec<NumberedLock>,
+    pub(crate) held_since: Option<u64>,
 }
 
 impl Intent {
@@ -88,9 +98,10 @@ impl Intent {
         }
     }
 
-    /// Takes the place of its owner's `locks`.
-    pub(crate) fn replace_locks(&mut self, locks: Vec<NumberedLock>) {
-        self.locks.extend(locks);
+    /// Takes the place of its owner's locks.
+    pub(crate) fn replace_locks(&mut self, replaced: ReplacedLocks) {
+        self.held_since = self.held_since.into_iter().chain(replaced.held_since).min();
+        self.locks.extend(replaced.locks);
         self.locks.sort_unstable_by_key(|lock| (lock.number, lock.strength));
         self.locks.dedup_by_key(|lock| lock.number);
         if self.locks.len() > MAX_LOCKS {
@@ -195,15 +206,18 @@ impl Template {
     /// Keeps the fields of an intent that precede its writes.
     pub(crate) fn of(intent: &Intent) -> Self {
         let (txn, local_ts) = (intent.txn.clone(), intent.local_ts);
-        let intent = Intent { txn, local_ts, locks: intent.locks.clone(), ..Intent::default() };
+        let (locks, held_since) = (intent.locks.clone(), intent.held_since);
+        let intent = Intent { txn, local_ts, locks, held_since, ..Intent::default() };
         let mut stored = vec![FORMAT];
         intent.encode(&mut stored).expect("a Vec grows");
         Template { intent, stored }
     }
 
     /// Returns whether its intents have this timestamp and these locks.
-    pub(crate) fn has(&self, ts: Timestamp, locks: &[NumberedLock]) -> bool {
-        self.intent.ts() == ts && self.intent.locks == locks
+    pub(crate) fn has(&self, ts: Timestamp, replaced: &ReplacedLocks) -> bool {
+        self.intent.ts() == ts
+            && self.intent.locks == replaced.locks
+            && self.intent.held_since == replaced.held_since
     }
 
     /// Returns the stored form of the intent with one write, whose number must not be zero.
@@ -321,12 +335,15 @@ pub fn put(batch: &mut WriteBatch, key: Bytes, intent: &Intent, replaced: Option
     let mut out = BytesMut::with_capacity(intent.stored_len());
     out.put_u8(FORMAT);
     // The derived encoding would put the locks after the value.
-    let Intent { txn, local_ts, sequence, value, history, locks } = intent;
+    let Intent { txn, local_ts, sequence, value, history, locks, held_since } = intent;
     encoding::message::encode(1, txn, &mut out);
     if *local_ts != 0 {
         encoding::fixed64::encode(2, local_ts, &mut out);
     }
     encoding::message::encode_repeated(6, locks, &mut out);
+    if let Some(since) = held_since {
+        encoding::fixed64::encode(7, since, &mut out);
+    }
     if *sequence != 0 {
         encoding::uint32::encode(3, sequence, &mut out);
     }
@@ -360,6 +377,7 @@ mod tests {
         };
         let locked = |sequence, value| Intent {
             locks: vec![NumberedLock { number: 3, strength: 1 }],
+            held_since: Some(4),
             ..Intent::new(&txn, ts(6), ts(5), sequence, value)
         };
         let template = Template::of(&locked(9, Some("other".into())));

@@ -65,8 +65,15 @@ impl Evaluation<'_> {
         Ok(responses)
     }
 
-    /// Prefetches the leading ascending writes of `requests`.
+    /// Prefetches the leading ascending writes of `requests`, and the stored locks of their gets.
     fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
+        if self.has_spilled {
+            let locked = requests.iter().filter_map(|request| match &request.kind {
+                Some(RequestKind::Get(get)) if get.lock => Some(&get.key),
+                _ => None,
+            });
+            self.look_for_spilled(&Vec::from_iter(locked))?;
+        }
         let written = requests.iter().map_while(|request| match &request.kind {
             Some(RequestKind::Put(put)) => Some(&put.key),
             Some(RequestKind::Amend(amend)) => Some(&amend.key),

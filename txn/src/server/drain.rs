@@ -4,18 +4,19 @@
 //! overtakes this work leaves an orphan, which its first waiter removes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv::api::{Access, Urgency, WriteBatch};
 use kv::ids::RangeId;
 use kv::keys::successor;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::RangeError;
+use kv::rpc::{RangeError, RangeErrorReason};
 
 use super::evaluation::Effect;
 use super::provisional::Succession;
 use super::summary::LOCK_BYTES_MAX;
-use super::{ServerState, refused};
+use super::{ServerState, refusal, refused};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::lock;
 
@@ -25,24 +26,34 @@ const BATCH_LOCKS: usize = 10_000;
 const BATCH_BYTES: usize = 2 << 20;
 /// Each pass also stores the locks that were granted during the previous one.
 const MAX_PASSES: usize = 4;
+/// The timeout of one command. The lock table's size bounds their number.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ServerState {
+    /// Returns whether a request for many locks must store them, so that a drain can catch up.
+    pub(super) fn is_storing_locks(&self) -> bool {
+        self.env.clock.monotonic() < *self.stores_locks_until.lock().expect("lock poisoned")
+    }
+
     /// Replicates a range's locks, unless they fit in a summary.
     pub(super) async fn store_excess_locks(
         self: &Arc<Self>,
         range: &RangeDescriptor,
     ) -> Result<(), RangeError> {
         for _ in 0..MAX_PASSES {
-            let (_, is_whole) =
-                self.locks.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
-            if is_whole {
+            if self.locks.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX).is_some() {
                 break;
             }
             let locks = self.locks.unreplicated_in(&range.start, &range.end);
             let mut done = 0;
             while done < locks.len() {
                 let end = locks.len().min(done + BATCH_LOCKS);
-                done += self.store_locks(range.id(), &locks[done..end]).await?;
+                let until = self.env.clock.monotonic() + BATCH_TIMEOUT;
+                *self.stores_locks_until.lock().expect("lock poisoned") = until;
+                let stored = self.store_locks(range.id(), &locks[done..end]);
+                let stored = self.env.clock.timeout(BATCH_TIMEOUT, stored).await;
+                done +=
+                    stored.ok_or_else(|| refusal(RangeErrorReason::Unavailable, "timed out"))??;
             }
         }
         Ok(())

@@ -205,6 +205,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) has_intents: bool,
     /// The range may have locks that the lock table lacks (`server::spilled`).
     pub(super) has_spilled: bool,
+    /// A span in which the snapshot has no stored locks.
+    pub(super) unspilled: std::ops::Range<Bytes>,
     /// This evaluation has marked the range in order to spill locks.
     pub(super) is_spilling: bool,
     /// The replica's node that is low on disk space, if any.
@@ -264,6 +266,7 @@ impl<'a> Evaluation<'a> {
             committed: None,
             has_intents: server.may_have_intents(&eval.descriptor),
             has_spilled: server.may_have_spilled(&eval.descriptor),
+            unspilled: Bytes::new()..Bytes::new(),
             is_spilling: false,
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),

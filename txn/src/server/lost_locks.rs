@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::mutant::Mutant;
 
 use super::evaluation::{Evaluation, Stop};
 use crate::api::{HeldLock, KeyLocks, LockStrength, TxnMeta};
@@ -36,6 +37,18 @@ impl Evaluation<'_> {
         let since = Timestamp::from_raw(lock.since);
         // For the same reason, the named strength may exceed the granted one.
         Ok(!self.is_held_since(key, &txn.id, LockStrength::Share, since)?
-            && !self.server.locks.is_undisturbed(key, txn, lock.strength(), since))
+            && self.is_disturbed(key, txn, lock.strength(), since))
+    }
+
+    /// Returns whether a rival may have held a lock that `txn` took at `since` and lost.
+    pub(super) fn is_disturbed(
+        &self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        strength: LockStrength,
+        since: Timestamp,
+    ) -> bool {
+        !self.server.locks.is_undisturbed(key, txn, strength, since)
+            && !self.server.env.mutation(Mutant::SecondHolderIgnored)
     }
 }

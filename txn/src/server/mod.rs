@@ -165,6 +165,8 @@ struct ServerState {
     /// Latches on history spans under garbage collection.
     collections: Latches,
     locks: LockTable,
+    /// See [`ServerState::is_storing_locks`].
+    stores_locks_until: Mutex<Duration>,
     waits: Waits,
     ended: EndedTxns,
     watchers: Watchers,
@@ -244,6 +246,7 @@ impl Server {
             routing,
             collections: Latches::default(),
             locks: LockTable::new(memory.lock_keys),
+            stores_locks_until: Mutex::default(),
             waits: Waits::default(),
             ended: EndedTxns::default(),
             watchers: Watchers::default(),
@@ -420,6 +423,7 @@ impl RangeObserver for Server {
                 }
                 // A lease that expired before the previous one served no read within this offset.
                 let first_grant = previous_start.saturating_sub(inner.env.clock.max_offset());
+                let history = history.filter(|_| !inner.env.mutation(Mutant::GrantsStayBehind));
                 let history = history.unwrap_or_else(|| GrantHistory::after_failover(first_grant));
                 inner.locks.begin_tenure(start, end, history);
                 inner.unread.began(descriptor);

@@ -128,7 +128,8 @@ impl Evaluation<'_> {
         since: Timestamp,
     ) -> Result<(), Stop> {
         let is_bulk = self.locked.len() >= FEW_LOCKS;
-        if mode.replicated || self.server.locks.has_room(key, is_bulk) {
+        let is_draining = || is_bulk && txn.stores_locks && self.server.is_storing_locks();
+        if mode.replicated || self.server.locks.has_room(key, is_bulk) && !is_draining() {
             return self.grant(key, txn, mode, since);
         }
         Err(error(ErrorKind::TooLarge, Timestamp::ZERO, "there are too many locks"))

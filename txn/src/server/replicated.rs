@@ -38,6 +38,7 @@ use super::ServerState;
 use super::evaluation::{Effect, Evaluation, Stop};
 use crate::api::{HeldLock, NumberedLock, TxnMeta};
 use crate::concurrency::LatchSpan;
+use crate::mvcc::intent::ReplacedLocks;
 use crate::mvcc::{Intent, lock};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -148,7 +149,9 @@ impl ServerState {
                         RangeError::from(&error)
                     })?;
                     if loaded == MAX_LOADED || !self.locks.has_room(&key, true) {
-                        self.locks.mark_spilled(&start, &end, self.env.clock.monotonic());
+                        if !self.env.mutation(Mutant::UnloadedLocksUnmarked) {
+                            self.locks.mark_spilled(&start, &end, self.env.clock.monotonic());
+                        }
                         break;
                     }
                     self.locks.restore(&key, &locks, true);
@@ -183,15 +186,23 @@ impl Evaluation<'_> {
         txn: &TxnMeta,
         named: Option<HeldLock>,
         own: Option<&Intent>,
-    ) -> Result<Vec<NumberedLock>, Stop> {
+    ) -> Result<ReplacedLocks, Stop> {
+        if !txn.stores_locks {
+            return Ok(ReplacedLocks::default());
+        }
+        let (mut locks, since) = self.server.locks.locks_of(key, &txn.id).unwrap_or_default();
+        let spilled = self.spilled_locks(key, &txn.id)?;
+        // The write has checked the named lock, which thus counts as held throughout.
+        let starts =
+            [since, spilled.as_ref().and_then(|it| it.held_since), named.map(|it| it.since)];
+        let held_since = starts.into_iter().flatten().min();
         // A write without a lock may have changed a key, so a later lock must not weaken its intent.
         let is_unlocked =
             |own: &Intent| own.locks.is_empty() && own.visible_at(u32::MAX, &txn.ignored).is_some();
-        if !txn.stores_locks || own.is_some_and(is_unlocked) {
-            return Ok(Vec::new());
+        if own.is_some_and(is_unlocked) {
+            return Ok(ReplacedLocks { locks: Vec::new(), held_since });
         }
-        let mut locks = self.server.locks.locks_of(key, &txn.id);
-        locks.extend(self.spilled_locks(key, &txn.id)?.into_iter().flat_map(|it| it.locks));
+        locks.extend(spilled.into_iter().flat_map(|it| it.locks));
         // Number zero only reserves the key for a waiting batch, and says nothing about the write.
         locks.retain(|lock| lock.number > 0);
         let mut known = locks.iter().chain(own.into_iter().flat_map(|own| &own.locks));
@@ -201,7 +212,7 @@ impl Evaluation<'_> {
             // The lock was lost together with its number, so no rollback may release it.
             locks.push(NumberedLock { number: 0, strength });
         }
-        Ok(locks)
+        Ok(ReplacedLocks { locks, held_since })
     }
 
     /// Removes the locks that the batch's intents on `keys` replace (L4).

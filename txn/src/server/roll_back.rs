@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::mutant::Mutant;
 
 use super::evaluation::{Effect, Evaluation, Stop};
 use crate::api::{LockNumbers, Resolve};
@@ -71,8 +72,11 @@ impl Evaluation<'_> {
             return Ok(false);
         }
         intent::remove(&mut self.batch, key.clone(), &old);
-        // The write has checked that these locks were held from their grants on.
-        let (owner, since) = (owned(&old.txn), Some(Timestamp::ZERO));
+        if self.server.env.mutation(Mutant::RollbackDropsLocks) {
+            return Ok(false);
+        }
+        // An earlier time would hide the loss of a lock that was granted again before the write.
+        let (owner, since) = (owned(&old.txn), old.held_since.map(Timestamp::from_raw));
         for lock in &new.locks {
             let lock = (lock.number, lock.strength());
             self.server.locks.acquire_since(key, &owner, lock, self.now, since);

@@ -4,13 +4,16 @@
 //! enters a conflicting one into the table, like an intent, and waits there as usual. The table may
 //! evict that copy at any time, so no grant depends on it.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use kv::clock::Timestamp;
-use kv::keys::successor;
+use kv::engine::EngineError;
+use kv::keys::{Space, successor};
+use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
 use super::ServerState;
@@ -18,6 +21,11 @@ use super::evaluation::{Effect, Evaluation, Stop};
 use crate::api::{KeyLocks, LockStrength, Span};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::{Finished, lock};
+
+/// The fewest keys whose stored locks are looked up together.
+const MIN_GROUP_KEYS: usize = 16;
+/// The most rows in their span for each of them. Each row may have the tombstones of earlier locks.
+const ROWS_PER_KEY: usize = 8;
 
 fn conflicts(held: &KeyLocks, id: &Bytes, strength: LockStrength) -> bool {
     held.txn.id != *id && held.locks.iter().any(|lock| lock.strength().conflicts(strength))
@@ -55,6 +63,7 @@ impl ServerState {
             !found.as_ref().is_ok_and(|(key, held)| self.locks.mirrors(key, &held.txn.id))
         });
         drop(snapshot);
+        let first = first.filter(|_| !self.env.mutation(Mutant::SpillMarkEndsEarly));
         let Some(first) = first else { return self.locks.unmark_spilled(start, end, began) };
         let Ok((_, held)) = first else { return };
         let pushed = self.push(None, &held.txn, Timestamp::from_raw(held.last_active)).await;
@@ -70,9 +79,33 @@ impl ServerState {
 }
 
 impl Evaluation<'_> {
+    /// Looks for the stored locks of many nearby keys at once, which saves two lookups for each.
+    pub(super) fn look_for_spilled(&mut self, keys: &[&Bytes]) -> Result<(), EngineError> {
+        let (Some(&first), Some(last), MIN_GROUP_KEYS..) =
+            (keys.iter().min(), keys.iter().max(), keys.len())
+        else {
+            return Ok(());
+        };
+        let (snapshot, end) = (&self.eval.snapshot, successor(last));
+        let mut credit = ROWS_PER_KEY * keys.len();
+        snapshot.visit(Space::Data, (first, &end), false, &mut |_, _| {
+            credit -= 1;
+            Ok(if credit == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if credit > 0 {
+            let found = lock::scan(snapshot, first, &end).next().transpose()?;
+            self.unspilled = first.clone()..found.map_or(end, |(key, _)| key);
+        }
+        Ok(())
+    }
+
+    fn may_be_spilled(&self, key: &Bytes) -> bool {
+        self.has_spilled && !self.unspilled.contains(key)
+    }
+
     /// Returns a transaction's stored locks on a key, if the table may lack them.
     pub(super) fn spilled_locks(&self, key: &Bytes, id: &Bytes) -> Result<Option<KeyLocks>, Stop> {
-        Ok(if self.has_spilled { lock::get(&self.eval.snapshot, key, id)? } else { None })
+        Ok(if self.may_be_spilled(key) { lock::get(&self.eval.snapshot, key, id)? } else { None })
     }
 
     /// Brings a transaction's locks on a key back into the table, before they change.
@@ -103,7 +136,7 @@ impl Evaluation<'_> {
         strength: LockStrength,
     ) -> Result<Vec<KeyLocks>, Stop> {
         let mut found = Vec::new();
-        if self.has_spilled {
+        if self.may_be_spilled(key) && !self.server.env.mutation(Mutant::SpilledLocksIgnored) {
             for entry in lock::scan(&self.eval.snapshot, key, &successor(key)) {
                 found.extend(Some(entry?.1).filter(|held| conflicts(held, id, strength)));
             }

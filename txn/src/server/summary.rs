@@ -7,7 +7,7 @@
 //!   treating all keys as read until the lease's end would put writes ahead of every clock
 //!   (S10 of `kv::store::snapshot`). After a restart the node has no lease.
 //! - I4. Locks survive the transfer. If they do not fit, that is reported beforehand, and the lease
-//!   stays if possible. Otherwise they are stored first (`server::drain`).
+//!   stays. A draining node stores them first (`server::drain`).
 //!
 //! HAZARD: because of I3, a new summary version must not be sent until all nodes can decode it.
 
@@ -42,7 +42,7 @@ struct Summary {
     /// `server::markers`).
     #[prost(bytes = "bytes", repeated, tag = "4")]
     exempt: Vec<Bytes>,
-    /// Absent if the locks did not fit, whose loss then counts as a failover.
+    /// Absent before `Gate::StoredLocks`, when a transfer may lose locks like a failover.
     #[prost(message, optional, tag = "5")]
     history: Option<GrantHistory>,
 }
@@ -79,13 +79,14 @@ pub(super) fn of_range(
     with_history: bool,
 ) -> (ReadSummary, bool) {
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
-    let (locks, is_whole) = table.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
+    let locks = table.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
+    let is_whole = locks.is_some();
     let mut summary = Summary {
         reads: memory(reads, &range.start, &range.end),
         markers: memory(markers.cache(), &records.start, &records.end),
-        locks,
+        locks: locks.unwrap_or_default(),
         exempt: Vec::new(),
-        history: (with_history && is_whole).then(|| table.history(&range.start, &range.end)),
+        history: with_history.then(|| table.history(&range.start, &range.end)),
     };
     for TxnLocks { txn, .. } in &summary.locks {
         // The low-water mark would abort this transaction although its locks are transferred

@@ -65,7 +65,7 @@ where
     /// Fails the batch and skips the rest. Flushes the error, because a skipped Flush would leave
     /// the client waiting.
     pub(super) async fn batch_failed(&mut self, error: &SqlError) -> Result<(), End> {
-        self.report(error)?;
+        self.report(error).await?;
         self.skipping = !self.session.mutation(Mutant::PipelineGoesOn);
         self.session.batch_failed();
         self.flush().await;
@@ -176,7 +176,7 @@ where
             && let Err(error) = self.session.sync().await
             && let Err(error) = Box::pin(self.sync_again(Err(error))).await?
         {
-            self.report(&error)?;
+            self.report(&error).await?;
         }
         self.pipeline.end();
         self.ready_for_query().await;

@@ -41,7 +41,7 @@ where
     /// The end of a simple query.
     pub(super) async fn finish_simple(&mut self, result: SqlResult<()>) -> Result<(), End> {
         if let Err(error) = result {
-            self.report(&error)?;
+            self.report(&error).await?;
         }
         self.pipeline.end();
         self.ready_for_query().await;
@@ -50,7 +50,7 @@ where
 
     /// Sends an error to the client. A statement that was cancelled because its session is being
     /// terminated ends the connection instead, so that a pool does not reuse it.
-    pub(super) fn report(&mut self, error: &SqlError) -> Result<(), End> {
+    pub(super) async fn report(&mut self, error: &SqlError) -> Result<(), End> {
         if self.session.drops_connection() {
             return Err(End::Gone);
         }
@@ -58,6 +58,7 @@ where
             let text = "terminating connection due to administrator command";
             return Err(End::Fatal(SqlError::new(SqlState::ADMIN_SHUTDOWN, text)));
         }
+        self.session.await_release().await;
         recoded(&mut self.wire.writer.out, self.values.encoding, |out| {
             backend::error_response(out, Severity::Error, error)
         });

@@ -145,8 +145,8 @@ impl SessionAdvisory {
     }
 
     /// Starts releasing unreferenced locks when a statement succeeds or fails.
-    pub fn settle(&self) {
-        drop(self.used_state().map(|mut state| state.release_all()));
+    pub fn settle(&self) -> Vec<Released> {
+        self.used_state().map(|mut state| state.release_all()).unwrap_or_default()
     }
 
     /// Like [`SessionAdvisory::settle`], but waits for the releases.

@@ -32,13 +32,14 @@ use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
-use sql_rows::row::{encode_key_datum, index_prefix};
+use sql_rows::row::index_prefix;
 use sql_rows::{OrSql, Row};
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::Isolation;
 
+use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use super::exemption::{Exemption, exempt};
 use super::triggers::PendingTriggers;
 use super::{RunMode, StatementContext, by_id, quote};
@@ -213,26 +214,6 @@ impl Link {
     }
 }
 
-type Key = [Datum];
-
-/// Encodes a key so that equal keys have equal bytes.
-fn encoded(key: &Key, types: &[SqlType]) -> SqlResult<Vec<u8>> {
-    let mut bytes = Vec::new();
-    for (value, ty) in key.iter().zip(types) {
-        encode_key_datum(&mut bytes, *ty, value, false)?;
-    }
-    Ok(bytes)
-}
-
-/// The keys column by column, as arrays; none if a type has no arrays.
-fn arrays(types: &[SqlType], keys: &[&Key]) -> Option<(Vec<SqlType>, Vec<Datum>)> {
-    let column = |(at, ty): (usize, &SqlType)| {
-        let values = keys.iter().map(|key| key.get(at).cloned().unwrap_or(Datum::Null));
-        Some((ty.array_of()?, Datum::Array(values.collect())))
-    };
-    types.iter().enumerate().map(column).collect()
-}
-
 impl StatementContext<'_> {
     /// Runs pending immediate constraint checks, then triggers.
     #[txn::boxed]
@@ -385,8 +366,14 @@ impl StatementContext<'_> {
                 self.open.constraints.later.push(queued);
                 return Ok(());
             }
+            let (mut checked, mut block) = (CheckedKeys::default(), 0);
+            while let Some(rows) = queued.earlier_references(block)? {
+                let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
+                self.require_referred(&link, &keys, &mut checked, true).await?;
+                block += 1;
+            }
             let keys: Vec<&Key> = queued.changes.iter().filter_map(|c| c.new.as_deref()).collect();
-            return self.require_referred(&link, &keys, true).await;
+            return self.require_referred(&link, &keys, &mut checked, true).await;
         }
         for (action, is_deleted) in [(link.key.on_delete, true), (link.key.on_update, false)] {
             let Some(part) = queued.only(|change| change.new.is_none() == is_deleted) else {
@@ -631,13 +618,18 @@ impl StatementContext<'_> {
             referred: Columns { table: target, ids: key.target_columns.clone() },
             key: key.clone(),
         };
-        self.require_referred(&link, &keys, holds).await
+        self.require_referred(&link, &keys, &mut CheckedKeys::default(), holds).await
     }
 
     /// Fails with 23503 if a referenced key is missing. Protects the existing ones if `holds`.
-    async fn require_referred(&mut self, link: &Link, keys: &[&Key], holds: bool) -> SqlResult<()> {
+    async fn require_referred(
+        &mut self,
+        link: &Link,
+        keys: &[&Key],
+        checked: &mut CheckedKeys,
+        holds: bool,
+    ) -> SqlResult<()> {
         let types = link.referring.types();
-        let mut seen = BTreeSet::new();
         let mut distinct = Vec::new();
         for key in keys {
             if key.iter().any(Datum::is_null) {
@@ -647,7 +639,7 @@ impl StatementContext<'_> {
                 }
                 continue;
             }
-            if seen.insert(encoded(key, &types)?) {
+            if checked.insert(encoded(key, &types)?) {
                 distinct.push(*key);
             }
         }

@@ -8,6 +8,7 @@ pub mod authority;
 pub mod autocommit;
 mod change_lock;
 pub mod conflict;
+mod constraint_keys;
 mod constraints;
 mod descriptors;
 mod epoch;

@@ -25,12 +25,14 @@ fn listed(holder: &Holder, locks: &[(u32, LockStrength)]) -> KeyLocks {
 }
 
 impl LockTable {
-    /// Returns the table's copy of a transaction's locks on a key.
-    pub fn locks_of(&self, key: &[u8], txn_id: &[u8]) -> Vec<NumberedLock> {
+    /// Returns the table's copy of a transaction's locks on a key, and since when it has had any.
+    pub fn locks_of(&self, key: &[u8], txn_id: &[u8]) -> Option<(Vec<NumberedLock>, Option<u64>)> {
         self.with(key, |state| {
-            state
-                .holder(key, txn_id)
-                .map_or(Vec::new(), |it| it.locks.iter().map(numbered).collect())
+            let holder = state.holder(key, txn_id)?;
+            Some((
+                holder.locks.iter().map(numbered).collect(),
+                holder.held_since.map(Timestamp::raw),
+            ))
         })
     }
 

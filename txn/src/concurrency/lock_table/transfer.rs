@@ -2,8 +2,8 @@
 //!
 //! - H1. The outgoing leaseholder latches all keys, so no lock changes during the transfer. If a
 //!   transaction ends just then, a waiter detects its orphaned lock as usual.
-//! - H2. The transferred state is bounded. It leaves out the transactions with the most locks, and
-//!   the sender reports that.
+//! - H2. The transferred state is bounded. It may leave out the locks that intents have replaced. If
+//!   the others do not fit, the lease stays.
 
 use std::collections::BTreeMap;
 
@@ -48,27 +48,36 @@ struct LockedKey {
 }
 
 impl LockTable {
-    /// Returns a span's unreplicated locks that fit in `bytes`, and whether all do.
+    /// Returns a span's unreplicated locks, or `None` if those that only the table has exceed `bytes`.
     pub fn prepare_transfer(
         &self,
         start: &Bytes,
         end: &Bytes,
         bytes: usize,
-    ) -> (Vec<TxnLocks>, bool) {
-        let mut found: BTreeMap<Bytes, (usize, TxnLocks)> = BTreeMap::new();
+    ) -> Option<Vec<TxnLocks>> {
+        self.carried(start, end, bytes, false).or_else(|| self.carried(start, end, bytes, true))
+    }
+
+    fn carried(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+        bytes: usize,
+        only_pinned: bool,
+    ) -> Option<Vec<TxnLocks>> {
+        let (mut found, mut size) = (BTreeMap::<Bytes, TxnLocks>::new(), 0);
         for state in self.shards(start, end) {
             for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
                 let is_lost = |holder: &&Holder| {
-                    !holder.locks.is_empty() && holder.replicated.as_ref() != Some(&holder.locks)
+                    (holder.is_pinned || !only_pinned)
+                        && !holder.locks.is_empty()
+                        && holder.replicated.as_ref() != Some(&holder.locks)
                 };
                 for holder in of_key.holders.iter().filter(is_lost) {
-                    let (size, of_txn) = found.entry(holder.txn.id.clone()).or_insert_with(|| {
-                        let size = holder.txn.encoded_len() + OVERHEAD_BYTES;
-                        (size, TxnLocks { txn: holder.txn.clone(), ..TxnLocks::default() })
+                    let of_txn = found.entry(holder.txn.id.clone()).or_insert_with(|| {
+                        size += holder.txn.encoded_len() + OVERHEAD_BYTES;
+                        TxnLocks { txn: holder.txn.clone(), ..TxnLocks::default() }
                     });
-                    if *size > bytes {
-                        continue;
-                    }
                     let held_since = holder.held_since.map(Timestamp::raw);
                     let lock = |(number, strength): &(u32, LockStrength)| NumberedLock {
                         number: *number,
@@ -78,21 +87,15 @@ impl LockTable {
                     of_txn.last_active = of_txn.last_active.max(holder.last_active.raw());
                     let (key, is_pinned) = (key.clone(), holder.is_pinned && held_since.is_some());
                     let locked = LockedKey { key, locks, held_since, is_pinned };
-                    *size += locked.encoded_len() + OVERHEAD_BYTES;
+                    size += locked.encoded_len() + OVERHEAD_BYTES;
+                    if size > bytes {
+                        return None;
+                    }
                     of_txn.keys.push(locked);
                 }
             }
         }
-        let mut all: Vec<_> = found.into_values().collect();
-        all.sort_by_key(|(size, _)| *size);
-        let (count, mut left) = (all.len(), bytes);
-        let fitting = all.into_iter().map_while(|(size, locks)| {
-            left = left.checked_sub(size)?;
-            Some(locks)
-        });
-        let carried: Vec<_> = fitting.collect();
-        let is_whole = carried.len() == count;
-        (carried, is_whole)
+        Some(found.into_values().collect())
     }
 
     /// Returns the ascending keys and the owners of a span's locks that only the table has.

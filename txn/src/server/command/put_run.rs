@@ -24,7 +24,7 @@ use crate::api::{
     ErrorKind, MAX_KEY_BYTES, MAX_ONE_PHASE_WRITES, MAX_VALUE_BYTES, PutRun, Response, RunWrite,
     TxnMeta,
 };
-use crate::mvcc::intent::Template;
+use crate::mvcc::intent::{ReplacedLocks, Template};
 use crate::mvcc::{Intent, RangeTombstones, Version, find_each, intent};
 use crate::rows::RowsBuilder;
 use crate::server::evaluation::{Evaluation, Stop, error};
@@ -153,9 +153,10 @@ impl PutRun {
         let read = above(server.reads.bound_of_span(start, end, evaluation.write_ts, budget));
         let is_unread = read <= evaluation.write_ts || server.env.mutation(Mutant::RunUnderReads);
         let clock = evaluation.written_by();
-        let template =
-            |ts, locks| Template::of(&Intent { locks, ..Intent::new(txn, ts, clock, 0, None) });
-        let mut fresh = template(evaluation.write_ts, Vec::new());
+        let template = |ts, ReplacedLocks { locks, held_since }| {
+            Template::of(&Intent { locks, held_since, ..Intent::new(txn, ts, clock, 0, None) })
+        };
+        let mut fresh = template(evaluation.write_ts, ReplacedLocks::default());
         let mut replaced = Vec::new();
         let mut left = RowsBuilder::default();
         evaluation.batch.ops.reserve(self.run.count as usize);
@@ -177,7 +178,7 @@ impl PutRun {
             if !is_unread {
                 ts = ts.max(above(server.reads.max(&key)));
             }
-            let mut locks = Vec::new();
+            let mut locks = ReplacedLocks::default();
             if !is_free || write.lock.is_some() {
                 locks = evaluation.replaced_locks(&key, txn, write.lock, stored.own.as_deref())?;
                 replaced.push(key.clone());

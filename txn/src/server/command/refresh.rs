@@ -60,16 +60,21 @@ impl Refresh {
             false => None,
         };
         let own = found.filter(|intent| intent.txn.id == txn.id);
-        let is_held = evaluation.is_held_since(key, &txn.id, mode.strength, since)?;
+        let shares_key = mode.strength == LockStrength::KeyShare;
+        let intent_since = own.as_ref().and_then(|own| own.held_since).filter(|_| shares_key);
+        let is_held = intent_since.is_some_and(|held| held <= self.from_ts)
+            || evaluation.is_held_since(key, &txn.id, mode.strength, since)?;
         // An intent that records no locks has the greatest strength.
         let is_this =
             |it: &NumberedLock| it.number == mode.number && it.strength() <= mode.strength;
         let is_replaced =
             own.as_ref().is_some_and(|own| own.locks.is_empty() || own.locks.iter().any(is_this));
         let is_unchecked = evaluation.server.env.mutation(Mutant::LockRetakenAfterChange);
-        let is_undisturbed =
-            || evaluation.server.locks.is_undisturbed(key, txn, mode.strength, since);
-        if !(is_held || own.is_some() || is_unchecked || is_undisturbed()) {
+        // A write checks every lock but FOR KEY SHARE, whose start only a newer intent records.
+        let is_checked = own.is_some() && !(shares_key && txn.stores_locks);
+        if !(is_held || is_checked || is_unchecked)
+            && evaluation.is_disturbed(key, txn, mode.strength, since)
+        {
             return Err(refresh_failed(evaluation.server, key, LOCK_LOST));
         }
         let is_proven = match mode.strength {

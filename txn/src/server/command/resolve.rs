@@ -98,6 +98,7 @@ impl Evaluation<'_> {
             if at % WINDOW_KEYS == 0 {
                 ahead = Window::over(&self.eval.snapshot, keys[at..].iter().take(WINDOW_KEYS))?;
             }
+            let is_replicated = !is_unlocked && self.is_replicated(key, id)?;
             if !mvcc::resolve(
                 &self.eval.snapshot,
                 &mut changes,
@@ -105,7 +106,7 @@ impl Evaluation<'_> {
                 ahead.take(key),
                 id,
                 &finished,
-            )? && !self.is_replicated(key, id)?
+            )? && !is_replicated
             {
                 continue;
             }
@@ -116,8 +117,8 @@ impl Evaluation<'_> {
             }
             self.batch.take_from(&mut changes);
             let commit_ts = finished.commit_ts.unwrap_or_default();
-            if !is_unlocked {
-                self.remove_locks(std::slice::from_ref(key), id, commit_ts)?;
+            if is_replicated {
+                self.remove_lock(key, id, commit_ts);
             }
             if !finished.ignored.is_empty() {
                 // A rolled-back write may have replaced a lock, which must count as a read at the

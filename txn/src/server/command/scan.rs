@@ -66,6 +66,9 @@ impl Command for Scan {
             // change again meanwhile.
             let keys: Vec<Bytes> = found.chain(outcome.newer.iter().cloned()).collect();
             let since = outcome.uncertain.unwrap_or_default().max(evaluation.read_ts);
+            if evaluation.has_spilled {
+                evaluation.look_for_spilled(&Vec::from_iter(&keys))?;
+            }
             let mut skipped = BTreeSet::new();
             for key in keys {
                 match (evaluation.may_lock(&key, txn, wanted)?, mode) {

@@ -350,7 +350,9 @@ async fn a_lost_lock_fails_the_commit_exactly_if_a_rival_has_held_it() {
                     let key = taken.as_bytes();
                     cluster.take_over(key, cluster.prepare_transfer(key).await);
                 }
-                sleep(ROUND).await;
+                if transfers || isolation == Isolation::ReadCommitted {
+                    sleep(ROUND).await;
+                }
                 let result = commit(txn, written).await;
                 assert_eq!(
                     (result.is_ok(), is_lost(&result)),
@@ -428,4 +430,59 @@ async fn a_later_lock_on_the_range_of_the_anchor_is_granted_after_a_lease_change
     txn.get_for_update("b".into()).await.unwrap();
     commit(txn, &["a", "b"]).await.unwrap();
     assert_eq!((get(&db, "a").await, get(&db, "b").await), (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lock_on_the_anchor_costs_no_request_and_admits_no_rival() {
+    for (fails, written) in [(false, &["b"][..]), (true, &["b"]), (true, &["n"]), (true, &[])] {
+        let (cluster, db) = start(None).await;
+        let mut txn = db.begin(TxnOptions::default());
+        txn.protect_locks(true);
+        txn.get_for_update("a".into()).await.unwrap();
+        if fails {
+            cluster.change_lease(b"a");
+            assert!(!is_locked(&db, "a").await);
+        }
+        let before = cluster.sent().len();
+        assert_eq!(commit(txn, written).await.is_err(), fails, "{written:?}");
+        assert!(fails || cluster.sent().len() == before + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_does_not_hide_the_rival_of_a_lost_key_share_lock() {
+    for case in 0..8 {
+        let [has_rival, locks_again, rolls_back] = [1, 2, 4].map(|bit| case & bit != 0);
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[("a", RowLock::UPDATE), ("n", KEY_SHARE)]).await;
+        cluster.change_lease(b"n");
+        assert!(!has_rival || !is_locked(&db, "n").await);
+        txn.begin_statement().await.unwrap();
+        if locks_again {
+            txn.get_locked("n".into(), KEY_SHARE).await.unwrap();
+        }
+        let savepoint = txn.savepoint().unwrap();
+        txn.get_for_update("n".into()).await.unwrap();
+        txn.write_through([("n".into(), Some(bytes(5)))]).await.unwrap();
+        if rolls_back {
+            txn.rollback_to(savepoint).unwrap();
+            txn.released().await;
+        }
+        let result = commit(txn, &["a"]).await;
+        assert_eq!((is_lost(&result), result.is_ok()), (has_rival, !has_rival), "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_rule_of_the_grant_history_is_needed() {
+    for mutant in [None, Some(Mutant::SecondHolderIgnored), Some(Mutant::GrantsStayBehind)] {
+        for written in ["a", "n"] {
+            let (cluster, db) = start(mutant).await;
+            let txn = both_rows(&db).await;
+            cluster.change_lease(b"n");
+            assert!(!is_locked(&db, "n").await);
+            cluster.take_over(b"n", cluster.prepare_transfer(b"n").await);
+            assert_eq!(commit(txn, &[written]).await.is_ok(), mutant.is_some(), "{mutant:?}");
+        }
+    }
 }

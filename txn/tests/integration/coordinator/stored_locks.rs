@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kv::api::RangeObserver;
 use kv::env::{Env, Rng};
 use kv::keys::Space;
+use kv::mutant::Mutant;
 use kv::version::{ClusterVersion, NodeVersion, VersionRange};
 use tokio::time::sleep;
 use txn::db::LockStrength::{KeyShare, NoKeyUpdate, Share, Update};
@@ -14,7 +15,7 @@ use txn::db::{
     Config, Db, Isolation, LockStrength, RowLock, Txn, TxnError, TxnOptions, WaitPolicy,
 };
 use txn::mvcc::Order;
-use txn_testing::{CrashableScope, LocalCluster, TestRng};
+use txn_testing::{CrashableScope, LocalCluster, TestRng, paused_time};
 
 const LEVELS: [Isolation; 3] =
     [Isolation::Serializable, Isolation::Snapshot, Isolation::ReadCommitted];
@@ -40,7 +41,10 @@ fn config(lock_keys: usize, max_locks: usize) -> Config {
 }
 
 async fn start(config: Config, rows: usize) -> (Arc<LocalCluster>, Db) {
-    let cluster = LocalCluster::with_memory(config.memory);
+    fill(LocalCluster::with_memory(config.memory), config, rows).await
+}
+
+async fn fill(cluster: Arc<LocalCluster>, config: Config, rows: usize) -> (Arc<LocalCluster>, Db) {
     let db = Db::new(cluster.env.clone(), cluster.clone(), config);
     let mut txn = db.begin(TxnOptions::default());
     (0..rows).for_each(|n| txn.put(key(n), "old".into()).expect("small"));
@@ -343,4 +347,55 @@ async fn flushes_and_spills_change_nothing_that_others_see() {
         let values = db.begin(TxnOptions::default()).get_many(&keys(0..ROWS)).await.unwrap();
         assert_eq!(values, Vec::from_iter(rows.into_iter().map(|row| row.1)), "{seed}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_rule_of_stored_locks_is_needed() {
+    let mutants = [
+        Mutant::SpilledLocksIgnored,
+        Mutant::UnloadedLocksUnmarked,
+        Mutant::SpillMarkEndsEarly,
+        Mutant::RollbackDropsLocks,
+    ];
+    for mutant in mutants.map(Some).into_iter().chain([None]) {
+        let (config, tasks) = (config(0, 0), Arc::new(CrashableScope::default()));
+        let cluster = LocalCluster::within((paused_time(), tasks, mutant), &[], config.memory);
+        let (cluster, db) = fill(cluster, config, 1).await;
+        let mut txn = begin(&db, Isolation::ReadCommitted);
+        txn.get_for_update(key(0)).await.unwrap();
+        let savepoint = txn.savepoint().unwrap();
+        txn.write_through([(key(0), None)]).await.unwrap();
+        txn.rollback_to(savepoint).unwrap();
+        txn.released().await;
+        cluster.change_lease(&key(0));
+        // The heartbeats start a check of the range.
+        sleep(Duration::from_secs(8)).await;
+        assert_eq!(free_rows(&db, Update).await.is_empty(), mutant.is_none(), "{mutant:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stored_locks_of_a_page_are_looked_up_together() {
+    let (cluster, db) = start(config(0, 0), 400).await;
+    let mut txn = begin(&db, Isolation::ReadCommitted);
+    txn.get_for_update("a".into()).await.unwrap();
+    cluster.take_work();
+    txn.get_many_for_update(&keys(200..400)).await.unwrap();
+    let lookups = cluster.take_work().lookups;
+    assert!(lookups < 2 * 200 + 20, "{lookups}: more than those of versions and intents");
+    let page = txn.scan_rows((key(0), key(200)), Order::Descending, 200, Some(RowLock::UPDATE));
+    assert_eq!(page.await.unwrap().len(), 200);
+    assert!(cluster.take_work().lookups < 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_catches_up_with_a_transaction_that_keeps_locking() {
+    let (cluster, db) = start(Config::default(), 1).await;
+    let long: Vec<Bytes> = (0..200).map(|n| format!("k{n:04000}").into()).collect();
+    let (mut txn, range) = (begin(&db, Isolation::Serializable), cluster.range_of(b"k"));
+    txn.get_many_for_update(&long[..100]).await.unwrap();
+    assert!(!cluster.server().prepare_transfer(&range).await.is_whole);
+    cluster.server().persist_for_transfer(&range).await;
+    txn.get_many_for_update(&long[100..]).await.unwrap();
+    assert!(cluster.server().prepare_transfer(&range).await.is_whole);
 }
