@@ -1,4 +1,4 @@
-//! Reads a page of a span directly from a leaseholder on this node (`server::fast_scan`).
+//! Reads a page of a span directly from a leaseholder on this node (`server::latched_read`).
 
 use bytes::Bytes;
 use futures::FutureExt;

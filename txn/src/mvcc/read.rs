@@ -117,6 +117,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns whether the result stands without a wait or a refresh.
+    pub(crate) fn is_final(&self) -> bool {
+        self.conflicts.is_empty() && self.uncertain.is_none()
+    }
+
     fn push(&mut self, key: &[u8], value: &[u8]) {
         self.bytes += key.len() + value.len();
         self.rows.push(key, value);
@@ -271,7 +276,7 @@ impl Reader<'_> {
         if self.has_intents || !self.overlay.is_empty() {
             for key in wanted {
                 let (value, one) = self.value(&Bytes::copy_from_slice(key))?;
-                if !one.conflicts.is_empty() || one.uncertain.is_some() {
+                if !one.is_final() {
                     return Ok(None);
                 }
                 value.iter().for_each(|value| outcome.push(key, value));

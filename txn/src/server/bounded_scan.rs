@@ -19,7 +19,7 @@
 use super::evaluation::Stop;
 use super::plan::Plan;
 use super::{ServerState, command};
-use crate::api::{BatchRequest, Request, RequestKind, Response};
+use crate::api::{BatchRequest, Request, RequestKind, Response, Scan};
 
 impl ServerState {
     /// If the batch is one non-locking scan that would wait for a writer, returns the part before
@@ -31,17 +31,21 @@ impl ServerState {
         if scan.lock {
             return None;
         }
+        let requests = vec![Request { kind: Some(RequestKind::Scan(self.before_writers(scan)?)) }];
+        let near = BatchRequest { requests, ..request.clone() };
+        let plan = command::plan(&near).ok()?;
+        Some(Box::new((near, plan)))
+    }
+
+    /// Returns the part of a scan before the nearest writer, if it has both.
+    pub(super) fn before_writers(&self, scan: &Scan) -> Option<Scan> {
         let (start, end) = self.latches.written_within(&scan.span.start, &scan.span.end)?;
         let mut near = scan.clone();
         match scan.reverse {
             false => near.span.end = start,
             true => near.span.start = end,
         }
-        let requests = vec![Request { kind: Some(RequestKind::Scan(near)) }];
-        let near = BatchRequest { requests, ..request.clone() };
-        // An empty span has no plan.
-        let plan = command::plan(&near).ok()?;
-        Some(Box::new((near, plan)))
+        (near.span.start < near.span.end).then_some(near)
     }
 }
 

@@ -5,7 +5,7 @@
 //! - K2. A step never waits for a lock or changes the read timestamp. It declines if it meets a
 //!   conflicting intent or an uncertain version.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::api::{Access, Eval, RangeSnapshot};
@@ -19,10 +19,10 @@ use super::ServerState;
 use super::column_cache::{
     CHUNK_BYTES, Chunk, Epoch, Lookup, MAX_GROWTH, Patch, Sight, max_patches,
 };
-use super::read_lease;
+use super::view::{Leased, View};
 use crate::api::{BatchRequest, Span, TxnMeta};
 use crate::concurrency::LatchSpan;
-use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty, intent, versions_above};
+use crate::mvcc::{Order, Outcome, Reader, intent, versions_above};
 use crate::observer::{self, TxnEvent};
 
 /// The most cached chunks that one step returns. Each step may wait for the writes in flight.
@@ -31,7 +31,7 @@ const STEP_CHUNKS: usize = 256;
 const ROWS_PER_READ: usize = 8;
 
 pub(super) struct ChunkReader<'a> {
-    pub(super) server: &'a ServerState,
+    pub(super) server: &'a Arc<ServerState>,
     pub(super) range: RangeId,
     pub(super) request: &'a BatchRequest,
     pub(super) txn: &'a TxnMeta,
@@ -46,24 +46,18 @@ impl ChunkReader<'_> {
         max_chunks: usize,
     ) -> Result<Vec<Chunk>, RangeError> {
         let (server, read_ts) = (self.server, self.lookup.read_ts);
-        if self.request.of_past
-            && let Some(snapshot) = server.ranges.look_back(self.range, (start, end), read_ts)?
+        // Only the leaseholder keeps its column cache up to date, so a follower reads the engine.
+        if let Some(copy) =
+            server.follow(self.range, (self.request, self.txn), (start, end), read_ts)?
         {
-            let outcome = self.scan(&snapshot, (start, end), 1, Uncertainty::NONE, &[], true)?;
-            let chunks = Vec::from_iter(self.chunk(outcome, end));
-            self.report(start, &chunks, true);
+            let (reader, rows) =
+                (server.reader(View::Followed(&copy), self.txn), self.lookup.max_rows);
+            let found = reader.scan_within(start, end, Order::Ascending, rows, Some(CHUNK_BYTES));
+            let chunks = Vec::from_iter(self.chunk(server.report_damage(found)?, end));
+            self.report(start, &chunks, copy.is_closed);
             return Ok(chunks);
         }
-        // Only the leaseholder keeps its column cache up to date, so a holder reads the engine.
-        let batch = (self.request, self.txn);
-        if let Some(snapshot) = read_lease::view(server, self.range, batch, (start, end), read_ts)?
-        {
-            let uncertainty = read_lease::uncertainty(self.txn);
-            let outcome = self.scan(&snapshot, (start, end), 1, uncertainty, &[], true)?;
-            let chunks = Vec::from_iter(self.chunk(outcome, end));
-            self.report(start, &chunks, false);
-            return Ok(chunks);
-        }
+        server.read_locks(self.range).await?;
         let mut lookup = self.lookup;
         if server.env.mutation(Mutant::ChunkServesOlderRead) {
             lookup.read_ts = Timestamp::MAX;
@@ -75,6 +69,7 @@ impl ChunkReader<'_> {
         server.env.preemption().await;
         let eval = server.ranges.begin(self.range, &Access::read((start, end), read_ts))?;
         server.env.preemption().await;
+        let Some(eval) = server.admit(eval) else { return Ok(Vec::new()) };
         let mut chunks = server.columns.get((start, end), lookup, self.epoch(&eval));
         if chunks.is_empty() {
             chunks.extend(self.read_stored(&eval, (start, end))?);
@@ -106,15 +101,12 @@ impl ChunkReader<'_> {
         Epoch { range: self.range, lease_sequence, generation: eval.descriptor.generation }
     }
 
-    fn uncertainty(&self, eval: &Eval) -> Uncertainty {
-        let own = self.server.env.node_id.0;
-        let observed = self.request.observed.iter().find(|it| it.node_id == own);
-        let observed = observed.map(|observed| Timestamp::from_raw(observed.ts));
-        self.server.uncertainty(self.txn, observed, &eval.lease)
+    fn reader<'e>(&'e self, eval: &'e Leased) -> Reader<'e> {
+        self.server.reader(View::Leased(eval, self.server.observed(self.request)), self.txn)
     }
 
     /// Cuts hits off at the first whose patches make the reader decline (K2).
-    fn keep_admitted(&self, eval: &Eval, hits: &mut Vec<Chunk>) {
+    fn keep_admitted(&self, eval: &Leased, hits: &mut Vec<Chunk>) {
         let outcome_of = |id: &Bytes| match self.server.env.mutation(Mutant::PatchedIntentIgnored) {
             true => Some(Default::default()),
             false => self.server.finished.recall(id),
@@ -122,7 +114,7 @@ impl ChunkReader<'_> {
         let sight = Sight {
             txn_id: &self.txn.id,
             read_ts: self.lookup.read_ts,
-            uncertainty: self.uncertainty(eval),
+            uncertainty: self.reader(eval).uncertainty,
             outcome_of: &outcome_of,
         };
         if let Some(at) = hits.iter_mut().position(|hit| !hit.admit(&sight)) {
@@ -133,7 +125,7 @@ impl ChunkReader<'_> {
     /// Reads one chunk of a latched span from the engine, and registers it if it can be cached.
     fn read_stored(
         &self,
-        eval: &Eval,
+        eval: &Leased,
         (start, end): (&Bytes, &Bytes),
     ) -> Result<Option<Chunk>, RangeError> {
         let (server, lookup) = (self.server, self.lookup);
@@ -142,22 +134,17 @@ impl ChunkReader<'_> {
             Some(end) => (end, MAX_GROWTH),
             None => (server.columns.gap_end((start, end), lookup.max_rows), 1),
         };
-        let (span, uncertainty) = ((start, &end), self.uncertainty(eval));
-        let dead = server.dead.within((start, &end), lookup.read_ts);
-        let has_intents = server.may_have_intents(&eval.descriptor);
-        let mut outcome =
-            self.scan(&eval.snapshot, span, growth, uncertainty, &dead, has_intents)?;
+        let limits = (growth * lookup.max_rows, Some(growth * CHUNK_BYTES));
+        let found = server.scan(self.reader(eval), (start, &end), Order::Ascending, limits);
+        let (mut outcome, _) = server.report_damage(found)?;
         server.intents.count_reads(self.range, outcome.rows.len() / ROWS_PER_READ);
-        for span in std::mem::take(&mut outcome.dead) {
-            server.dead.add(span, server.env.clock.now());
-        }
         let mut keys = std::mem::take(&mut outcome.written_later);
         keys.dedup();
         if server.env.mutation(Mutant::StaleChunkCached) {
             keys.clear();
         }
         let Some(mut chunk) = self.chunk(outcome, &end) else { return Ok(None) };
-        let later = self.later_writes(&eval.snapshot, &keys, has_intents);
+        let later = self.later_writes(&eval.snapshot, &keys, eval.has_intents);
         if let Some(later) = server.report_damage(later)? {
             server.columns.register(start, &mut chunk, later, lookup, self.epoch(eval));
         }
@@ -193,37 +180,9 @@ impl ChunkReader<'_> {
         Ok(Some(patches))
     }
 
-    fn scan(
-        &self,
-        snapshot: &RangeSnapshot,
-        (start, end): (&Bytes, &Bytes),
-        growth: usize,
-        uncertainty: Uncertainty,
-        dead: &[(Bytes, Bytes)],
-        has_intents: bool,
-    ) -> Result<Outcome, RangeError> {
-        let reader = Reader {
-            snapshot,
-            has_intents,
-            overlay: &BTreeMap::new(),
-            txn_id: &self.txn.id,
-            sequence: self.txn.sequence,
-            ignored: &self.txn.ignored,
-            owners: &Owners::default(),
-            read_ts: self.lookup.read_ts,
-            uncertainty,
-            dead,
-            dead_min: self.server.dead_min,
-            lock: None,
-        };
-        let (rows, bytes) = (growth * self.lookup.max_rows, Some(growth * CHUNK_BYTES));
-        self.server.report_damage(reader.scan_within(start, end, Order::Ascending, rows, bytes))
-    }
-
     fn chunk(&self, outcome: Outcome, end: &Bytes) -> Option<Chunk> {
-        let end = outcome.resume.unwrap_or_else(|| end.clone());
-        (outcome.conflicts.is_empty() && outcome.uncertain.is_none())
-            .then(|| Chunk::from_engine(end, outcome.rows.finish()))
+        let end = outcome.resume.as_ref().unwrap_or(end).clone();
+        outcome.is_final().then(|| Chunk::from_engine(end, outcome.rows.finish()))
     }
 
     fn report(&self, start: &Bytes, chunks: &[Chunk], is_closed: bool) {

@@ -453,7 +453,7 @@ impl ServerState {
             is_feed: false,
         };
         // The carrier's snapshot is older than these latches, so take another.
-        let eval = self.ranges.begin(outer.descriptor.id(), &access).ok()?;
+        let eval = self.admit(self.ranges.begin(outer.descriptor.id(), &access).ok()?)?;
         if eval.lease.sequence != outer.lease.sequence
             || eval.descriptor.generation != outer.descriptor.generation
         {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kv::api::{DiskShortage, Eval, MAX_BATCH_BYTES, WriteBatch};
+use kv::api::{DiskShortage, MAX_BATCH_BYTES, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::mutant::Mutant;
@@ -14,6 +14,7 @@ use super::ServerState;
 use super::markers::committed_record;
 use super::plan::Plan;
 use super::prefetch::Window;
+use super::view::Leased;
 use crate::api::{
     BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Request, RequestKind,
     Response, Span, TxnMeta, WaitPolicy,
@@ -190,7 +191,7 @@ pub(super) struct Dependency<'a> {
 /// One evaluation of a batch.
 pub(super) struct Evaluation<'a> {
     pub(super) server: &'a ServerState,
-    pub(super) eval: &'a Eval,
+    pub(super) eval: &'a Leased,
     pub(super) request: &'a BatchRequest,
     /// The request's place in the queue of a lock, if it has been waiting.
     pub(super) place: Option<&'a QueueGuard>,
@@ -201,8 +202,6 @@ pub(super) struct Evaluation<'a> {
     pub(super) dependency: Dependency<'a>,
     /// The writes of its own one-phase commit, if that may be released early.
     pub(super) committed: Option<Vec<ProposedWrite>>,
-    /// There may be intents on the range.
-    pub(super) has_intents: bool,
     /// The range may have locks that the lock table lacks (`server::spilled`).
     pub(super) has_spilled: bool,
     /// A span in which the snapshot has no stored locks.
@@ -248,7 +247,7 @@ impl<'a> Evaluation<'a> {
     /// Creates an empty evaluation.
     pub(super) fn new(
         server: &'a ServerState,
-        eval: &'a Eval,
+        eval: &'a Leased,
         request: &'a BatchRequest,
         plan: &Plan,
         place: Option<&'a QueueGuard>,
@@ -264,7 +263,6 @@ impl<'a> Evaluation<'a> {
             owners,
             dependency: Dependency::default(),
             committed: None,
-            has_intents: server.may_have_intents(&eval.descriptor),
             has_spilled: server.may_have_spilled(&eval.descriptor),
             unspilled: Bytes::new()..Bytes::new(),
             is_spilling: false,

@@ -11,19 +11,18 @@
 //!   snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be resolved
 //!   and the range marked free in between.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use kv::api::{Access, Eval, RangeSnapshot};
+use kv::api::{Access, RangeSnapshot};
 use kv::clock::Timestamp;
 use kv::keys::{self, Space};
 use kv::mutant::Mutant;
 
 use super::ServerState;
+use super::view::{Leased, View};
 use crate::api::{
     ContendedLock, FastRead, FastScan, LocalServer, LockMode, LockStrength, Scan, TxnMeta,
 };
-use crate::mvcc::{Owners, Reader, Uncertainty, VersionRef};
+use crate::mvcc::{Reader, VersionRef};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 
@@ -39,8 +38,10 @@ impl LocalServer for ServerState {
         key: &Bytes,
         to_write: bool,
     ) -> Option<FastRead> {
-        let view = enter(self, txn, observed, std::slice::from_ref(key), to_write)?;
-        let value = view.value(txn, key)?;
+        let eval = enter(self, txn, std::slice::from_ref(key), to_write)?;
+        let lock = to_write.then_some(LockStrength::Update);
+        let value =
+            value(&Reader { lock, ..self.reader(View::Leased(&eval, observed), txn) }, key)?;
         note_served(self, txn, key, &value);
         Some(FastRead { value })
     }
@@ -56,11 +57,13 @@ impl LocalServer for ServerState {
             let range = self.ranges.local_range(first);
             let count = range.map(|range| rest.partition_point(|key| range.contains_key(key)));
             let (here, later) = rest.split_at(count.unwrap_or(rest.len()));
-            let Some(view) = enter(self, txn, observed, here, false) else { break };
-            parts.push((view, here));
+            let Some(eval) = enter(self, txn, here, false) else { break };
+            let end = keys::successor(&here[here.len() - 1]);
+            let is_plain = !eval.has_intents && eval.snapshot.spans(first, &end).next().is_none();
+            parts.push(Part { eval, keys: here, is_plain });
             rest = later;
         }
-        let values = read_parts(txn, &parts).unwrap_or_default();
+        let values = read_parts(self, txn, observed, &parts).unwrap_or_default();
         keys.iter().zip(&values).for_each(|(key, value)| note_served(self, txn, key, value));
         values
     }
@@ -72,9 +75,6 @@ impl LocalServer for ServerState {
         span: (&Bytes, &Bytes),
         keys: &[&[u8]],
     ) -> Option<Rows> {
-        if !self.env.tasks.is_running() {
-            return None;
-        }
         let read_ts = Timestamp::from_raw(txn.read_ts);
         if keys.len() < MIN_KEYS_PER_SPAN {
             keys.iter().for_each(|key| self.reads.add_key(key, read_ts, Some(&txn.id)));
@@ -86,8 +86,8 @@ impl LocalServer for ServerState {
         {
             return None;
         }
-        let view = View::of(self, txn, observed, span, (keys.len(), false))?;
-        let rows = view.read(txn, |reader| reader.rows(span, keys).ok().flatten())?;
+        let eval = open(self, read_ts, span, keys.len())?;
+        let rows = self.reader(View::Leased(&eval, observed), txn).rows(span, keys).ok()??;
         let mut found = rows.iter().peekable();
         for key in keys {
             observer::report(&self.env, || TxnEvent::Glanced {
@@ -105,11 +105,11 @@ impl LocalServer for ServerState {
         observed: Option<Timestamp>,
         scan: Scan,
     ) -> Option<FastScan> {
-        super::fast_scan::try_scan(self, txn, observed, scan)
+        self.try_scan(txn, observed, scan)
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead> {
-        super::fast_lock::try_lock(self, txn, key, mode)
+        self.try_lock(txn, key, mode)
     }
 
     fn contended_locks(&self) -> Vec<ContendedLock> {
@@ -118,16 +118,9 @@ impl LocalServer for ServerState {
 }
 
 /// Begins a read of one range's ascending keys (I1). Returns `None` if a batch is needed.
-fn enter(
-    server: &ServerState,
-    txn: &TxnMeta,
-    observed: Option<Timestamp>,
-    wanted: &[Bytes],
-    to_write: bool,
-) -> Option<View> {
+fn enter(server: &ServerState, txn: &TxnMeta, wanted: &[Bytes], to_write: bool) -> Option<Leased> {
     // This mutant needs the batch path, where other tasks can interleave.
-    let is_slow = server.env.mutation(Mutant::LatchesOffBeforeReads);
-    if is_slow || !server.env.tasks.is_running() {
+    if server.env.mutation(Mutant::LatchesOffBeforeReads) {
         return None;
     }
     let read_ts = Timestamp::from_raw(txn.read_ts);
@@ -140,17 +133,30 @@ fn enter(
     {
         return None;
     }
-    View::of(server, txn, observed, (start, &end), (wanted.len(), to_write))
+    open(server, read_ts, (start, &end), wanted.len())
+}
+
+/// The keys of one range.
+struct Part<'k> {
+    eval: Leased,
+    keys: &'k [Bytes],
+    /// They have neither intents nor range tombstones.
+    is_plain: bool,
 }
 
 /// Reads the keys of several ranges with one batch of lookups, whose memory stalls overlap. Stops
 /// before a key that needs a request.
-fn read_parts(txn: &TxnMeta, parts: &[(View, &[Bytes])]) -> Option<Vec<Option<Bytes>>> {
-    let all = || parts.iter().flat_map(|(view, keys)| keys.iter().map(move |key| (view, key)));
-    let count = parts.iter().map(|(_, keys)| keys.len()).sum();
+fn read_parts(
+    server: &ServerState,
+    txn: &TxnMeta,
+    observed: Option<Timestamp>,
+    parts: &[Part<'_>],
+) -> Option<Vec<Option<Bytes>>> {
+    let all = || parts.iter().flat_map(|part| part.keys.iter().map(move |key| (part, key)));
+    let count = parts.iter().map(|part| part.keys.len()).sum();
     let mut plain = Vec::with_capacity(count);
-    let wanted = all().filter(|(view, _)| view.has_only_versions);
-    plain.extend(wanted.map(|(view, key)| (&view.eval.snapshot, &key[..])));
+    let wanted = all().filter(|(part, _)| part.is_plain);
+    plain.extend(wanted.map(|(part, key)| (&part.eval.snapshot, &key[..])));
     // A key's result, unless its newest version is above the read.
     let mut known = vec![Some(None); plain.len()];
     let read = RangeSnapshot::get_each(Space::Data, &plain, &mut |at, stored| {
@@ -161,9 +167,9 @@ fn read_parts(txn: &TxnMeta, parts: &[(View, &[Bytes])]) -> Option<Vec<Option<By
     // The fallback batch meets the same error and stops the store.
     read.ok()?;
     let (mut known, mut values) = (known.into_iter(), Vec::with_capacity(count));
-    values.extend(all().map_while(|(view, key)| {
-        let known = if view.has_only_versions { known.next()? } else { None };
-        known.or_else(|| view.value(txn, key))
+    values.extend(all().map_while(|(part, key)| {
+        let known = if part.is_plain { known.next()? } else { None };
+        known.or_else(|| value(&server.reader(View::Leased(&part.eval, observed), txn), key))
     }));
     Some(values)
 }
@@ -179,63 +185,25 @@ fn note_served(server: &ServerState, txn: &TxnMeta, key: &Bytes, value: &Option<
     });
 }
 
-/// A snapshot of keys of one range.
-struct View {
-    eval: Eval,
-    has_intents: bool,
-    /// The keys have neither intents nor range tombstones.
-    has_only_versions: bool,
-    uncertainty: Uncertainty,
-    to_write: bool,
+/// Takes a snapshot for `count` keys that have passed the check of I1 (I2, I3).
+fn open(
+    server: &ServerState,
+    ts: Timestamp,
+    span: (&Bytes, &Bytes),
+    count: usize,
+) -> Option<Leased> {
+    let findings = server.env.tasks.is_running().then(|| server.intents.findings())?;
+    let mut eval = server.admit(server.ranges.begin_here(&Access::read((span.0, span.1), ts))?)?;
+    eval.has_intents |=
+        server.intents.findings() != findings && !server.env.mutation(Mutant::GlanceOverIntents);
+    if eval.has_intents && count > 1 {
+        server.intents.count_reads(eval.descriptor.id(), count - 1);
+    }
+    Some(eval)
 }
 
-impl View {
-    /// Takes a snapshot for `count` keys that have passed the check of I1.
-    fn of(
-        server: &ServerState,
-        txn: &TxnMeta,
-        observed: Option<Timestamp>,
-        (start, end): (&Bytes, &Bytes),
-        (count, to_write): (usize, bool),
-    ) -> Option<View> {
-        let read_ts = Timestamp::from_raw(txn.read_ts);
-        let findings = server.intents.findings();
-        let eval = server.ranges.begin_here(&Access::read((start, end), read_ts))?;
-        if server.unread.has(&eval.descriptor) {
-            return None;
-        }
-        let has_intents = server.may_have_intents(&eval.descriptor)
-            || server.intents.findings() != findings
-                && !server.env.mutation(Mutant::GlanceOverIntents);
-        if has_intents && count > 1 {
-            server.intents.count_reads(eval.descriptor.id(), count - 1);
-        }
-        let has_only_versions = !has_intents && eval.snapshot.spans(start, end).next().is_none();
-        let uncertainty = server.uncertainty(txn, observed, &eval.lease);
-        Some(View { eval, has_intents, has_only_versions, uncertainty, to_write })
-    }
-
-    fn read<T>(&self, txn: &TxnMeta, read: impl FnOnce(&Reader<'_>) -> T) -> T {
-        read(&Reader {
-            snapshot: &self.eval.snapshot,
-            has_intents: self.has_intents,
-            overlay: &BTreeMap::new(),
-            txn_id: &txn.id,
-            sequence: txn.sequence,
-            ignored: &txn.ignored,
-            owners: &Owners::default(),
-            read_ts: Timestamp::from_raw(txn.read_ts),
-            uncertainty: self.uncertainty,
-            dead: &[],
-            dead_min: usize::MAX,
-            lock: self.to_write.then_some(LockStrength::Update),
-        })
-    }
-
-    /// Reads a key. Returns `None` if a batch is needed.
-    fn value(&self, txn: &TxnMeta, key: &Bytes) -> Option<Option<Bytes>> {
-        // The fallback batch meets the same error and stops the store.
-        let (value, outcome) = self.read(txn, |reader| reader.value(key)).ok()?;
-        (outcome.conflicts.is_empty() && outcome.uncertain.is_none()).then_some(value)
-    }
+/// Reads a key. Returns `None` if a batch is needed, which also reports an engine error.
+fn value(reader: &Reader<'_>, key: &Bytes) -> Option<Option<Bytes>> {
+    let (value, outcome) = reader.value(key).ok()?;
+    outcome.is_final().then_some(value)
 }

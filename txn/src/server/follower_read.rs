@@ -10,8 +10,6 @@
 //! - H1. All reads at that timestamp return the same data, at any time and on any replica. The
 //!   batch has no uncertainty interval and never changes its timestamp.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kv::api::RangeSnapshot;
 use kv::clock::Timestamp;
@@ -23,11 +21,9 @@ use super::ServerState;
 use super::command::{MAX_ANSWER_BYTES, answer_changes, find_changes, rows_limit};
 use super::plan::Plan;
 use super::read::answer;
-use super::read_lease;
-use crate::api::{BatchRequest, Changes, RequestKind, Response, TxnMeta};
-use crate::mvcc::{
-    self, Candidates, ChangeQuery, Order, Outcome, Owners, Reader, Refreshed, Uncertainty,
-};
+use super::view::View;
+use crate::api::{BatchRequest, Changes, RequestKind, Response};
+use crate::mvcc::{self, Candidates, ChangeQuery, Order, Outcome, Owners, Reader, Refreshed};
 use crate::observer::{self, TxnEvent};
 
 impl ServerState {
@@ -42,16 +38,9 @@ impl ServerState {
         let Some(txn) = &request.txn else { return Ok(None) };
         let (ts, span) = (Timestamp::from_raw(txn.read_ts), (&plan.start[..], &plan.end[..]));
         let oldest = plan.refreshes_from.map_or(ts, |from| from.min(ts));
-        let (view, is_closed) = if request.of_past
-            && let Some(view) = self.ranges.look_back(range, span, ts)?
-        {
-            (view, true)
-        } else if let Some(view) = read_lease::view(self, range, (request, txn), span, oldest)? {
-            (view, false)
-        } else {
-            return Ok(None);
-        };
-        let uncertainty = if is_closed { Uncertainty::NONE } else { read_lease::uncertainty(txn) };
+        let Some(copy) = self.follow(range, (request, txn), span, oldest)? else { return Ok(None) };
+        let reader = self.reader(View::Followed(&copy), txn);
+        let (view, is_closed) = (reader.snapshot, copy.is_closed);
         let mut answers = Vec::with_capacity(request.requests.len());
         let mut bytes = 0;
         for one in &request.requests {
@@ -66,7 +55,7 @@ impl ServerState {
                 continue;
             }
             if let RequestKind::Changes(changes) = kind {
-                let Some(answer) = self.changes_of_past(range, &view, changes, ts)? else {
+                let Some(answer) = self.changes_of_past(range, view, changes, ts)? else {
                     return Ok(None);
                 };
                 answers.push(answer);
@@ -75,14 +64,14 @@ impl ServerState {
             if let (RequestKind::Refresh(refresh), false) = (kind, is_closed) {
                 let span = (&refresh.span.start[..], &refresh.span.end[..]);
                 let (owners, from) = (Owners::default(), Timestamp::from_raw(refresh.from_ts));
-                let refreshed = mvcc::refresh(&view, (&txn.id, &owners), (span, &[]), from, ts);
+                let refreshed = mvcc::refresh(view, (&txn.id, &owners), (span, &[]), from, ts);
                 if !matches!(self.report_damage(refreshed)?, Refreshed::Unchanged) {
                     return Ok(None);
                 }
                 answers.push(Response::default());
                 continue;
             }
-            match self.report_damage(read(&view, txn, uncertainty, kind))? {
+            match self.report_damage(read(&reader, kind))? {
                 Some(outcome) if outcome.uncertain.is_some() => return Ok(None),
                 Some(outcome)
                     if outcome.conflicts.is_empty()
@@ -129,25 +118,9 @@ impl ServerState {
 
 /// Evaluates a non-locking get or scan. Returns `None` for other requests.
 fn read(
-    view: &RangeSnapshot,
-    txn: &TxnMeta,
-    uncertainty: Uncertainty,
+    reader: &Reader<'_>,
     kind: &RequestKind,
 ) -> Result<Option<Outcome>, kv::engine::EngineError> {
-    let reader = Reader {
-        snapshot: view,
-        has_intents: true,
-        overlay: &BTreeMap::new(),
-        txn_id: &txn.id,
-        sequence: txn.sequence,
-        ignored: &txn.ignored,
-        owners: &Owners::default(),
-        read_ts: Timestamp::from_raw(txn.read_ts),
-        uncertainty,
-        dead: &[],
-        dead_min: usize::MAX,
-        lock: None,
-    };
     match kind {
         RequestKind::Get(get) if !get.lock => reader.get(&get.key).map(Some),
         RequestKind::Scan(scan) if !scan.lock => {

@@ -128,10 +128,10 @@ impl ServerState {
             };
             // A commit with intents follows a range that has moved or lacks a lease.
             let eval = self.ranges.begin(part.range.id(), &access).map_err(|_| declined())?;
-            if self.unread.has(&eval.descriptor) {
+            let Some(eval) = self.admit(eval) else {
                 attempt.stopped_at = Some((part.range.id(), end));
                 return Err(Stop::UnreadLocks);
-            }
+            };
             evals.push(eval);
         }
         self.env.preemption().await;
@@ -195,7 +195,7 @@ impl ServerState {
             let succession = Succession { required_term, release: release.clone() };
             let callbacks =
                 self.callbacks(&eval, &batch, (Urgency::Immediate, succession), effects, shares);
-            proposed.push(JointPart { eval, batch, write_ts, callbacks });
+            proposed.push(JointPart { eval: eval.into_eval(), batch, write_ts, callbacks });
         }
         // Effects remain only if nothing is written.
         self.apply(effects);

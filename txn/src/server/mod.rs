@@ -6,7 +6,7 @@
 //! A batch passes through these steps:
 //!
 //! 1. Validate it and declare its spans ([`plan`]).
-//! 2. Acquire latches and check that this replica may serve it (`begin`).
+//! 2. Acquire latches and check that this replica may serve it (`begin`, [`view`]).
 //! 3. Evaluate it on a snapshot ([`batch`] runs each [`command`] on one [`evaluation`]). On a
 //!    conflict, release the latches, [`wait`] and retry.
 //! 4. Add its reads to the timestamp cache.
@@ -28,7 +28,7 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most point reads bypass these steps ([`fast_read`], [`fast_lock`], [`sole_get`]). Follower reads
+//! Most point reads bypass these steps ([`fast_read`], [`latched_read`], [`sole_get`]). Follower reads
 //! skip most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
@@ -46,15 +46,14 @@ mod command;
 mod deferred;
 mod drain;
 mod evaluation;
-mod fast_lock;
 mod fast_read;
-mod fast_scan;
 mod finished;
 mod follower_read;
 mod garbage;
 mod handoff;
 mod intents;
 mod joint;
+mod latched_read;
 mod lost_locks;
 mod markers;
 mod newest;
@@ -80,6 +79,7 @@ mod scan_load;
 mod sole_get;
 mod spilled;
 mod summary;
+mod view;
 mod wait;
 mod watch;
 
@@ -191,7 +191,7 @@ struct ServerState {
     receipts: Receipts,
     finished: FinishedTxns,
     deferred: DeferredCleanup,
-    unread: UnloadedRanges,
+    unloaded: UnloadedRanges,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
 }
@@ -268,7 +268,7 @@ impl Server {
             receipts: Receipts::default(),
             finished: FinishedTxns::default(),
             deferred: DeferredCleanup::new(memory.cleanup_delay),
-            unread: UnloadedRanges::default(),
+            unloaded: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))
     }
@@ -426,7 +426,7 @@ impl RangeObserver for Server {
                 let history = history.filter(|_| !inner.env.mutation(Mutant::GrantsStayBehind));
                 let history = history.unwrap_or_else(|| GrantHistory::after_failover(first_grant));
                 inner.locks.begin_tenure(start, end, history);
-                inner.unread.began(descriptor);
+                inner.unloaded.began(descriptor);
                 inner.intents.forget(descriptor.id());
                 // Commands of earlier leases can no longer apply (I1 of `server::quarantine`).
                 inner.quarantine.release_range(descriptor.id());
@@ -434,7 +434,7 @@ impl RangeObserver for Server {
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
                 inner.dead.forget(&descriptor.start, &descriptor.end);
                 inner.markers.end_exemptions(&descriptor.start, &descriptor.end);
-                inner.unread.lost(descriptor);
+                inner.unloaded.lost(descriptor);
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
                 inner.quarantine.release_range(descriptor.id());
@@ -443,7 +443,7 @@ impl RangeObserver for Server {
                 inner.watchers.wake_within(&descriptor.start, &descriptor.end);
             }
             // All other state is keyed by user key, and the lease continues.
-            RangeEvent::Split { left, right } => inner.unread.divided(left, right),
+            RangeEvent::Split { left, right } => inner.unloaded.divided(left, right),
             RangeEvent::Merged { merged, right, served_until } => {
                 let (start, end) = (&right.start, &right.end);
                 // If this node served the right range, its state is already here, keyed by user
@@ -459,7 +459,7 @@ impl RangeObserver for Server {
                     let first_grant = until.saturating_sub(inner.env.clock.max_offset());
                     inner.locks.begin_tenure(start, end, GrantHistory::after_failover(first_grant));
                 }
-                inner.unread.merged(merged, right, served_until.is_some());
+                inner.unloaded.merged(merged, right, served_until.is_some());
                 inner.intents.forget(merged.id());
                 inner.intents.forget(right.id());
                 inner.quarantine.release_range(right.id());
@@ -710,11 +710,7 @@ impl ServerState {
             Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
         };
         self.env.preemption().await;
-        // Until they are loaded, a request could ignore a lock that the previous leaseholder
-        // granted (L1 of `server::replicated`).
-        if self.unread.has(&eval.descriptor) {
-            return Ok(Err(Stop::UnreadLocks));
-        }
+        let Some(eval) = self.admit(eval) else { return Ok(Err(Stop::UnreadLocks)) };
         let times = (now, attempt.read_ts, attempt.write_ts);
         let place = attempt.place.as_ref();
         let others = (&attempt.alive, &attempt.owners);
@@ -766,7 +762,7 @@ impl ServerState {
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
         let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);
-        let proposal = self.ranges.propose(eval, batch, batch_ts, callbacks);
+        let proposal = self.ranges.propose(eval.into_eval(), batch, batch_ts, callbacks);
         Ok(Ok((responses, Some(carried.answer_after(proposal)))))
     }
 

@@ -11,71 +11,51 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::engine::EngineError;
 use kv::mutant::Mutant;
-use kv::range::lease::Lease;
 use kv::version::Gate;
 
 use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
-use crate::api::{
-    BatchRequest, ErrorKind, LockStrength, ObservedTs, Response, TxnMeta, WaitPolicy,
-};
+use super::view::View;
+use crate::api::{BatchRequest, ErrorKind, LockStrength, Response, Span, TxnMeta, WaitPolicy};
 use crate::concurrency::owned;
-use crate::mvcc::{Intent, Outcome, Reader, Uncertainty};
+use crate::mvcc::{Intent, Order, Outcome, Reader, Uncertainty};
 
 /// A batch's locks beyond this number may not use the lock table's reserve.
 const FEW_LOCKS: usize = 16;
 
 impl ServerState {
-    /// Computes the uncertainty limits. Writes on this node after `observed` were not acknowledged
-    /// when the transaction began. That says nothing about the previous leaseholder's writes, so
-    /// `observed` is raised to the lease start, which is above them.
-    pub(super) fn uncertainty(
+    /// Scans a latched span, skipping the known dead spans and recording new ones. Also returns the
+    /// part that was read: a limited scan must push no writer beyond it (I1).
+    pub(super) fn scan(
         &self,
-        txn: &TxnMeta,
-        observed: Option<Timestamp>,
-        lease: &Lease,
-    ) -> Uncertainty {
-        if self.env.mutation(Mutant::IgnoreUncertainty) {
-            return Uncertainty::NONE;
+        reader: Reader<'_>,
+        (start, end): (&Bytes, &Bytes),
+        order: Order,
+        (rows, bytes): (usize, Option<usize>),
+    ) -> Result<(Outcome, Span), EngineError> {
+        let dead = self.dead.within((start, end), reader.read_ts);
+        let mut reader = Reader { dead: &dead, ..reader };
+        if self.env.mutation(Mutant::ScanWithoutUncertainty) {
+            reader.uncertainty = Uncertainty::NONE;
         }
-        let global_limit = Timestamp::from_raw(txn.global_limit);
-        let began = match self.env.mutation(Mutant::ObservedBeforeLease) {
-            true => Timestamp::ZERO,
-            false => lease.start_ts(),
+        let mut outcome = reader.scan_within(start, end, order, rows, bytes)?;
+        outcome.dead.drain(..).for_each(|span| self.dead.add(span, self.env.clock.now()));
+        let (start, end) = match (&outcome.resume, order) {
+            (Some(resume), Order::Ascending) => (start.clone(), resume.clone()),
+            (Some(resume), Order::Descending) => (resume.clone(), end.clone()),
+            (None, _) => (start.clone(), end.clone()),
         };
-        let local_limit =
-            observed.map_or(global_limit, |observed| global_limit.min(observed.max(began)));
-        Uncertainty { global_limit, local_limit }
+        Ok((outcome, Span { start, end }))
     }
 }
 
 impl Evaluation<'_> {
     pub(super) fn reader<'b>(&'b self, txn: &'b TxnMeta, lock: Option<LockStrength>) -> Reader<'b> {
-        Reader {
-            snapshot: &self.eval.snapshot,
-            has_intents: self.has_intents,
-            overlay: &self.intents,
-            txn_id: &txn.id,
-            sequence: txn.sequence,
-            ignored: &txn.ignored,
-            owners: self.owners,
-            read_ts: self.read_ts,
-            uncertainty: self.uncertainty(txn),
-            dead: &[],
-            dead_min: self.server.dead_min,
-            lock,
-        }
-    }
-
-    fn uncertainty(&self, txn: &TxnMeta) -> Uncertainty {
-        // Only a reading of this very node's clock counts.
-        let own = self.server.env.node_id.0;
-        let is_any = self.server.env.mutation(Mutant::ClockOfAnotherNode);
-        let is_own = |observed: &&ObservedTs| observed.node_id == own || is_any;
-        let observed = self.request.observed.iter().find(is_own);
-        let observed = observed.map(|observed| Timestamp::from_raw(observed.ts));
-        self.server.uncertainty(txn, observed, &self.eval.lease)
+        let view = View::Leased(self.eval, self.server.observed(self.request));
+        let plain = self.server.reader(view, txn);
+        Reader { overlay: &self.intents, owners: self.owners, read_ts: self.read_ts, lock, ..plain }
     }
 
     /// Rejects a lock request that has arrived after the lock's release.

@@ -42,7 +42,6 @@ use crate::api::{
     BatchRequest, BatchResponse, ReadLease, ReadLeaseCall, Span, TxnMeta, spans_covering,
 };
 use crate::concurrency::LatchSpan;
-use crate::mvcc::Uncertainty;
 
 /// The interval between a holder's requests.
 const RENEWAL: Duration = Duration::from_millis(200);
@@ -86,12 +85,6 @@ pub(super) fn view(
     let Some(index) = index else { return Ok(None) };
     let index = if env.mutation(Mutant::ReadLeaseBeforeApplied) { 0 } else { index };
     replicas.view(range, span, index, oldest)
-}
-
-/// A holder's clock says nothing about the grantor's writes, so no observed timestamp applies.
-pub(super) fn uncertainty(txn: &TxnMeta) -> Uncertainty {
-    let global_limit = Timestamp::from_raw(txn.global_limit);
-    Uncertainty { global_limit, local_limit: global_limit }
 }
 
 /// Requests the leases in use, with one call to each grantor per round, until none is left.

@@ -131,12 +131,12 @@ impl UnloadedRanges {
 impl ServerState {
     /// Loads a range's replicated locks once per lease. The caller must hold no latches.
     pub(super) async fn read_locks(self: &Arc<Self>, range: RangeId) -> Result<(), RangeError> {
-        while let Some(descriptor) = self.unread.find(range) {
+        while let Some(descriptor) = self.unloaded.find(range) {
             let (start, end) = (descriptor.start.clone(), descriptor.end.clone());
             let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: true }];
             let _latch = self.latch_in_time(&self.latches, &whole).await?;
             // Another request may have loaded them, or the range may have split.
-            if self.unread.find(range).as_ref() != Some(&descriptor) {
+            if self.unloaded.find(range).as_ref() != Some(&descriptor) {
                 continue;
             }
             let (span, ts) = ((&start[..], &end[..]), self.env.clock.now());
@@ -157,7 +157,7 @@ impl ServerState {
                     self.locks.restore(&key, &locks, true);
                 }
             }
-            self.unread.change(|ranges| {
+            self.unloaded.change(|ranges| {
                 // If the range split meanwhile, load it again.
                 if ranges.get(&range) == Some(&descriptor) {
                     ranges.remove(&range);

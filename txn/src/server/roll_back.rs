@@ -58,7 +58,8 @@ impl Evaluation<'_> {
         request: &Resolve,
         numbers: LockNumbers,
     ) -> Result<bool, Stop> {
-        let found = if self.has_intents { intent::get(&self.eval.snapshot, key)? } else { None };
+        let found =
+            if self.eval.has_intents { intent::get(&self.eval.snapshot, key)? } else { None };
         let Some(old) = found.filter(|it| it.txn.id == request.txn_id) else { return Ok(false) };
         let mut new = old.clone();
         let has_writes = new.roll_back(&request.ignored, numbers);

@@ -1,6 +1,5 @@
 //! Serves another node's plain point read by the [fast path](super::fast_read).
 
-use kv::clock::Timestamp;
 use kv::ids::RangeId;
 
 use super::ServerState;
@@ -33,8 +32,7 @@ pub(super) fn try_serve(
     }
     // The clock reading precedes the read, as the hazard of `txn::server` requires.
     let now = server.env.clock.now();
-    let observed = request.observed.iter().find(|it| it.node_id == server.env.node_id.0);
-    let read = server.fast_read(txn, observed.map(|it| Timestamp::from_raw(it.ts)), key, false)?;
+    let read = server.fast_read(txn, server.observed(request), key, false)?;
     let mut outcome = Outcome::default();
     if let Some(value) = &read.value {
         outcome.rows.push(key, value);

@@ -93,7 +93,7 @@ impl Command for Put {
             Some(found) => found,
             None => {
                 let snapshot = &evaluation.eval.snapshot;
-                let intent = match evaluation.has_intents {
+                let intent = match evaluation.eval.has_intents {
                     true => intent::get(snapshot, &self.key)?,
                     false => None,
                 };

@@ -114,7 +114,7 @@ impl PutRun {
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        if evaluation.has_intents {
+        if evaluation.eval.has_intents {
             let mut bytes = 0;
             find_each(&eval.snapshot, Space::Lock, keys, |at, stored| {
                 bytes += stored.len();

@@ -55,7 +55,7 @@ impl Refresh {
         let (txn, key) = (evaluation.txn()?, &self.span.start);
         let since = Timestamp::from_raw(self.from_ts);
         evaluation.not_released(txn, mode)?;
-        let found = match evaluation.has_intents {
+        let found = match evaluation.eval.has_intents {
             true => intent::get(&evaluation.eval.snapshot, key)?,
             false => None,
         };

@@ -9,7 +9,7 @@ use kv::mutant::Mutant;
 use super::get::MAX_ANSWER_BYTES;
 use super::{BatchContext, Command};
 use crate::api::{Response, Scan, WaitPolicy};
-use crate::mvcc::{Order, Uncertainty};
+use crate::mvcc::Order;
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
@@ -44,21 +44,13 @@ impl Command for Scan {
             return Ok(Response { resume: self.span.start.clone(), ..Response::default() });
         }
         let limit = rows_limit(self);
-        let (start, end) = (&self.span.start, &self.span.end);
+        let span = (&self.span.start, &self.span.end);
         let mode = Mode::of_read(self.lock, self.mode);
         let look = Mode::of_look(self.lock, self.mode);
         evaluation.may_have_record(txn, mode)?;
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
-        let dead = evaluation.server.dead.within((start, end), evaluation.read_ts);
-        let mut reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
-        reader.dead = &dead;
-        if evaluation.server.env.mutation(Mutant::ScanWithoutUncertainty) {
-            reader.uncertainty = Uncertainty::NONE;
-        }
-        let mut outcome = reader.scan(start, end, order, limit)?;
-        for span in std::mem::take(&mut outcome.dead) {
-            evaluation.server.dead.add(span, evaluation.now);
-        }
+        let reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
+        let (mut outcome, read) = evaluation.server.scan(reader, span, order, (limit, None))?;
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if let Some(wanted) = mode.or(look) {
             let found = outcome.rows.iter().map(|(key, _)| Bytes::copy_from_slice(key));
@@ -93,19 +85,8 @@ impl Command for Scan {
             // Skipped rows do not count as read.
             let read = |(key, _): (&[u8], _)| (Bytes::copy_from_slice(key), keys::successor(key));
             evaluation.reads.extend(outcome.rows.iter().map(read));
-        } else {
-            // Only the scanned part enters the timestamp cache, so a limited scan pushes no writer
-            // beyond it.
-            let (mut from, mut to) = (start.clone(), end.clone());
-            if let Some(resume) = &outcome.resume {
-                match order {
-                    Order::Ascending => to = resume.clone(),
-                    Order::Descending => from = resume.clone(),
-                }
-            }
-            if !evaluation.server.env.mutation(Mutant::ScansForgotten) {
-                evaluation.reads.push((from, to));
-            }
+        } else if !evaluation.server.env.mutation(Mutant::ScansForgotten) {
+            evaluation.reads.push((read.start, read.end));
         }
         Ok(evaluation.response(outcome))
     }

@@ -31,7 +31,8 @@ async fn release(version: ClusterVersion, other: Option<&str>) -> Option<bool> {
     other.into_iter().for_each(|at| lock(at, &TestTxn::new(&cluster, 2)));
     let (plan, range) = (command::plan(&request).unwrap(), cluster.range_of(b"k").id());
     let access = Access { min_write_ts: Some(now), ..Access::read((b"k", b"l"), now) };
-    let eval = cluster.begin(range, &access).unwrap();
+    server.0.read_locks(range).await.unwrap();
+    let eval = server.0.admit(cluster.begin(range, &access).unwrap()).unwrap();
     let (alive, owners) = (BTreeSet::new(), Owners::default());
     let (others, times) = ((&alive, &owners), (now, now, now));
     let mut evaluation = Evaluation::new(&server.0, &eval, &request, &plan, None, others, times);
