@@ -180,6 +180,9 @@ mutants! {
     SecondHolderIgnored "second-holder-ignored" Nowhere 0;
     /// A lease transfer does not carry the latest grants (breaks G3 of `lock_table::history`).
     GrantsStayBehind "grants-stay-behind" Nowhere 0;
+    /// SKIP LOCKED returns a row whose commit is in the log (breaks P6 of `server::provisional`).
+    /// txn's tests of queues detect it.
+    CommittingRowUnskipped "committing-row-unskipped" Nowhere 0;
     /// A write does not check its row's pending lock (breaks A1 of `coordinator::async_locks`).
     WriteOverLostLock "write-over-lost-lock" Keys 10;
     /// A commit does not take its pending locks again (breaks A2 of `coordinator::async_locks`).

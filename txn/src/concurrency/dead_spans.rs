@@ -27,6 +27,10 @@ use crate::sync::{Mutex, MutexGuard};
 const SPANS_MAX: usize = 4_096;
 const KEY_BYTES_MAX: usize = 1 << 10;
 
+/// After this many ascending writes, a span counts as the tail of a queue. The empty gaps between its
+/// new rows are then dropped: they would fill the cache, and each scan of the queue would list them.
+const TAIL_CUTS: u8 = 16;
+
 /// A span that contains only deleted keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadSpan {
@@ -53,6 +57,8 @@ struct Dead {
     ts: Timestamp,
     /// The oldest `ts` among the spans merged into this one.
     since: Timestamp,
+    /// How many ascending writes have cut a start off it.
+    cuts: u8,
 }
 
 impl DeadSpans {
@@ -89,7 +95,7 @@ impl DeadSpans {
         }
         cut(&mut spans, &start, &end);
         let mut next = start.clone();
-        spans.insert(start, Dead { end, ts, since: ts });
+        spans.insert(start, Dead { end, ts, since: ts, cuts: 0 });
         // Revisit the adjacent preceding spans, which may now be old enough to merge.
         while let Some((start, before)) = spans.range::<Bytes, _>(..&next).next_back()
             && before.end == next
@@ -99,7 +105,7 @@ impl DeadSpans {
             let ms = |from: Timestamp, to: Timestamp| to.wall_ms().saturating_sub(from.wall_ms());
             if ms(since, ts) <= ms(ts, now) {
                 spans.remove(&next);
-                spans.insert(start.clone(), Dead { end: behind.end, ts, since });
+                spans.insert(start.clone(), Dead { end: behind.end, ts, since, cuts: 0 });
             }
             next = start;
         }
@@ -141,11 +147,15 @@ fn cut(spans: &mut Spans, start: &[u8], end: &[u8]) {
         overlapping(spans, start, end).map(|(from, dead)| (from.clone(), dead.clone())).collect();
     for (from, dead) in found {
         spans.remove(&from);
-        if &from[..] < start {
-            spans.insert(from, Dead { end: Bytes::copy_from_slice(start), ..dead.clone() });
+        if &from[..] < start && dead.cuts < TAIL_CUTS {
+            spans
+                .insert(from, Dead { end: Bytes::copy_from_slice(start), cuts: 0, ..dead.clone() });
         }
         if &dead.end[..] > end {
-            spans.insert(Bytes::copy_from_slice(end), dead);
+            spans.insert(
+                Bytes::copy_from_slice(end),
+                Dead { cuts: dead.cuts.saturating_add(1), ..dead },
+            );
         }
     }
 }
@@ -236,6 +246,16 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_backlog_does_not_displace_the_head_of_a_queue() {
+        let dead = DeadSpans::default();
+        let name = |n: usize| Bytes::from(format!("{n:08}"));
+        dead.add(DeadSpan { start: name(0), end: "z".into(), ts: at(1) }, at(1));
+        (1_000..=1_000 + SPANS_MAX).for_each(|n| dead.revive([name(n)].iter()));
+        let found = dead.within((&name(0), b"z"), at(1));
+        assert!(found.len() < 20 && found[0] == (name(0), name(1_000)), "{}", found.len());
     }
 
     #[test]

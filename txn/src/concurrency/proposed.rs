@@ -7,6 +7,7 @@ use kv::ids::RangeId;
 /// The versions of a one-phase commit that is appended but not yet applied.
 #[derive(Debug, Default)]
 pub(crate) struct ProposedCommit {
+    pub(crate) txn_id: Bytes,
     pub(crate) ts: Timestamp,
     /// The leaseholder's clock at the evaluation.
     pub(crate) written_by: Timestamp,

@@ -32,6 +32,7 @@
 //! which the failure that loses this lock prevents.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ use crate::api::{
 use crate::sync::{Mutex, MutexGuard};
 
 /// The pause before each background round. Most transactions end sooner, and replicate no lock.
-const ROUND_DELAY: Duration = Duration::from_millis(100);
+pub(super) const ROUND_DELAY: Duration = Duration::from_millis(100);
 /// That pause if consensus crosses regions, where a commit that meets a round waits much longer.
 const WIDE_AREA_ROUND_DELAY: Duration = Duration::from_secs(1);
 /// The most locks that are taken again at a time, which bounds the memory of the responses.
@@ -63,12 +64,12 @@ const ROUND_LOCKS: usize = 16_000;
 
 /// A lock that only a leaseholder's memory is known to have.
 #[derive(Clone, PartialEq)]
-struct Grant {
-    key: Bytes,
-    number: u32,
-    strength: LockStrength,
+pub(super) struct Grant {
+    pub(super) key: Bytes,
+    pub(super) number: u32,
+    pub(super) strength: LockStrength,
     /// The timestamp of the locking read.
-    since: Timestamp,
+    pub(super) since: Timestamp,
 }
 
 impl Grant {
@@ -275,7 +276,8 @@ impl Replicator {
             let Some(grants) = self.with_state(begin).filter(|grants| !grants.is_empty()) else {
                 return;
             };
-            let result = Box::pin(self.round(grants.clone())).await;
+            let round = replicate(&self.sender, &self.meta, &self.heartbeats, grants.clone());
+            let result = Box::pin(round).await;
             self.with_state(|state| match result {
                 Ok(()) => {
                     // A lock that was released and granted again meanwhile stays pending.
@@ -292,21 +294,25 @@ impl Replicator {
             });
         }
     }
+}
 
-    async fn round(&self, grants: Vec<Grant>) -> Result<(), TxnError> {
-        let (sender, each) = (&self.sender, self.sender.config.op_timeout);
-        let has_record = || self.heartbeats.lasts.get() > Timestamp::ZERO;
+/// Writes the record and then ascending locks (A4).
+pub(super) async fn replicate(
+    sender: &Sender,
+    meta: &TxnMeta,
+    heartbeats: &HeartbeatState,
+    grants: Vec<Grant>,
+) -> Result<(), TxnError> {
+    let each = sender.config.op_timeout;
+    let has_record = || heartbeats.has_record.load(Ordering::SeqCst);
+    if !has_record() {
+        let beat = beat_once(sender, meta, heartbeats, sender.deadline_in(each));
+        beat.await.map_err(TxnError::from_send)?;
         if !has_record() {
-            let beat = beat_once(sender, &self.meta, &self.heartbeats, sender.deadline_in(each));
-            beat.await.map_err(TxnError::from_send)?;
-            // The record must come first (A4).
-            if !has_record() {
-                return Err(aborted_error());
-            }
+            return Err(aborted_error());
         }
-        take_again(sender, &self.meta, grants, true, FanOutDeadline { each, end: Duration::MAX })
-            .await
     }
+    take_again(sender, meta, grants, true, FanOutDeadline { each, end: Duration::MAX }).await
 }
 
 fn is_abort(error: &TxnError) -> bool {

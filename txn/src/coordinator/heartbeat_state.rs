@@ -35,6 +35,8 @@ pub(super) struct HeartbeatState {
     pub(super) aborted: AtomicBool,
     /// No more heartbeats are needed.
     pub(super) ended: AtomicBool,
+    /// The anchor has confirmed its record.
+    pub(super) has_record: AtomicBool,
     pub(super) changed: Notify,
     /// The transaction cannot expire before this time.
     pub(super) lasts: CommitDeadline,
@@ -43,7 +45,12 @@ pub(super) struct HeartbeatState {
 impl HeartbeatState {
     /// Extends `lasts` from a record returned by the anchor.
     pub(super) fn learn(&self, record: &TxnRecord, env: &Env) {
-        let alive = Timestamp::from_raw(record.heartbeat_ts);
+        self.note_alive(Timestamp::from_raw(record.heartbeat_ts), env);
+        self.has_record.store(true, Ordering::SeqCst);
+    }
+
+    /// Extends `lasts`, given that every pusher finds a sign of life from `alive` or later.
+    pub(super) fn note_alive(&self, alive: Timestamp, env: &Env) {
         // Other nodes' clocks may be ahead by the maximum offset.
         self.lasts.extend(alive.saturating_add(TXN_EXPIRY - env.clock.max_offset()));
     }

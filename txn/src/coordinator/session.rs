@@ -14,13 +14,16 @@
 //!   that commit before it ([`super::Txn::commit_before`]) precede all that begin after another
 //!   session acquires the lock.
 //! - S3. A requested lock is released if the request is cancelled.
+//! - S4. A cluster's only node loses its sessions together with its locks. It therefore grants a
+//!   lock from memory, and writes the record and the lock only if that lasts, in case a node joins.
 //!
 //! A session waits for one lock at a time, but that lock's holder may be waiting for the session's
 //! transaction. After a long wait, [`report_wait`] therefore links the session and its transaction
 //! in the wait-for graph.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +31,7 @@ use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
 
+use super::async_locks::{Grant, ROUND_DELAY, replicate};
 use super::cleanup::{Outcome, Unresolved};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
@@ -47,7 +51,7 @@ use crate::sync::{Mutex, MutexGuard};
 /// A session's locks. Released on drop.
 pub struct SessionLocks {
     sender: Sender,
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
 }
 
 struct State {
@@ -59,6 +63,47 @@ struct State {
     locks: BTreeMap<u32, Bytes>,
     /// Something was locked, or may have been.
     has_locked: bool,
+    /// The locks that are only in memory, by number (S4).
+    pending: BTreeMap<u32, Grant>,
+    /// A task is running [`replicate_pending`].
+    is_replicating: bool,
+}
+
+/// Replicates the locks that have lasted for a whole pause, until none is pending (S4).
+async fn replicate_pending(sender: Sender, shared: Weak<Mutex<State>>, mut due: u32) {
+    loop {
+        sender.env.clock.sleep(ROUND_DELAY).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let (mut grants, meta, heartbeats) = {
+            let mut state = shared.lock().expect("lock poisoned");
+            state.is_replicating = !state.pending.is_empty();
+            let Some(beats) = state.heartbeater.as_ref().filter(|_| state.is_replicating) else {
+                return;
+            };
+            let grants: Vec<Grant> = state.pending.range(..due).map(|(_, it)| it.clone()).collect();
+            due = state.next;
+            let now = sender.env.clock.now().raw();
+            (grants, TxnMeta { read_ts: now, write_ts: now, ..state.meta.clone() }, beats.state())
+        };
+        if grants.is_empty() {
+            continue;
+        }
+        grants.sort_by(|a, b| a.key.cmp(&b.key));
+        let result = Box::pin(replicate(&sender, &meta, &heartbeats, grants.clone())).await;
+        let mut state = shared.lock().expect("lock poisoned");
+        match result {
+            Ok(()) => grants.iter().for_each(|it| drop(state.pending.remove(&it.number))),
+            // The range also refuses a lock that the session has released meanwhile.
+            Err(TxnError::Retry { .. })
+                if grants.iter().all(|it| state.pending.contains_key(&it.number)) =>
+            {
+                // Without heartbeats, the session's deadline stops too (S2).
+                heartbeats.set(&heartbeats.ended);
+                return heartbeats.set(&heartbeats.aborted);
+            }
+            Err(_) => {}
+        }
+    }
 }
 
 /// Releases a requested lock if the request is cancelled (S3).
@@ -82,8 +127,16 @@ impl SessionLocks {
     pub(crate) fn new(sender: Sender, connection: i32) -> Self {
         let meta = TxnMeta { connection, ..TxnState::begin(&sender.env, 0).meta };
         let locks = BTreeMap::new();
-        let state = State { meta, heartbeater: None, next: 1, locks, has_locked: false };
-        SessionLocks { sender, state: Mutex::new(state) }
+        let state = State {
+            meta,
+            heartbeater: None,
+            next: 1,
+            locks,
+            has_locked: false,
+            pending: BTreeMap::new(),
+            is_replicating: false,
+        };
+        SessionLocks { sender, state: Arc::new(Mutex::new(state)) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -102,6 +155,8 @@ impl SessionLocks {
     ) -> Result<u32, TxnError> {
         let number = self.begin(key);
         let mut asked = LockRequestGuard { locks: self, number, key, is_answered: false };
+        let is_alone = self.sender.is_single_node.get().is_some_and(|test| test());
+        let mut is_async = is_alone && self.state().meta.stores_locks;
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();
         let mut deadline = self.sender.deadline_in(self.sender.config.op_timeout);
@@ -111,7 +166,9 @@ impl SessionLocks {
             }
             let range = self.sender.lookup(key, deadline).await.map_err(TxnError::from_send)?;
             let budget = wait.budget(&self.sender, timeout, None)?;
-            let (batch, beats) = self.batch(&range, key, lock.mode(number, Replication::Sync));
+            let replication = if is_async { Replication::Async } else { Replication::Sync };
+            let since = self.sender.env.clock.now();
+            let (batch, beats) = self.batch(&range, key, lock.mode(number, replication), since);
             let batch = wait.complete(batch, budget);
             let sent = self.sender.send(range, Arc::new(batch), true, deadline).await;
             let answer = match sent {
@@ -130,6 +187,10 @@ impl SessionLocks {
                 continue;
             }
             if let Some(error) = &answer.error {
+                // A full lock table admits only replicated locks.
+                if error.kind() == ErrorKind::TooLarge && std::mem::take(&mut is_async) {
+                    continue;
+                }
                 if answer.locked.is_empty() {
                     if error.kind() == ErrorKind::Aborted
                         && self.renew(number, key)
@@ -153,8 +214,34 @@ impl SessionLocks {
                 heartbeater.learn(record, &self.sender.env);
             }
             asked.is_answered = true;
+            if is_async {
+                self.note_pending(Grant {
+                    key: key.clone(),
+                    number,
+                    strength: lock.strength,
+                    since,
+                });
+            }
             self.state().has_locked = true;
             return Ok(number);
+        }
+    }
+
+    /// Schedules the replication of a lock that was granted from memory (S4).
+    fn note_pending(&self, grant: Grant) {
+        let mut state = self.state();
+        if let Some(heartbeater) = &state.heartbeater {
+            // Without a record, a pusher judges by the age of a lock, and none is older than its owner.
+            heartbeater
+                .state()
+                .note_alive(Timestamp::from_raw(state.meta.min_ts), &self.sender.env);
+        }
+        state.pending.insert(grant.number, grant);
+        if !std::mem::replace(&mut state.is_replicating, true) {
+            let task =
+                replicate_pending(self.sender.clone(), Arc::downgrade(&self.state), state.next);
+            drop(state);
+            self.sender.env.tasks.spawn("replicate-session-locks", Box::pin(task));
         }
     }
 
@@ -186,13 +273,19 @@ impl SessionLocks {
     }
 
     /// Builds a lock request. Returns true if it also writes the still unconfirmed record (S1).
-    fn batch(&self, range: &RangeDescriptor, key: &Bytes, mode: LockMode) -> (BatchRequest, bool) {
-        let now = self.sender.env.clock.now().raw();
+    fn batch(
+        &self,
+        range: &RangeDescriptor,
+        key: &Bytes,
+        mode: LockMode,
+        now: Timestamp,
+    ) -> (BatchRequest, bool) {
+        let now = now.raw();
         // Lock keys are never written, so any timestamp works unless it is refused as too old.
         let (txn, beats) = {
             let state = self.state();
-            let has_none = |heartbeater: &Heartbeater| heartbeater.lasts().get() == Timestamp::ZERO;
-            let beats = state.heartbeater.as_ref().is_some_and(has_none);
+            let has_none = |it: &Heartbeater| !it.state().has_record.load(Ordering::SeqCst);
+            let beats = mode.replicated && state.heartbeater.as_ref().is_some_and(has_none);
             let txn = TxnMeta { read_ts: now, write_ts: now, ..state.meta.clone() };
             (txn, beats && range.contains_key(&state.meta.anchor))
         };
@@ -210,6 +303,7 @@ impl SessionLocks {
         let txn_id = {
             let mut state = self.state();
             state.locks.remove(&number);
+            state.pending.remove(&number);
             state.meta.id.clone()
         };
         let numbers = LockNumbers { first: number, last: number };

@@ -40,7 +40,7 @@ impl ServerState {
         let reader = self.reader(View::Leased(&eval, observed), txn);
         let (span, read_ts) = ((&scan.span.start, &scan.span.end), reader.read_ts);
         let order = if scan.reverse { Order::Descending } else { Order::Ascending };
-        let found = self.scan(reader, span, order, (scan.limit as usize, None));
+        let found = self.scan(reader, span, order, (scan.limit as usize, None), &[]);
         let (mut outcome, covered) = found.ok().filter(|(it, _)| it.is_final())?;
         if !self.env.mutation(Mutant::ScansForgotten) {
             self.reads.add(&covered.start, &covered.end, read_ts, Some(&txn.id));

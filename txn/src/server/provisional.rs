@@ -12,15 +12,17 @@
 //!
 //! - P1. A commit is released only after every part of it is appended and certain to apply
 //!   (C1 of `core::certain`). It then unlocks the keys that it has written.
-//! - P2. Three kinds of request pass the latches: a small one-phase commit, a locking read that asks
-//!   to (`coordinator::provisional`), and a refresh that starts at or above the commit's timestamp.
-//!   All others wait until it is applied, and later requests queue behind them.
+//! - P2. Four kinds of request pass the latches: a small one-phase commit, a locking read that asks
+//!   to (`coordinator::provisional`), a refresh that starts at or above the commit's timestamp, and a
+//!   read with SKIP LOCKED. All others wait until it is applied, and later requests queue behind them.
 //! - P3. A request that passes takes the provisional version for the key's newest. A refresh does
 //!   not need to, because the version is outside its interval.
 //! - P4. A dependent writes each key whose provisional version it uses, on the predecessor's range
 //!   and in its term (C2 of `core::certain`). Its own commit therefore proves theirs.
 //! - P5. A commit that has used a provisional version and writes nothing is evaluated again after
 //!   its predecessors are settled.
+//! - P6. SKIP LOCKED uses no provisional version: it skips the row, as locked. If the commit may be
+//!   acknowledged already, its client expects the row to be free, so the read waits until it is applied.
 
 use std::sync::Arc;
 
@@ -34,7 +36,9 @@ use kv::version::Gate;
 use super::ServerState;
 use super::evaluation::{Effect, Evaluation, Mode, Stop, is_next_writer};
 use super::plan::Plan;
-use crate::api::{BatchRequest, Provisional, Request, RequestKind, Response, TxnMeta};
+use crate::api::{
+    BatchRequest, LockStrength, Provisional, Request, RequestKind, Response, TxnMeta, WaitPolicy,
+};
 use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit, ProposedWrite};
 use crate::mvcc::{self, Outcome, Version};
 use crate::sync::Mutex;
@@ -54,7 +58,6 @@ pub(super) struct Succession {
 
 /// A commit that is released when all its parts are appended (P1).
 pub(super) struct Release {
-    id: Bytes,
     parts: usize,
     /// The keys that it has locked and not written. They stay locked until it is durable.
     kept_locks: usize,
@@ -91,9 +94,10 @@ impl Release {
         writes.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         let (ts, written_by) = (first.write_ts, first.written_by());
         let kept_locks = unlocked.saturating_sub(writes.len());
-        let commit = Mutex::new(ProposedCommit { ts, written_by, writes, terms: Vec::new() });
-        let id = first.request.txn.as_ref()?.id.clone();
-        Some(Arc::new(Release { id, parts, kept_locks, commit }))
+        let txn_id = first.request.txn.as_ref()?.id.clone();
+        let commit =
+            Mutex::new(ProposedCommit { txn_id, ts, written_by, writes, terms: Vec::new() });
+        Some(Arc::new(Release { parts, kept_locks, commit }))
     }
 
     /// Notes that a part was appended in `term`. `latches` are those of the commit's keys.
@@ -114,8 +118,9 @@ impl Release {
         };
         // The transaction does not count as ended yet. If the proposal is lost, its gateway may
         // still commit it, after validating its reads as for any lost lock.
-        for write in &latches.publish(commit).writes {
-            server.locks.release(&write.key, &self.id);
+        let commit = latches.publish(commit);
+        for write in &commit.writes {
+            server.locks.release(&write.key, &commit.txn_id);
         }
         server.locks.len() > self.kept_locks
     }
@@ -123,6 +128,18 @@ impl Release {
 
 fn is_small_commit(plan: &Plan) -> bool {
     plan.one_phase && plan.puts && plan.deleted_spans == 0 && plan.spans.len() <= MAX_KEYS
+}
+
+/// Returns whether a request leaves out every row that another transaction is writing (P6).
+fn skips_writers(request: &Request) -> bool {
+    let mode = match &request.kind {
+        Some(RequestKind::Get(get)) => get.mode,
+        Some(RequestKind::Scan(scan)) => scan.mode,
+        _ => None,
+    };
+    mode.is_some_and(|it| {
+        it.policy() == WaitPolicy::Skip && it.strength() != LockStrength::KeyShare
+    })
 }
 
 /// Returns the released commits that a batch has passed. Call before taking its snapshot, which
@@ -143,6 +160,7 @@ impl ServerState {
             {
                 Passes::All
             }
+            (all, _) if !plan.writes && all.iter().all(skips_writers) => Passes::All,
             // A refresh that takes a lock has a write latch.
             (all, Some(from))
                 if all.iter().all(is_refresh) && plan.spans.iter().all(|it| !it.write) =>
@@ -231,6 +249,25 @@ impl Evaluation<'_> {
         outcome.rows.push(key, &value);
         let provisional = Some(Box::new(Provisional { ts: version.ts.raw(), durable }));
         Ok(Some(Response { provisional, ..self.response(outcome) }))
+    }
+
+    /// Returns the keys that predecessors write among those that SKIP LOCKED `reads` (P6).
+    pub(super) fn committing_keys(
+        &self,
+        reads: impl Fn(&Bytes) -> bool,
+    ) -> Result<Vec<Bytes>, Stop> {
+        let mut keys = Vec::new();
+        for commit in self.dependency.predecessors.iter().map(Predecessor::commit) {
+            for write in commit.writes.iter().filter(|write| reads(&write.key)) {
+                let is_gone = write.value.is_none() && commit.ts <= self.read_ts;
+                if !is_gone && self.server.ended.has(&commit.txn_id) {
+                    return Err(Stop::Unsettled);
+                }
+                keys.push(write.key.clone());
+            }
+        }
+        keys.retain(|_| !self.server.env.mutation(Mutant::CommittingRowUnskipped));
+        Ok(keys)
     }
 
     /// Fails if the batch has evaluated a commit whose answer no proposal would hold back (P5).

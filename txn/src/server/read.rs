@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
+use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::version::Gate;
 
@@ -19,7 +20,7 @@ use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use super::view::View;
 use crate::api::{BatchRequest, ErrorKind, LockStrength, Response, Span, TxnMeta, WaitPolicy};
-use crate::concurrency::owned;
+use crate::concurrency::{DeadSpan, Predecessor, owned, without};
 use crate::mvcc::{Intent, Order, Outcome, Reader, Uncertainty};
 
 /// A batch's locks beyond this number may not use the lock table's reserve.
@@ -34,6 +35,7 @@ impl ServerState {
         (start, end): (&Bytes, &Bytes),
         order: Order,
         (rows, bytes): (usize, Option<usize>),
+        passed: &[Predecessor],
     ) -> Result<(Outcome, Span), EngineError> {
         let dead = self.dead.within((start, end), reader.read_ts);
         let mut reader = Reader { dead: &dead, ..reader };
@@ -41,7 +43,16 @@ impl ServerState {
             reader.uncertainty = Uncertainty::NONE;
         }
         let mut outcome = reader.scan_within(start, end, order, rows, bytes)?;
-        outcome.dead.drain(..).for_each(|span| self.dead.add(span, self.env.clock.now()));
+        for DeadSpan { start, end, ts } in std::mem::take(&mut outcome.dead) {
+            // The snapshot may lack the rows of the commits whose latches the scan has passed.
+            let writes = passed.iter().flat_map(|it| &it.commit().writes);
+            let mut written: Vec<_> =
+                writes.map(|it| (it.key.clone(), successor(&it.key))).collect();
+            written.sort_unstable();
+            for (start, end) in without(vec![(start, end)], &written) {
+                self.dead.add(DeadSpan { start, end, ts }, self.env.clock.now());
+            }
+        }
         let (start, end) = match (&outcome.resume, order) {
             (Some(resume), Order::Ascending) => (start.clone(), resume.clone()),
             (Some(resume), Order::Descending) => (resume.clone(), end.clone()),

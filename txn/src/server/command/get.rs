@@ -4,7 +4,7 @@ use kv::clock::Timestamp;
 use kv::keys;
 
 use super::{BatchContext, Command};
-use crate::api::{Get, LockStrength, Response};
+use crate::api::{Get, LockStrength, Response, WaitPolicy};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
@@ -44,6 +44,11 @@ impl Command for Get {
         let look = Mode::of_look(self.lock, self.mode);
         evaluation.may_have_record(txn, mode)?;
         let skipped = Response { skipped: true, ..Response::default() };
+        if mode.or(look).is_some_and(|mode| mode.policy == WaitPolicy::Skip)
+            && !evaluation.committing_keys(|key| *key == self.key)?.is_empty()
+        {
+            return Ok(skipped);
+        }
         if let Some(mode) = mode.or(look)
             && !evaluation.may_lock(&self.key, txn, mode)?
         {

@@ -8,13 +8,15 @@ use kv::mutant::Mutant;
 
 use super::get::MAX_ANSWER_BYTES;
 use super::{BatchContext, Command};
-use crate::api::{Response, Scan, WaitPolicy};
-use crate::mvcc::Order;
+use crate::api::{Response, Scan, TxnMeta, WaitPolicy};
+use crate::mvcc::{Order, Outcome};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
 /// Default and maximum number of rows per scan.
 const MAX_ROWS: usize = 10_000;
+/// How often a scan goes on after it has skipped a whole page.
+const MAX_SKIPPED_PAGES: usize = 16;
 
 /// How many rows a scan gives at most.
 pub(in crate::server) fn rows_limit(scan: &Scan) -> usize {
@@ -43,14 +45,38 @@ impl Command for Scan {
         if evaluation.answer_bytes >= MAX_ANSWER_BYTES && !self.reverse {
             return Ok(Response { resume: self.span.start.clone(), ..Response::default() });
         }
-        let limit = rows_limit(self);
-        let span = (&self.span.start, &self.span.end);
+        let mut page = self.page(evaluation, txn, (&self.span.start, &self.span.end))?;
+        // At the head of a queue, each row that another worker holds would otherwise cost a request.
+        for _ in 0..MAX_SKIPPED_PAGES {
+            let Some(resume) = page.resume.clone().filter(|_| page.rows.is_empty()) else { break };
+            let rest =
+                if self.reverse { (&self.span.start, &resume) } else { (&resume, &self.span.end) };
+            page = self.page(evaluation, txn, rest)?;
+        }
+        Ok(evaluation.response(page))
+    }
+}
+
+impl Scan {
+    /// Reads the first rows of a span. The result is empty if the batch needs a refresh.
+    fn page(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        txn: &TxnMeta,
+        span: (&Bytes, &Bytes),
+    ) -> Result<Outcome, Stop> {
+        let (limit, passed) = (rows_limit(self), evaluation.dependency.predecessors);
         let mode = Mode::of_read(self.lock, self.mode);
         let look = Mode::of_look(self.lock, self.mode);
         evaluation.may_have_record(txn, mode)?;
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
-        let (mut outcome, read) = evaluation.server.scan(reader, span, order, (limit, None))?;
+        let (mut outcome, read) =
+            evaluation.server.scan(reader, span, order, (limit, None), passed)?;
+        for key in evaluation.committing_keys(|key| read.start <= *key && *key < read.end)? {
+            outcome.rows.retain(|other| *other != key[..]);
+            outcome.newer.retain(|other| *other != key);
+        }
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if let Some(wanted) = mode.or(look) {
             let found = outcome.rows.iter().map(|(key, _)| Bytes::copy_from_slice(key));
@@ -76,7 +102,7 @@ impl Command for Scan {
         // One refresh serves all scans of a batch.
         if let Some(ts) = outcome.uncertain.filter(|_| !self.lock) {
             evaluation.refresh_ts = evaluation.refresh_ts.max(ts);
-            return Ok(Response::default());
+            return Ok(Outcome::default());
         }
         outcome.uncertain = outcome.uncertain.map(|ts| super::get::refresh_target(mode, ts));
         evaluation.check_uncertainty(&outcome)?;
@@ -88,6 +114,6 @@ impl Command for Scan {
         } else if !evaluation.server.env.mutation(Mutant::ScansForgotten) {
             evaluation.reads.push((read.start, read.end));
         }
-        Ok(evaluation.response(outcome))
+        Ok(outcome)
     }
 }

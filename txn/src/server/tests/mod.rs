@@ -10,6 +10,7 @@ mod leases;
 mod lock_rounds;
 mod locks;
 mod prefetch;
+mod queues;
 mod reads;
 mod release;
 mod sizes;

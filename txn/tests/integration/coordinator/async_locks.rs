@@ -486,3 +486,32 @@ async fn each_rule_of_the_grant_history_is_needed() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_logs_only_the_session_locks_that_last() {
+    let (cluster, db) = start(None).await;
+    db.detect_single_node(|| true);
+    let (key, other) = (Bytes::from("b"), Bytes::from("c"));
+    cluster.take_work();
+    let session = db.session_locks(1);
+    session.lock(&key, RowLock::UPDATE, None, None).await.unwrap();
+    assert!(session.lasts().unwrap().get() > cluster.env.clock.now());
+    assert_eq!(db.session_locks(2).lock(&key, NOWAIT, None, None).await, Err(TxnError::Locked));
+    session.end().unwrap().await.unwrap();
+    sleep(10 * ROUND).await;
+    assert_eq!((cluster.take_work().log_bytes, cluster.server().locked_keys()), (0, 0));
+
+    let session = db.session_locks(1);
+    session.lock(&key, RowLock::UPDATE, None, None).await.unwrap();
+    let brief = session.lock(&other, RowLock::UPDATE, None, None).await.unwrap();
+    session.unlock(brief, &other).await.unwrap();
+    sleep(2 * ROUND).await;
+    cluster.change_lease(&key);
+    assert!(is_locked(&db, "b").await && !is_locked(&db, "c").await && !session.is_lost());
+
+    session.lock(&other, RowLock::UPDATE, None, None).await.unwrap();
+    cluster.change_lease(&key);
+    assert!(!is_locked(&db, "c").await);
+    sleep(2 * ROUND).await;
+    assert!(session.is_lost());
+}

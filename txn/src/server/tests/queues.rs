@@ -1,0 +1,79 @@
+//! SKIP LOCKED beside other workers and their commits (P6 of `server::provisional`).
+
+use std::time::Duration;
+
+use kv::keys::successor;
+use kv::mutant::Mutant;
+
+use super::*;
+use crate::concurrency::{DeadSpan, LatchGuard, LatchSpan, ProposedCommit, ProposedWrite};
+
+/// Returns a queue with the jobs `k1` to `k3`.
+async fn queue(mutant: Option<Mutant>) -> Arc<LocalCluster> {
+    let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+    for job in ["k1", "k2", "k3"] {
+        seed(&cluster, job, "new").await;
+    }
+    cluster
+}
+
+/// Imitates a commit that is appended and not applied. Its key serves as its transaction ID.
+fn append(cluster: &LocalCluster, at: &str, value: Option<&str>) -> LatchGuard {
+    let latch = LatchSpan { start: key(at), end: successor(at.as_bytes()), write: true };
+    let (guard, _) = cluster.server().0.latches.enter(&[latch]);
+    let range = cluster.range_of(b"k").id();
+    let writes = vec![ProposedWrite { key: key(at), value: value.map(key), range }];
+    guard.publish(ProposedCommit { txn_id: key(at), writes, ..ProposedCommit::default() });
+    guard
+}
+
+/// Locks the first free job with one request. Returns `None` if that waits.
+async fn take(cluster: &Arc<LocalCluster>, id: u8) -> Option<Bytes> {
+    let mut txn = TestTxn::new(cluster, id);
+    txn.anchor("k");
+    let mode = Some(LockMode { policy: WaitPolicy::Skip as i32, ..LockMode::default() });
+    let scan = Scan { span: span("k", "l"), limit: 1, lock: true, mode, reverse: false };
+    let found = cluster.env.clock.timeout(Duration::from_millis(1), txn.scan_as(scan)).await?;
+    Some(found.expect("no conflict").rows().remove(0).key)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_passes_locks_and_commits_in_one_request() {
+    for (mutant, job) in [(None, "k3"), (Some(Mutant::CommittingRowUnskipped), "k2")] {
+        let cluster = queue(mutant).await;
+        assert_eq!(take(&cluster, 1).await, Some(key("k1")));
+        let _commits = [append(&cluster, "k2", None), append(&cluster, "k4", Some("new"))];
+        assert_eq!(take(&cluster, 2).await, Some(key(job)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_waits_only_for_an_acknowledged_row_of_its_page() {
+    let cases = [
+        ("k0", Some("new"), None),
+        ("k1", Some("again"), None),
+        ("k1", None, Some("k2")),
+        ("k4", Some("new"), Some("k1")),
+    ];
+    for (at, value, job) in cases {
+        let cluster = queue(None).await;
+        let _commit = append(&cluster, at, value);
+        cluster.server().0.ended.add(at.as_bytes());
+        assert_eq!(take(&cluster, 1).await, job.map(key), "{at} {value:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_passed_insertion_stays_out_of_the_dead_spans() {
+    let cluster = queue(None).await;
+    let mut worker = TestTxn::new(&cluster, 1);
+    worker.anchor("k1");
+    let delete = RequestKind::Put(Put { key: key("k1"), value: None, sequence: 1, lock: None });
+    worker.send("k1", vec![delete, end(true, true, &[])]).await.unwrap();
+    let (dead, now) = (&cluster.server().0.dead, cluster.env.clock.now());
+    dead.add(DeadSpan { start: key("k"), end: key("k0"), ts: now }, now);
+    let _commit = append(&cluster, "k05", Some("new"));
+    assert_eq!(take(&cluster, 2).await, Some(key("k2")));
+    let expected = [(key("k"), key("k05")), (key("k05\0"), key("k1\0"))];
+    assert_eq!(dead.within((b"k", b"l"), Timestamp::MAX), expected);
+}
