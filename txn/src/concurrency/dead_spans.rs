@@ -195,7 +195,7 @@ mod tests {
         let (dead, ts) = (DeadSpans::default(), Timestamp::ZERO);
         dead.add(DeadSpan { start: "a".into(), end: "z".into(), ts }, ts);
         let keys: Vec<Bytes> = (0..2 * SPANS_MAX).map(|n| format!("k{n:05}").into()).collect();
-        dead.revive(keys.iter());
+        dead.revive(keys.iter().rev());
         assert!(dead.spans().len() <= SPANS_MAX);
     }
 

@@ -56,7 +56,7 @@ async fn an_evaluation_from_before_a_split_does_not_skip_the_right_sides_locks()
     let whole = cluster.range_of(b"a");
     cluster.split("m");
     TestTxn::new(&cluster, 1).get("a").await.unwrap();
-    let unread = &cluster.server().0.unread;
+    let unread = &cluster.server().0.unloaded;
     assert!(!unread.has(&cluster.range_of(b"a")));
     assert!(unread.has(&whole));
 }
