@@ -117,7 +117,7 @@ const LONG_TESTS: &[Task] = &[
     task("shapes", "Very deep, wide and long statements", harness!("shapes")),
     task("crash", "Kill a node and verify acknowledged writes", harness!("crash")),
     task("migrations", "Random migration histories, compared with PostgreSQL", &[BUILD_BOTH, "cli/clients/migrations.sh"]),
-    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
+    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster] [costs]", &[BUILD_BOTH]),
     task("consumers", "Consumers of logical replication (needs Java 17 and pgbench): [NAME...] [--seconds N] [--scale F]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
@@ -144,8 +144,6 @@ const LONG_TESTS: &[Task] = &[
 const BENCHMARKS: &[Task] = &[
     task("bench", "SQL benchmarks, compared with PostgreSQL or another binary: [CASE...] [--help]", &[BUILD_BOTH]),
     task("figures", "Measure and write the manual's and the README's figures: [SECTION...] [--trial]", &[BUILD_BOTH]),
-    task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
-    task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
     task("hot-functions", "Rewrite the link order from profiles: BINARY PERF_DATA... (needs perf)", &[]),
     task("build-times", "Clean and incremental builds: CLONE [FILE...]", &["cli/benches/build_times.sh"]),
 ];
