@@ -153,6 +153,7 @@ impl PgSession for NodeSession {
         SessionHandles {
             interrupt: Some(self.0.interrupt()),
             row_aliases: self.0.row_aliases(),
+            memory: Some(self.0.node_memory()),
             keepalive: Some(self.1.subscribe()),
         }
     }
@@ -171,6 +172,10 @@ impl PgSession for NodeSession {
 
     fn fatal_error(&self) -> Option<SqlError> {
         self.0.fatal_error()
+    }
+
+    fn await_release(&mut self) -> BoxFuture<'_, ()> {
+        self.0.await_release()
     }
 
     fn drops_connection(&self) -> bool {
