@@ -32,6 +32,8 @@ pub struct Sessions {
     admission: Mutex<()>,
     /// Set if clients may use `inject_faults`.
     faults: Option<FaultSequences>,
+    /// Runs the statements of other nodes.
+    _host: Arc<sql::session::Host>,
 }
 
 impl Sessions {
@@ -48,7 +50,7 @@ impl Sessions {
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
-        Sessions { engine, admission: Mutex::default(), faults: None }
+        Sessions { _host: sql::session::Host::start(&engine), engine, admission: Mutex::default(), faults: None }
     }
 
     /// Returns the state that the sessions share.

@@ -71,6 +71,18 @@ impl Signal {
         self.interrupt.get().is_some_and(Interrupt::is_committing)
     }
 
+    /// Completes when the session's call should be dropped. The caller must poll that call first,
+    /// because nothing else wakes the task when it stops answering the request itself.
+    pub(super) async fn wait_to_drop(&self) {
+        self.wait().await;
+        let is_answered = || self.interrupt.get().is_some_and(Interrupt::answers_cancel);
+        let poll = |_: &mut std::task::Context<'_>| match is_answered() {
+            true => std::task::Poll::Pending,
+            false => std::task::Poll::Ready(()),
+        };
+        std::future::poll_fn(poll).await;
+    }
+
     /// True iff it was raised and not cleared since.
     pub fn is_raised(&self) -> bool {
         self.raised.load(Ordering::SeqCst)

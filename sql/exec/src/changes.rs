@@ -73,6 +73,11 @@ pub struct ConstraintChanges {
 }
 
 impl ConstraintChanges {
+    /// Collects changes whose memory `held` covers.
+    pub fn new(concern: AffectedConstraint, changes: Vec<KeyChange>, held: Reservation) -> Self {
+        ConstraintChanges { concern, changes, held: Arc::new(held) }
+    }
+
     /// Returns a block of the references that precede `changes`, or `None` after the last one.
     pub fn earlier_references(&self, block: usize) -> SqlResult<Option<Vec<Row>>> {
         let Some(spool) = &self.spooled else { return Ok(None) };

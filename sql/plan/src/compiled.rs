@@ -11,6 +11,8 @@ pub struct Compiled {
     program: OnceLock<Arc<dyn Any + Send + Sync>>,
     /// What the statement layer derives from a plan that has been cached.
     summary: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// What decides on which node the plan runs.
+    demand: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Compiled {
@@ -23,6 +25,16 @@ impl Compiled {
     /// Returns the program's allocation, which identifies a plan that has been compiled.
     pub fn identity(&self) -> Option<&Arc<dyn Any + Send + Sync>> {
         self.program.get()
+    }
+
+    /// Returns the plan's demand for data, if that has been found.
+    pub fn demand<T: Any>(&self) -> Option<&T> {
+        self.demand.get()?.downcast_ref()
+    }
+
+    /// Returns that demand, after calling `find` if there is none yet.
+    pub fn demand_or_init<T: Any + Send + Sync>(&self, find: impl FnOnce() -> T) -> &T {
+        self.demand.get_or_init(|| Box::new(find())).downcast_ref().expect("a demand has one type")
     }
 
     /// Returns the summary, if there is one.

@@ -163,18 +163,9 @@ impl Presences {
         presences
     }
 
-    /// Registers a new session. Fails with 3D000 if the database was dropped since its lookup.
-    pub async fn enter(self: &Arc<Self>, database: Database) -> SqlResult<Arc<Presence>> {
-        let known = open(&self.known).get(&database.id).and_then(Weak::upgrade);
-        if let Some(known) = known.filter(|known| known.lost().is_none())
-            && (&known.database.name, known.database.first_owner)
-                == (&database.name, database.first_owner)
-        {
-            known.idle_ticks.store(0, Ordering::Relaxed);
-            return Ok(known);
-        }
+fn unwritten(&self, database: Database) -> Arc<Presence> {
         let owner = self.leases.env().rng.next_u64();
-        let presence = Arc::new(Presence {
+        Arc::new(Presence {
             claim: self.leases.claims.claim(
                 Kind::PRESENCE,
                 keys::presence(database.id, owner),
@@ -186,7 +177,26 @@ impl Presences {
             woken: Notify::new(),
             decoded: DescriptorCache::default(),
             roles: Mutex::default(),
-        });
+        })}
+
+    /// Returns a presence without a row. The session's own node has one, and bounds the commit (P2).
+    pub fn guest(&self, database: Database) -> Arc<Presence> {
+        let presence = self.unwritten(database);
+        presence.claim.deadline.extend(Timestamp::MAX);
+        presence
+    }
+
+    /// Registers a new session. Fails with 3D000 if the database was dropped since its lookup.
+    pub async fn enter(self: &Arc<Self>, database: Database) -> SqlResult<Arc<Presence>> {
+        let known = open(&self.known).get(&database.id).and_then(Weak::upgrade);
+        if let Some(known) = known.filter(|known| known.lost().is_none())
+            && (&known.database.name, known.database.first_owner)
+                == (&database.name, database.first_owner)
+        {
+            known.idle_ticks.store(0, Ordering::Relaxed);
+            return Ok(known);
+        }
+let presence = self.unwritten(database);
         if !self.poll(&presence, TxnOptions::default()).await.or_sql()? {
             return Err(databases::unknown(&presence.database.name));
         }

@@ -26,6 +26,7 @@ mod overloads;
 mod publications;
 mod publish;
 mod release;
+mod remote;
 mod role_scope;
 mod roles;
 mod row_locks;

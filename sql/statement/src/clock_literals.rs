@@ -55,6 +55,10 @@ impl FirstRuns {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+ self.runs().is_empty()
+}
+
     /// Returns the key by which the other methods know a statement.
     pub(crate) fn key(statement: impl Hash) -> u64 {
         let mut hasher = DefaultHasher::new();

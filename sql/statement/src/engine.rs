@@ -204,6 +204,13 @@ impl SqlEngine {
         Ok(Arc::new(SqlEngine { database, presence, ..SqlEngine::clone(self) }))
     }
 
+    /// Returns a handle for statements whose session on another node keeps the database in use.
+    pub(crate) fn as_guest(&self, found: Database) -> Arc<Self> {
+        let database = found.id;
+        let presence = (database != DatabaseId::FIRST).then(|| self.presences.guest(found));
+        Arc::new(SqlEngine { database, presence, ..self.clone() })
+    }
+
     /// Returns the database's regions, if the cluster has several. The answer may lag by a second.
     pub fn regions(&self) -> Option<Arc<RegionConfig>> {
         nearby::regions_of(&self.db, &self.env, self.database)

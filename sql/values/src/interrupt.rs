@@ -73,6 +73,7 @@ struct Inner {
     /// A [`Reason`], or zero.
     reason: AtomicU8,
     committing: AtomicBool,
+    answers_cancel: AtomicBool,
     /// Work units since the last yield.
     work: AtomicU32,
     /// Work units that filled caches, since the last hand-over.
@@ -107,6 +108,7 @@ impl Interrupt {
         Interrupt(Arc::new(Inner {
             reason: AtomicU8::new(0),
             committing: AtomicBool::new(false),
+answers_cancel: AtomicBool::new(false),
             work: AtomicU32::new(0),
             cache_work: AtomicU32::new(0),
             past: AtomicU64::new(0),
@@ -131,6 +133,17 @@ impl Interrupt {
     pub fn commits(&self) -> Commits {
         self.0.committing.store(true, Ordering::Relaxed);
         Commits(self.clone())
+    }
+
+    /// Like [`Interrupt::commits`], for work that stops by itself after a cancel request.
+    pub fn commits_unless_cancelled(&self) -> Commits {
+        self.0.answers_cancel.store(true, Ordering::Relaxed);
+        self.commits()
+    }
+
+    /// True during such work. Dropping it would leave its outcome unknown.
+    pub fn answers_cancel(&self) -> bool {
+        self.0.answers_cancel.load(Ordering::Relaxed)
     }
 
     /// True iff a commit has begun and not ended.
@@ -276,6 +289,7 @@ pub struct Commits(Interrupt);
 
 impl Drop for Commits {
     fn drop(&mut self) {
+self.0.0.answers_cancel.store(false, Ordering::Relaxed);
         self.0.0.committing.store(false, Ordering::Relaxed);
     }
 }

@@ -98,28 +98,30 @@ async fn unless<T>(
 }
 
 impl Txn {
-    /// Sends a statement to the leaseholder of `key`, and returns the host's output too.
+    /// Sends a statement to the leaseholder of `home`, and returns the host's output too.
     /// [`Txn::obstacle_to_call`] must have found nothing.
     ///
-    /// With `may_commit`, the statement is the whole transaction and expects to write near `key`. Its
+    /// With `may_commit`, the statement is the whole transaction and expects to write in `home`. Its
     /// outcome is then unknown if this future is dropped, so the caller should use `is_cancelled`.
     #[kv::boxed]
     pub async fn call(
         &mut self,
-        (key, statement): (Bytes, Bytes),
+        (home, statement): (std::ops::Range<Bytes>, Bytes),
         may_commit: bool,
         is_cancelled: &(dyn Fn() -> bool + Sync),
     ) -> Result<(CallOutcome, Bytes), TxnError> {
         self.ensure_open()?;
         let sender = self.sender.clone();
         let deadline = sender.deadline_in(CALL_TIMEOUT);
-        let Some(Ok(range)) = sender.lookup(&key, deadline).now_or_never() else {
+        let Some(Ok(range)) = sender.lookup(&home.start, deadline).now_or_never() else {
             return Ok((CallOutcome::Declined(Decline::Unavailable), Bytes::new()));
         };
         let mut txn = self.export(0);
         let free_slots = || sender.free_slots.lock().expect("lock poisoned");
-        let receipt = (may_commit && self.has_only_read()).then(|| {
-            (txn.meta.anchor, txn.meta.min_ts) = (key, sender.env.clock.now().raw());
+// An anchor in another range than the writes would rule out a one-phase commit.
+let may_commit = may_commit && self.has_only_read() && home.end <= range.end;
+        let receipt = may_commit.then(|| {
+            (txn.meta.anchor, txn.meta.min_ts) = (home.start, sender.env.clock.now().raw());
             let slot = free_slots().pop().unwrap_or_else(|| new_id(&sender.env));
             Receipt { anchor: range.start.clone(), slot, output: Bytes::new() }
         });

@@ -502,7 +502,7 @@ async fn until_cancelled<R>(
         biased;
         // Most calls complete immediately, without registering a cancel waiter.
         result = call => Some(result),
-        () = cancel.wait() => None,
+        () = cancel.wait_to_drop() => None,
     }
 }
 
@@ -542,7 +542,7 @@ where
         };
         tokio::select! {
             biased;
-            () = cancel.wait() => Ok(None),
+            () = cancel.wait_to_drop() => Ok(None),
             () = gone => {
                 tracing::debug!("client disconnected during a statement");
                 Err(End::Gone)

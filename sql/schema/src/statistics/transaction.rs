@@ -56,6 +56,11 @@ impl TxnStatistics {
         }
     }
 
+    /// Returns what [`Self::count`] has counted.
+    pub fn changes(&self) -> impl Iterator<Item = (TableId, RowChanges)> {
+        self.tables.iter().map(|(id, own)| (*id, own.changes))
+    }
+
     /// Counts a statement that changes a table's rows as a whole.
     pub(crate) fn count_write(&mut self, id: TableId) {
         self.tables.entry(id).or_default().writes += 1;

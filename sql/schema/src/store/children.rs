@@ -75,14 +75,11 @@ impl TxnCatalog {
     }
 
     /// Fails with 40001 if one of a plan's tables has other children in the snapshot (G1, G2).
-    ///
-    /// A row call must have no read set. Its key selects the partition, so it needs no parent's marker.
     #[txn::boxed]
     pub async fn check_children(
         &self,
         txn: &mut Txn,
         tables: &[(TableId, u64)],
-        is_row_call: bool,
     ) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
@@ -112,8 +109,7 @@ impl TxnCatalog {
                 }
             }
             // A write to one partition needs only its own bound, which a new sibling leaves alone.
-            let is_routed = is_row_call && table.is_partitioned();
-            if !is_routed && has_all {
+            if has_all {
                 let marker = keys::children(table.id);
                 txn.track_read((marker.clone(), sql_rows::row::after(&marker)));
             }

@@ -30,7 +30,7 @@ pub(super) fn stands_alone(table: &Descriptor) -> bool {
 }
 
 impl Used {
-    fn is_leased_at(&self, level: Level) -> bool {
+    pub(super) fn is_leased_at(&self, level: Level) -> bool {
         let is_wide_enough = match level {
             Level::Structure => true,
             Level::RowLocks => self.lock_lease.is_some() || self.write_lease.is_some(),

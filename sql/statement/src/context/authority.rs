@@ -120,6 +120,11 @@ impl LoginIdentity {
         LoginIdentity { name: name.to_owned(), role: BOOTSTRAP_ROLE, is_unattended: false }
     }
 
+    /// Creates the identity of a client that another node has admitted.
+    pub(super) fn of_gateway(name: &str, role: u32) -> Self {
+        LoginIdentity { role, ..LoginIdentity::first(name) }
+    }
+
     /// Sets the login role.
     pub fn set_role(&mut self, login: Login) {
         (self.role, self.is_unattended) = (login.role, login.is_unattended);

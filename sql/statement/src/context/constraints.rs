@@ -56,7 +56,7 @@ const MAX_ACTION_ATTEMPTS: u32 = 5;
 #[derive(Clone, Default)]
 pub struct Constraints {
     now: VecDeque<Arc<ConstraintChanges>>,
-    later: Vec<Arc<ConstraintChanges>>,
+    pub(super) later: Vec<Arc<ConstraintChanges>>,
     /// Exclusion checks to repeat before the commit, each with its table as it was then.
     unconfirmed: Vec<(Arc<TableDescriptor>, Arc<ConstraintChanges>)>,
     /// The mode from SET CONSTRAINTS ALL; true means deferred.
@@ -143,6 +143,11 @@ impl Constraints {
     /// Returns whether any work is deferred to the commit.
     pub fn are_waiting(&self) -> bool {
         self.has_deferred() || !self.unconfirmed.is_empty()
+    }
+
+    /// True if the commit has deferred triggers to fire, or exclusions to confirm.
+    pub(super) fn waits_for_more_than_keys(&self) -> bool {
+        self.triggers.count_later() > 0 || !self.unconfirmed.is_empty()
     }
 
     fn has_deferred(&self) -> bool {
@@ -313,7 +318,7 @@ impl StatementContext<'_> {
     }
 
     /// Accounts for changes that are kept until the commit.
-    fn hold_deferred(&mut self, changes: &ConstraintChanges) -> SqlResult<()> {
+    pub(super) fn hold_deferred(&mut self, changes: &ConstraintChanges) -> SqlResult<()> {
         self.open.call_state.hold_deferred(&self.session.engine.memory, changes.uncharged())
     }
 
@@ -411,6 +416,8 @@ impl StatementContext<'_> {
         match txn.isolation() {
             Isolation::Serializable => Ok(true),
             Isolation::Snapshot => Ok(false),
+// It may write no intent, but the statement can run again if its commit fails.
+Isolation::ReadCommitted if txn.is_borrowed() && self.open.alone => txn.try_catch_up().await.or_sql().map(|_| false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
                 Ok(txn.try_catch_up().await.or_sql()?

@@ -105,8 +105,8 @@ impl StatementContext<'_> {
         snapshots::note_locality(self.session.engine, self.open, plan);
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
-            let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
-            self.open.catalog.check_children(&mut self.open.txn, &tables, is_row_call).await?;
+            let tables = needing_children(plan);
+            self.open.catalog.check_children(&mut self.open.txn, &tables).await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
@@ -436,10 +436,6 @@ async fn run_as(
                 append_current_names(row, &plan.columns, context)?;
             }
             Ok(RunResult::Rows(rows))
-        }
-        RunMode::Defer(row) => {
-            *row = exec::DeferredRow::prepare(plan, txn, context).await?;
-            Ok(RunResult::Count(0))
         }
         RunMode::Load(load) => {
             Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)

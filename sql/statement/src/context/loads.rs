@@ -47,7 +47,7 @@ pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
     // Ingested rows could not be hidden from a paused cursor.
     let is_possible =
         cx.open.txn.version().is_active(Gate::Ingestion) && !cx.open.txn.has_write_views();
-    (rows > 0 && is_possible).then_some(rows)
+    (rows > 0 && is_possible && !cx.open.txn.is_borrowed()).then_some(rows)
 }
 
 /// Returns whether the table looks empty, without waiting or adding to the read set.

@@ -33,10 +33,10 @@ pub mod prepared;
 mod pruned;
 mod reached;
 mod redact;
+pub mod remote;
 mod requirements;
 pub mod restricted;
 pub mod routines;
-pub mod row_call;
 mod row_security;
 pub(crate) mod scalars;
 pub mod schema_change;
@@ -104,8 +104,6 @@ enum RunMode<'j> {
     Profile(&'j mut Execution, &'j mut Profile, &'j mut (dyn FnMut(&[Row]) + Send)),
     /// Without output, to collect the descriptors that it needs and that are not loaded.
     Dry(&'j mut BTreeSet<Missing>),
-    /// Not at all: the plan becomes the transaction's commit, if it can.
-    Defer(&'j mut Option<sql_exec::DeferredRow>),
 }
 
 /// The result of running a plan.
@@ -132,6 +130,15 @@ pub struct SessionResources {
     checks: epoch::PassedChecks,
     /// Compiled PL/pgSQL functions.
     pub functions: Functions,
+    /// Set if the real session is on another node (`remote`).
+    guest: Option<Guest>,
+}
+
+/// A statement of another node's session.
+struct Guest {
+    terms: Arc<txn::db::LoanTerms>,
+    /// The gateway's region.
+    region: Option<String>,
 }
 
 impl SessionResources {
@@ -145,7 +152,18 @@ impl SessionResources {
             first_runs: FirstRuns::default(),
             checks: epoch::PassedChecks::default(),
             functions: Functions::new(memory),
+guest: None,
         }
+    }
+
+    /// True after `setseed`.
+    fn is_seeded(&self) -> bool {
+        !self.generator.lock().is_ok_and(|seed| seed.is_none())
+    }
+
+    /// Notes a use of the connection or of its node, which a guest must leave to its gateway.
+    fn require_gateway(&self) {
+        self.guest.iter().for_each(|guest| guest.terms.decline(txn::api::Decline::Session));
     }
 }
 

@@ -45,10 +45,12 @@ impl SessionState for SessionView<'_> {
     }
 
     fn channels(&self) -> Vec<String> {
+        self.session.resources.require_gateway();
         self.session.resources.listening.channels().iter().cloned().collect()
     }
 
     fn queue_usage(&self) -> f64 {
+        self.session.resources.require_gateway();
         self.session.engine.hub.queue_usage()
     }
 
@@ -70,15 +72,18 @@ impl SessionState for SessionView<'_> {
     }
 
     fn addresses(&self) -> Option<Addresses> {
+        self.session.resources.require_gateway();
         self.session.engine.activities.find(self.session.connection_id)?.addresses()
     }
 
     fn system_user(&self) -> Option<String> {
+        self.session.resources.require_gateway();
         let activity = self.session.engine.activities.find(self.session.connection_id)?;
         activity.connection?.system_user()
     }
 
     fn statement(&self) -> Option<String> {
+        self.session.resources.require_gateway();
         Some(self.session.engine.activities.find(self.session.connection_id)?.query)
     }
 
@@ -97,6 +102,7 @@ impl SessionState for SessionView<'_> {
     }
 
     fn gateway_region(&self) -> Option<String> {
+if let Some(guest) = &self.session.resources.guest { return guest.region.clone(); }
         self.session.engine.env.regions.own().map(|region| region.to_string())
     }
 
@@ -108,10 +114,12 @@ impl SessionState for SessionView<'_> {
     }
 
     fn node_started(&self) -> Option<i64> {
+        self.session.resources.require_gateway();
         Some(self.session.engine.started)
     }
 
     fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
+        self.session.resources.require_gateway();
         Some(self.session.engine.row_aliases.of_role(self.session.identity.connected.role()))
     }
 

@@ -187,7 +187,9 @@ pub struct OpenTxn {
     mark: Option<(Savepoint, usize, RoleChanges)>,
     past: Option<HistoricalRead>,
     ending: bool,
-    committing: bool,
+    pub(super) committing: bool,
+    /// The commit timestamp, if a leaseholder has run and committed the only statement.
+    pub(super) committed_elsewhere: Option<Timestamp>,
 }
 
 /// The transaction's state as a running statement reads it, and as nested statements inherit it.
@@ -275,6 +277,7 @@ impl OpenTxn {
             past: None,
             ending: false,
             committing: false,
+committed_elsewhere: None,
         })
     }
 
@@ -435,6 +438,11 @@ impl OpenTxn {
         self.txn.protect_locks(true);
         self.call_state.lock().large_objects.begin_statement();
         self.call_state.lock().cursors.is_unrepeatable = false;
+self.mark_statement()
+}
+
+/// Sets the point from which a READ COMMITTED statement can run again.
+pub(super) fn mark_statement(&mut self) -> SqlResult<()> {
         self.mark =
             Some((self.txn.savepoint().or_sql()?, self.notes.len(), self.catalog.role_changes()));
         Ok(())
@@ -488,6 +496,10 @@ impl OpenTxn {
     #[txn::boxed]
     pub async fn commit(&mut self) -> SqlResult<Timestamp> {
         self.ending = true;
+if let Some(ts) = self.committed_elsewhere {
+self.catalog.commit_settled(Some(ts));
+return Ok(ts);
+}
         self.catalog.bind_commit(&mut self.txn).await?;
         self.committing = true;
         let mut result = self.txn.commit().await;
@@ -579,6 +591,12 @@ impl OpenTxn {
             waits: self.catalog.session_waits(),
             may_export: self.past().is_none(),
         }
+    }
+
+    /// True if a function has left a cursor open.
+    pub(super) fn has_function_cursors(&self) -> bool {
+        let cursors = &self.call_state.lock().cursors;
+        !cursors.open.is_empty() || !cursors.published.is_empty()
     }
 
     /// How many savepoints there are.

@@ -11,6 +11,7 @@ mod keepalive;
 mod list;
 mod newer;
 mod stored;
+mod transfer;
 mod value;
 mod values;
 
@@ -167,6 +168,10 @@ pub struct ParsedSettings {
     pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
+    /// `remote_execution` or `scan_pushdown` is `off`.
+    pub never_runs_remotely: bool,
+    /// `remote_execution` is `always`.
+    pub always_runs_remotely: bool,
     /// `scan_pushdown` is `off`.
     pub never_pushes_down: bool,
     /// `scan_pushdown` is `always`.
@@ -504,6 +509,8 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
+never_runs_remotely: ["remote_execution", "scan_pushdown"].into_iter().any(|name| self.configured(name).is_some_and(|value| value == "off")),
+always_runs_remotely: self.configured("remote_execution").is_some_and(|value| value == "always"),
             never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
             always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             faults: self

@@ -1,0 +1,20 @@
+//! Runs a statement on the node that holds the leases of its data (`docs/internals/calls.md`).
+//!
+//! The gateway plans the statement, chooses a `site`, and sends the text with the session's identity
+//! and settings (`gateway`). The `host` plans and runs it in the ordinary way, in a borrowed
+//! transaction (`coordinator::loan` of `txn`).
+//!
+//! - X1. The host checks privileges itself, as the session's role.
+//! - X2. Code that needs more of the session declines the call before it has any effect. Only drawn
+//!   sequence values remain, and the gateway uses them when it runs the statement.
+//! - X3. The gateway accepts an uncommitted result only if it has had leases, since the snapshot, on
+//!   the versions of all descriptors that the host has used.
+
+mod gateway;
+mod host;
+mod site;
+mod wire;
+
+pub use gateway::{CallHistory, Request, Sent, choose_site, send};
+pub use host::Host;
+pub use site::{Site, is_elsewhere};

@@ -1,0 +1,358 @@
+//! Sends a statement to its leaseholder, and applies the reply.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::statistics::RowChanges;
+use sql_exec::changes::{AffectedConstraint, ConstraintChanges, KeyChange, Side};
+use sql_exec::sink::ResultSink;
+use sql_parse::{Query, QueryKind};
+use sql_plan::{OutputColumn, Plan};
+use sql_rows::row::decode_datum;
+use sql_rows::{OrSql, from_txn};
+use sql_schema::level::Level;
+use sql_schema::store::TableUse;
+use sql_system::settings::SettingsEpoch;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::row_bytes;
+use sql_values::types::{Datum, SqlType};
+use txn::Mutant;
+use txn::api::{Decline, Loan};
+use txn::db::{CallOutcome, RetryCause, TxnError};
+use txn::version::Gate;
+
+use super::site::{Demand, NO_TABLE, SESSION_STATE, Site};
+use super::wire::{self, Call, DeferredCheck, Identity, Output, SequenceValue, UsedTable, Written};
+use crate::clock_literals::FirstRuns;
+use crate::context::{SessionContext, StatementContext};
+
+/// The time that a host gives a statement before its commit. No message cancels it there.
+const TIME_LIMIT: Duration = Duration::from_millis(500);
+/// With a shorter timeout the gateway commits. It could not otherwise wait for a new leaseholder to
+/// report the outcome of a lost call.
+const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(4);
+/// The most bytes of a statement's text and parameters.
+const MAX_INPUT_BYTES: usize = 256 << 10;
+/// After this many failed attempts, the gateway runs the statement.
+const MAX_ATTEMPTS: u32 = 3;
+/// The most declined statements that a session remembers.
+const MAX_DECLINED: usize = 256;
+
+/// A planned statement that may go to another node.
+pub struct Request<'a> {
+    /// The statement.
+    pub query: &'a Query,
+    /// Its text.
+    pub text: &'a str,
+    /// The parameter types with which it was planned.
+    pub types: &'a [SqlType],
+    /// The gateway's plan.
+    pub plan: &'a Plan,
+    /// The parameter values.
+    pub params: &'a [Datum],
+    /// For EXPLAIN ANALYZE, the text of that statement and its result column.
+    pub explain: Option<(&'a str, &'a OutputColumn)>,
+    /// It is the whole transaction, and the session has no work of its own at the commit.
+    pub is_whole: bool,
+    /// The session has cursors, which a function could use.
+    pub has_cursors: bool,
+    /// The statement's timeout.
+    pub timeout: Option<Duration>,
+}
+
+impl Request<'_> {
+    fn may_commit(&self) -> bool {
+        self.is_whole && self.plan.writes && self.timeout.is_none_or(|limit| limit >= MIN_TIMEOUT_TO_COMMIT)
+    }
+
+    fn key(&self) -> u64 {
+        let text = self.query.literals.as_ref().map_or(self.text, |literals| &literals.template);
+        FirstRuns::key((text, self.is_whole))
+    }
+}
+
+/// The number of rows that the leaseholder has returned or written, or why the gateway must run the
+/// statement.
+pub type Sent = Result<u64, &'static str>;
+
+/// What a session keeps between its calls.
+#[derive(Default)]
+pub struct CallHistory {
+    identity: Option<(SettingsEpoch, Bytes)>,
+    declined: BTreeMap<u64, Declined>,
+}
+
+/// A statement that is tried again at growing intervals.
+#[derive(Default)]
+struct Declined {
+    reason: &'static str,
+    times: u32,
+    skips_left: u32,
+}
+
+impl CallHistory {
+    fn identity(&mut self, session: &SessionContext<'_>) -> Bytes {
+        let (engine, epoch) = (session.engine, &session.settings.present().epoch);
+        self.identity.take_if(|(known, _)| known != epoch);
+        let encode = || {
+            let identity = Identity {
+                database_id: engine.database.0,
+                database: session.database.to_owned(),
+                first_owner: engine.presence.as_ref().map_or(0, |it| it.database.first_owner),
+                role: session.identity.connected.role(),
+                user: session.identity.connected.name().to_owned(),
+                region: engine.env.regions.own().map(|region| region.to_string()),
+                settings: session.settings.export(),
+            };
+            (epoch.clone(), identity.encode_to_vec().into())
+        };
+        self.identity.get_or_insert_with(encode).1.clone()
+    }
+
+    fn remember(&mut self, request: &Request<'_>, reason: &'static str) {
+        if self.declined.len() >= MAX_DECLINED {
+            self.declined.pop_first();
+        }
+        let entry = self.declined.entry(request.key()).or_default();
+        // The first time may be due to a cold cache, or to unusual parameters.
+        let skips_left = 4u32.pow(entry.times.min(5)) - 1;
+        *entry = Declined { reason, times: entry.times.saturating_add(1), skips_left };
+    }
+
+    /// Returns the text of a reason, and remembers one that is likely to recur.
+    fn note(&mut self, request: &Request<'_>, reason: Decline) -> &'static str {
+        let text = match reason {
+            Decline::Unavailable => return "no leaseholder has answered",
+            Decline::LockWait => return "the statement has waited for a lock",
+            Decline::Conflict => return "the statement has met a concurrent transaction",
+            Decline::Replication => "the statement needs intents or replicated locks",
+            Decline::TooLarge => "the statement's result or writes are large",
+            Decline::TooLong => "the statement runs long",
+            Decline::Session => SESSION_STATE,
+            Decline::Schema => "the nodes do not have the same schema leases",
+            Decline::Error => "the statement has failed at the leaseholder",
+        };
+        self.remember(request, text);
+        text
+    }
+}
+
+/// Returns the node to which a statement should go, or the reason to run it on the gateway.
+pub fn choose_site(cx: &mut StatementContext<'_>, request: &Request<'_>) -> Result<Site, &'static str> {
+    let (session, open, Request { query, params, .. }) = (&cx.session, &mut *cx.open, request);
+    let (present, map) = (session.settings.present(), &query.source_map);
+    if present.never_runs_remotely {
+        return Err("a setting turns remote execution off");
+    }
+    if !open.txn.version().is_active(Gate::StatementCalls) {
+        return Err("the cluster's upgrade is not finalized");
+    }
+    let demand = Demand::of(request.plan, &open.catalog);
+    let site = demand.site(session, params, &|id| open.catalog.is_glanced(id), request.may_commit())?;
+    open.txn.obstacle_to_call().map_or(Ok(()), Err)?;
+    if !open.catalog.is_committed_catalog() || open.has_locked_table {
+        return Err("the transaction has changed the schema or locked a table");
+    }
+    if session.temporary.is_some() {
+        return Err("the session has a temporary schema");
+    }
+    if query.kind == QueryKind::Call
+        || map.current_of().is_some()
+        || map.literal_time.is_some()
+        || map.earlier_format(&present.time_zone, present.style).is_some()
+        || demand.runs_code && (request.has_cursors || open.has_function_cursors())
+        || request.plan.writes && open.constraints.modes() != (None, BTreeMap::new())
+        || session.resources.is_seeded()
+        || session.identity.connected.is_unattended()
+    {
+        return Err(SESSION_STATE);
+    }
+    if open.txn.failed_attempts() >= MAX_ATTEMPTS {
+        return Err("the statement has been retried several times");
+    }
+    if request.text.len() + row_bytes(params) > MAX_INPUT_BYTES {
+        return Err("the statement's text or parameters are large");
+    }
+    Ok(site)
+}
+
+/// Runs a statement at `site`. If it commits there, the transaction's own commit only reports that.
+#[txn::boxed]
+pub async fn send(
+    cx: &mut StatementContext<'_>,
+    history: &mut CallHistory,
+    request: &Request<'_>,
+    site: Site,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<Sent> {
+    let key = (!history.declined.is_empty()).then(|| request.key());
+    let declined = key.and_then(|key| history.declined.get_mut(&key));
+    if let Some(declined) = declined.filter(|it| it.skips_left > 0) {
+        declined.skips_left -= 1;
+        return Ok(Err(declined.reason));
+    }
+    let (session, may_commit) = (cx.session, request.may_commit());
+    let Ok(call) = describe(cx, request, history.identity(&session)) else {
+        return Ok(Err(history.note(request, Decline::TooLarge)));
+    };
+    let (outcome, output) = exchange(cx, (site, call), may_commit).await?;
+    let mut output = Output::decode(output).map_err(|_| from_txn(TxnError::Ambiguous))?;
+    let drawn: Vec<_> = output.drawn.iter().map(|it| (TableId(it.id), it.value)).collect();
+    let declined = match outcome {
+        CallOutcome::Committed(_) => None,
+        CallOutcome::Ran(loan) => (!accept(cx, *loan, &output).await?).then_some(Decline::Schema),
+        // Another call costs less than the statement's locks and commit would from here.
+        CallOutcome::Declined(Decline::Conflict) if may_commit && drawn.is_empty() => {
+            cx.open.txn.rollback();
+            let cause = Box::new(RetryCause::Conflict(Bytes::new()));
+            return Err(from_txn(TxnError::Retry { reason: "concurrent update".into(), cause }));
+        }
+        CallOutcome::Declined(reason) => Some(reason),
+    };
+    if let Some(reason) = declined {
+        session.interrupt.check()?;
+        session.resources.sequences.reuse(drawn);
+        return Ok(Err(history.note(request, reason)));
+    }
+    let is_table = |it: &UsedTable| cx.open.catalog.known_by_id(TableId(it.id)).is_none_or(|it| it.is_relation());
+    if !output.tables.iter().any(is_table) {
+        history.remember(request, NO_TABLE);
+    } else if let Some(key) = key {
+        history.declined.remove(&key);
+    }
+    match deliver(cx, request, (&mut output, drawn), sink).await {
+        // No error may claim that a committed statement has failed.
+        Err(cause) if cx.open.is_committing() => {
+            let text = "the statement was committed, but its result could not be returned";
+            Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, text).detail(cause.to_string()))
+        }
+        delivered => delivered.map(|()| Ok(output.count)),
+    }
+}
+
+fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -> SqlResult<Call> {
+    let (session, open, literals) = (&cx.session, &*cx.open, request.query.literals.as_ref());
+    let last_values = session.resources.sequences.last_values().into_iter();
+    let tables = request.plan.tables.iter().filter(|(id, _)| !open.catalog.is_glanced(*id));
+    // A declined statement must have most of its timeout left.
+    let time_limit = request.timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 8));
+    Ok(Call {
+        identity,
+        text: literals.map_or(request.text, |literals| &literals.source).to_owned(),
+        has_template: literals.is_some(),
+        explain: request.explain.map(|(text, _)| text.to_owned()),
+        type_oids: request.types.iter().map(|ty| ty.oid()).collect(),
+        typmods: request.types.iter().map(|ty| ty.typmod()).collect(),
+        params: wire::encode_values(request.params)?,
+        fingerprint: Demand::of(request.plan, &open.catalog).fingerprint,
+        connection: session.connection_id,
+        statement_time: session.statement_time,
+        transaction_time: open.started,
+        level: wire::LEVELS.iter().position(|it| *it == open.isolation).unwrap_or(0) as u32,
+        read_only: open.read_only,
+        deferrable: open.deferrable,
+        explicit: open.explicit,
+        is_first: open.statements == 0,
+        alone: open.alone,
+        restarts: open.restarts,
+        may_queue: open.txn.has_only_read() && session.resources.advisory.is_empty(),
+        time_limit_ms: time_limit.as_millis() as u64,
+        last_values: last_values.map(|(id, value)| SequenceValue { id: id.0, value }).collect(),
+        // A new lease may cost several trips to another region.
+        warm_tables: match session.engine.env.regions.are_several() {
+            true => tables.map(|(id, _)| id.0).collect(),
+            false => Vec::new(),
+        },
+    })
+}
+
+/// Makes the call. One that may commit counts as the session's commit while it is in flight.
+async fn exchange(
+    cx: &mut StatementContext<'_>,
+    (site, call): (Site, Call),
+    may_commit: bool,
+) -> SqlResult<(CallOutcome, Bytes)> {
+    let (session, open) = (&cx.session, &mut *cx.open);
+    if may_commit {
+        session.engine.presence.iter().try_for_each(|presence| presence.bind(&mut open.txn))?;
+        session.resources.advisory.bind(&mut open.txn, true);
+    }
+    let _commits = may_commit.then(|| session.interrupt.commits_unless_cancelled());
+    open.committing = may_commit;
+    let is_cancelled = || session.interrupt.check().is_err();
+    let called = open.txn.call((site.home, call.encode_to_vec().into()), may_commit, &is_cancelled).await;
+    if let Ok((CallOutcome::Committed(ts), _)) = &called {
+        open.committed_elsewhere = Some(*ts);
+    }
+    open.committing = open.committed_elsewhere.is_some();
+    called.or_sql()
+}
+
+/// Applies an uncommitted statement to the transaction, unless X3 of `remote` forbids that.
+async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> SqlResult<bool> {
+    let is_checked = !cx.open.txn.mutation(Mutant::CallLeasesForgotten);
+    for used in output.tables.iter().filter(|_| is_checked) {
+        let level = match (used.is_written, used.has_row_locks) {
+            (true, _) => Level::Writes,
+            (false, true) => Level::RowLocks,
+            (false, false) => Level::Structure,
+        };
+        let table = TableUse { id: TableId(used.id), version: used.version, level };
+        if !cx.open.catalog.take_over(&mut cx.open.txn, table).await? {
+            return Ok(false);
+        }
+    }
+    cx.open.txn.accept(loan).or_sql()?;
+    cx.check_leases().await?;
+    let changes = |&Written { id, growth, modified }| (TableId(id), RowChanges { growth, modified });
+    cx.open.catalog.statistics.count(output.written.iter().map(changes));
+    for check in &output.deferred {
+        defer(cx, check)?;
+    }
+    Ok(true)
+}
+
+fn defer(cx: &mut StatementContext<'_>, check: &DeferredCheck) -> SqlResult<()> {
+    let (mut held, mut changes) = (cx.session.engine.memory.statement(usize::MAX).reserve(), Vec::new());
+    for key in check.values.chunks(check.width.max(1) as usize) {
+        let key: Box<[Datum]> = key.iter().map(|it| decode_datum(it)).collect::<SqlResult<_>>()?;
+        held.grow(row_bytes(&key))?;
+        changes.push(KeyChange { old: None, new: Some(key) });
+    }
+    let concern = AffectedConstraint { side: Side::Referring, oid: check.constraint, table: TableId(check.table) };
+    let changes = ConstraintChanges::new(concern, changes, held);
+    cx.hold_deferred(&changes)?;
+    cx.open.constraints.later.push(changes.into());
+    Ok(())
+}
+
+/// Passes the statement's effects to the session, and its rows or its error to the client.
+async fn deliver(
+    cx: &mut StatementContext<'_>,
+    request: &Request<'_>,
+    (output, drawn): (&mut Output, Vec<(TableId, i64)>),
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
+    let resources = cx.session.resources;
+    resources.sequences.note_values(drawn)?;
+    output.notices.drain(..).try_for_each(|notice| resources.advisory.raise(notice.into()))?;
+    if let Some(error) = output.error.take() {
+        return Err(error.into());
+    }
+    let columns = request.explain.map_or(&request.plan.columns[..], |it| std::slice::from_ref(it.1));
+    let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
+    // A slow client keeps the whole result here.
+    let mut held = cx.session.engine.memory.statement(usize::MAX).reserve();
+    held.grow(output.values.iter().map(|value| value.len() + size_of::<Bytes>()).sum())?;
+    let mut rows = output.values.chunks(types.len().max(1));
+    for _ in 0..output.rows {
+        sink.row(&wire::decode_values(rows.next().unwrap_or_default(), &types)?)?;
+        if sink.is_full() {
+            sink.ready().await?;
+        }
+    }
+    Ok(())
+}

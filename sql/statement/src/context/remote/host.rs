@@ -1,0 +1,397 @@
+//! Runs the statements of other nodes' sessions.
+
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt};
+use prost::Message;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_catalog::function::{PendingRows, SlotCall};
+use sql_exec::changes::{ConstraintChanges, Side};
+use sql_exec::sink::{Notice, ResultSink};
+use sql_parse::{Parsed, Prepare, Script, Statement};
+use sql_plan::Plan;
+use sql_rows::row::encode_datum;
+use sql_schema::level::Level;
+use sql_schema::store::{self, SchemaLocks};
+use sql_schema::temporary::TemporarySchema;
+use sql_system::session_objects::PreparedInfo;
+use sql_system::settings::{Modes, Settings};
+use sql_values::accounts::Payer;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::interrupt::Interrupt;
+use sql_values::loaded::Holder;
+use sql_values::types::{Datum, SqlType};
+use txn::api::{CallReply, Decline, StatementCall, StatementHost};
+use txn::db::LoanTerms;
+
+use super::wire::{self, Call, DeferredCheck, Identity, Output, SequenceValue, UsedTable, Written};
+use crate::admission::SessionScheduler;
+use crate::context::authority::{LoginIdentity, SessionIdentity};
+use crate::context::explain::explain;
+use crate::context::prepared::{PreparedStatement, SessionStatements, type_with_oid};
+use crate::context::schema_change::DdlRunner;
+use crate::context::slots::{SlotCaller, SlotFunctions};
+use crate::context::transaction::OpenTxn;
+use crate::context::{Guest, SessionContext, SessionResources, StatementContext};
+use crate::engine::SqlEngine;
+use crate::parse_cache::ParseCache;
+
+/// The most bytes of a result, with its notices.
+const MAX_OUTPUT_BYTES: usize = 1 << 20;
+/// The most stand-ins that wait for another call, and the largest identity of one.
+const MAX_IDLE: usize = 64;
+const MAX_IDLE_BYTES: usize = 8 << 10;
+
+/// A node's service for statement calls. It ends when dropped.
+pub struct Host {
+    engine: Arc<SqlEngine>,
+    texts: ParseCache<Parsed>,
+    /// The most recently used one is last.
+    idle: Mutex<VecDeque<Box<StandIn>>>,
+}
+
+/// Takes the place of any session with one identity. Between calls it keeps only caches.
+struct StandIn {
+    identity: Bytes,
+    engine: Arc<SqlEngine>,
+    login: LoginIdentity,
+    database: String,
+    region: Option<String>,
+    settings: Settings,
+    resources: SessionResources,
+    scheduler: SessionScheduler,
+    interrupt: Interrupt,
+}
+
+impl StandIn {
+    fn new(node: &Arc<SqlEngine>, encoded: &[u8]) -> Option<Box<StandIn>> {
+        let Identity { database_id, database, first_owner, role, user, region, settings } = Identity::decode(encoded).ok()?;
+        let engine = node.as_guest(Database { first_owner, ..Database::new(DatabaseId(database_id), &database) });
+        let (memory, scheduler) = (engine.memory.session(), SessionScheduler::new(&engine.admission));
+        Some(Box::new(StandIn {
+            identity: Bytes::copy_from_slice(encoded),
+            login: LoginIdentity::of_gateway(&user, role),
+            settings: Settings::import(&user, settings).charged_to(&memory),
+            resources: SessionResources::new(engine.database, &memory),
+            interrupt: Interrupt::new(scheduler.clone()),
+            engine,
+            database,
+            region,
+            scheduler,
+        }))
+    }
+
+    fn context<'a>(&'a self, call: &Call, absent: &'a Absent) -> SessionContext<'a> {
+        SessionContext {
+            engine: &self.engine,
+            settings: &self.settings,
+            system_rows: |_, _, _, _| Err(SqlError::internal("a host reads no system table")),
+            identity: SessionIdentity { connected: &self.login, definer: None },
+            database: &self.database,
+            connection_id: call.connection,
+            statement_time: call.statement_time,
+            interrupt: &self.interrupt,
+            resources: &self.resources,
+            temporary: None,
+            ddl: absent,
+            statements: absent,
+            slots: absent,
+        }
+    }
+
+    /// Prepares the session's state and the transaction as the gateway has them.
+    fn begin(&mut self, call: &Call, lent: StatementCall) -> SqlResult<(Box<OpenTxn>, Arc<LoanTerms>)> {
+        let isolation = wire::LEVELS[call.level as usize % wire::LEVELS.len()];
+        let modes = Modes { read_only: call.read_only, isolation, deferrable: call.deferrable };
+        let mut open = OpenTxn::begin(&self.engine, call.explicit, modes, call.transaction_time);
+        (open.alone, open.restarts, open.statements) = (call.alone, call.restarts, usize::from(!call.is_first));
+        let takes_snapshot = call.is_first || open.is_read_committed();
+        let terms = open.txn.borrow_from(lent, takes_snapshot);
+        if open.is_read_committed() {
+            open.mark_statement()?;
+        }
+        let (is_first, is_read_only) = (call.is_first, call.read_only);
+        open.catalog.set_statement(store::Statement { changes_schema: false, is_first, is_read_only });
+        let limit = Duration::from_millis(call.time_limit_ms);
+        let lock_timeout = self.settings.present().lock_timeout.unwrap_or(Duration::MAX);
+        // The first wait that ends declines the call, and the gateway waits for the rest.
+        open.txn.set_lock_timeout(Some((limit / 2).min(lock_timeout / 4)));
+        self.scheduler.begin(&self.interrupt, call.may_queue, None, Some(limit));
+        self.interrupt.set_timeout(Some(limit));
+        self.resources.guest = Some(Guest { terms: terms.clone(), region: self.region.clone() });
+        self.resources.sequences.note_values(call.last_values.iter().map(|it| (TableId(it.id), it.value)))?;
+        Ok((open, terms))
+    }
+}
+
+impl StatementHost for Host {
+    fn run(self: Arc<Self>, call: StatementCall) -> BoxFuture<'static, CallReply> {
+        Box::pin(async move { self.serve(call).await.unwrap_or_default() })
+    }
+}
+
+impl Host {
+    /// Begins to serve the calls that reach the node of `engine`.
+    pub fn start(engine: &Arc<SqlEngine>) -> Arc<Host> {
+        let host = Arc::new(Host { engine: engine.clone(), texts: ParseCache::default(), idle: Mutex::default() });
+        engine.db.set_statement_host(Arc::<Host>::downgrade(&host));
+        host
+    }
+
+    fn idle(&self) -> MutexGuard<'_, VecDeque<Box<StandIn>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn take_idle(&self, identity: &Bytes) -> Option<Box<StandIn>> {
+        let mut idle = self.idle();
+        let at = idle.iter().rposition(|it| it.identity == *identity)?;
+        idle.remove(at)
+    }
+
+    fn keep_idle(&self, stand_in: Box<StandIn>) {
+        stand_in.resources.sequences.discard();
+        stand_in.resources.advisory.release_notices();
+        let mut idle = self.idle();
+        if idle.len() >= MAX_IDLE {
+            idle.pop_front();
+        }
+        idle.push_back(stand_in);
+    }
+
+    /// Returns `None` if the statement could not begin.
+    async fn serve(&self, lent: StatementCall) -> Option<CallReply> {
+        let call = Call::decode(lent.statement.clone()).ok()?;
+        let idle = self.take_idle(&call.identity);
+        let mut stand_in = idle.or_else(|| StandIn::new(&self.engine, &call.identity))?;
+        let (types, role) = (Holder::default(), stand_in.login.role());
+        let scope = types.scope(if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) });
+        let (mut open, terms) = stand_in.begin(&call, lent).ok()?;
+        let (absent, mut locks) = (Absent(terms.clone(), OnceLock::new()), SchemaLocks::default());
+        let cx = &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
+        let mut sink = Collector { output: Output::default(), bytes: 0, terms: &terms };
+        let ran = {
+            let statement = pin!(self.run_statement(cx, &call, &mut sink));
+            let mut charged = pin!(scope.charge(statement));
+            // A function may handle the error of a declined request, and would then go on in vain.
+            let until_declined = std::future::poll_fn(|context| match charged.poll_unpin(context) {
+                Poll::Pending if terms.declined().is_some() => Poll::Ready(Ok(0)),
+                polled => polled,
+            });
+            self.engine.env.clock.timeout(Duration::from_millis(call.time_limit_ms), until_declined).await
+        };
+        stand_in.scheduler.end();
+        let mut output = sink.output;
+        if let Err(reason) = conclude(cx, ran, &mut output) {
+            terms.decline(reason);
+        }
+        if terms.declined().is_some() {
+            output = Output::default();
+        }
+        let drawn = stand_in.resources.sequences.take_drawn().into_iter();
+        output.drawn = drawn.map(|(id, value)| SequenceValue { id: id.0, value }).collect();
+        let encoded = Bytes::from(output.encode_to_vec());
+        let mut committed = None;
+        if output.error.is_none() && terms.may_commit() && open.txn.take_over_commit(&encoded).await {
+            committed = open.commit().await.ok();
+        }
+        let reply = open.txn.hand_back(encoded, committed).await;
+        // A declined statement may have left anything behind.
+        if terms.declined().is_none() && call.identity.len() <= MAX_IDLE_BYTES {
+            self.keep_idle(stand_in);
+        }
+        Some(reply)
+    }
+
+    fn parse(&self, text: &str, has_template: bool) -> SqlResult<Arc<Parsed>> {
+        if !has_template {
+            return self.texts.get(text, Script::read_one);
+        }
+        let shared = self.engine.shared_script(text).and_then(|mut script| script.next());
+        shared.unwrap_or_else(|| Script::read_one(text)).map(Arc::new)
+    }
+
+    /// Returns `None` unless this node binds the statement as the gateway has.
+    async fn plan(&self, cx: &mut StatementContext<'_>, call: &Call) -> Option<(Arc<Plan>, Vec<Datum>)> {
+        let cold = call.warm_tables.iter().filter(|id| !cx.open.catalog.keep_warm(TableId(**id)));
+        (cold.count() == 0).then_some(())?;
+        let parsed = self.parse(&call.text, call.has_template).ok()?;
+        let statement = match &parsed.statement {
+            Statement::Explain { statement, .. } => &**statement,
+            other => other,
+        };
+        let Statement::Query(query) = statement else { return None };
+        let mut types = Vec::with_capacity(call.type_oids.len());
+        for (&oid, &typmod) in call.type_oids.iter().zip(&call.typmods) {
+            types.push(match oid {
+                FIRST_USER_OID.. => Box::pin(type_with_oid(cx, oid)).await.ok()??,
+                _ if typmod < 0 => SqlType::from_oid(oid)?,
+                _ => SqlType::from_oid(oid)?.with_typmod(typmod),
+            });
+        }
+        let params = wire::decode_values(&call.params, &types).ok()?;
+        cx.defer_leaves();
+        let mut plan = cx.plan(query, &parsed.text, &types).await.ok()?;
+        if crate::context::footprint::has_leaves(&plan) && !cx.acquire_leaves(&plan, &params).await.ok()? {
+            plan = cx.plan(query, &parsed.text, &types).await.ok()?;
+        }
+        cx.defers_leaves = false;
+        let agrees = wire::fingerprint(&plan) == call.fingerprint && plan.parameters.len() <= params.len();
+        agrees.then_some((plan, params))
+    }
+
+    async fn run_statement(&self, cx: &mut StatementContext<'_>, call: &Call, sink: &mut Collector<'_>) -> SqlResult<u64> {
+        let clock = &self.engine.env.clock;
+        let started = call.explain.is_some().then(|| clock.monotonic());
+        let Some((plan, params)) = self.plan(cx, call).await else {
+            sink.terms.decline(Decline::Schema);
+            return Ok(0);
+        };
+        let mut count = 0;
+        if let Some((text, started)) = call.explain.as_ref().zip(started) {
+            let (took, parsed) = (clock.monotonic().saturating_sub(started), self.parse(text, false)?);
+            let Statement::Explain { options, .. } = &parsed.statement else {
+                return Err(SqlError::internal("a call has options that are not those of EXPLAIN"));
+            };
+            let explained = explain(cx, &plan, &params, None, options, took).await?;
+            explained.rows(&plan, options, None).into_iter().try_for_each(|row| sink.row(&[row]))?;
+        } else {
+            count = cx.run(&plan, &params, sink).await?;
+        }
+        if sink.terms.may_commit() && cx.open.constraints.are_waiting() {
+            cx.settle_all().await?;
+        }
+        Ok(count)
+    }
+}
+
+/// Adds the statement's effects to `output`, or returns why the gateway cannot take them over.
+fn conclude(cx: &StatementContext<'_>, ran: Option<SqlResult<u64>>, output: &mut Output) -> Result<(), Decline> {
+    let (open, resources) = (&*cx.open, cx.session.resources);
+    match ran.filter(|_| cx.session.interrupt.check().is_ok()).ok_or(Decline::TooLong)? {
+        Ok(count) => output.count = count,
+        Err(error) if error.is_retryable() => return Err(Decline::Conflict),
+        // Errors of resources, waits and the system may not recur on the gateway.
+        Err(error) if error.position.is_some() || error.state.as_str().starts_with(['5', '7', 'X']) => {
+            return Err(Decline::Error);
+        }
+        Err(error) => *output = Output { error: Some(error.into()), ..Output::default() },
+    }
+    if !open.notes.is_empty()
+        || !open.assignments.so_far().is_empty()
+        || open.has_function_cursors()
+        || open.constraints.waits_for_more_than_keys()
+        || resources.is_seeded()
+        || !resources.first_runs.is_empty()
+    {
+        return Err(Decline::Session);
+    }
+    output.notices.extend(resources.advisory.notices().into_iter().map(Into::into));
+    let deferred = open.constraints.later.iter().map(|changes| deferred_check(changes));
+    output.deferred = deferred.collect::<Option<_>>().ok_or(Decline::Session)?;
+    for table in open.catalog.uses() {
+        let (is_written, has_row_locks) = (table.level == Level::Writes, table.level == Level::RowLocks);
+        output.tables.push(UsedTable { id: table.id.0, version: table.version, is_written, has_row_locks });
+    }
+    for (id, rows) in open.catalog.statistics.changes() {
+        output.written.push(Written { id: id.0, growth: rows.growth, modified: rows.modified });
+    }
+    if output.encoded_len() > MAX_OUTPUT_BYTES { Err(Decline::TooLarge) } else { Ok(()) }
+}
+
+fn deferred_check(check: &ConstraintChanges) -> Option<DeferredCheck> {
+    let keys = || check.changes.iter().filter_map(|change| change.new.as_deref());
+    (check.concern.side == Side::Referring && keys().flatten().all(wire::is_self_describing)).then_some(())?;
+    Some(DeferredCheck {
+        table: check.concern.table.0,
+        constraint: check.concern.oid,
+        width: keys().next()?.len() as u32,
+        values: keys().flatten().map(|value| encode_datum(value).ok()).collect::<Option<_>>()?,
+    })
+}
+
+/// Encodes a result of bounded size.
+struct Collector<'a> {
+    output: Output,
+    bytes: usize,
+    terms: &'a LoanTerms,
+}
+
+impl ResultSink for Collector<'_> {
+    fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
+        // Count first, because a value that shares its parts can be far larger when encoded.
+        self.bytes += sql_values::memory::row_bytes(row);
+        let values = (self.bytes <= MAX_OUTPUT_BYTES).then(|| wire::encode_values(row).ok());
+        let Some(values) = values.flatten() else {
+            self.terms.decline(Decline::TooLarge);
+            return Err(SqlError::internal("the result does not fit in a reply"));
+        };
+        self.output.values.extend(values);
+        self.output.rows += 1;
+        Ok(())
+    }
+
+    fn notice(&mut self, notice: Notice) -> SqlResult<()> {
+        self.output.notices.push(notice.into());
+        Ok(())
+    }
+
+    fn can_discard(&self) -> bool {
+        true
+    }
+
+    fn discard(&mut self) {
+        (self.output, self.bytes) = (Output::default(), 0);
+    }
+}
+
+/// The services that only the real session has (X2 of `remote`).
+struct Absent(Arc<LoanTerms>, OnceLock<TemporarySchema>);
+
+impl Absent {
+    fn refuse<T>(&self) -> SqlResult<T> {
+        self.0.decline(Decline::Session);
+        Err(SqlError::internal("the statement needs its session"))
+    }
+}
+
+impl DdlRunner for Absent {
+    fn run<'f>(&'f self, _: &'f mut StatementContext<'_>, _: &'f Parsed, _: (&'f [SqlType], &'f [Datum])) -> BoxFuture<'f, SqlResult<(u64, Vec<SqlError>)>> {
+        Box::pin(async { self.refuse() })
+    }
+
+    fn new_temporary(&self) -> &OnceLock<TemporarySchema> {
+        &self.1
+    }
+}
+
+impl SessionStatements for Absent {
+    fn prepare<'f>(&'f self, _: &'f mut StatementContext<'_>, _: &'f Prepare) -> BoxFuture<'f, SqlResult<()>> {
+        Box::pin(async { self.refuse() })
+    }
+
+    fn deallocate(&self, _: Option<&str>) -> SqlResult<()> {
+        self.refuse()
+    }
+
+    fn find<'f>(&'f self, _: &'f mut StatementContext<'_>, _: &'f str) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
+        Box::pin(async { self.refuse() })
+    }
+
+    fn list(&self) -> Vec<PreparedInfo> {
+        self.refuse().unwrap_or_default()
+    }
+}
+
+impl SlotFunctions for Absent {
+    fn call<'f>(&'f self, _: SlotCaller<'f>, _: SlotCall) -> PendingRows<'f> {
+        Box::pin(async { self.refuse() })
+    }
+}

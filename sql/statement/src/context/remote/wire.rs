@@ -1,0 +1,232 @@
+//! The SQL layer's part of a statement call and of its reply.
+
+use bytes::Bytes;
+use sql_parse::IsolationLevel;
+use sql_plan::Plan;
+use sql_rows::row::{decode_datum, encode_datum};
+use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+
+/// The isolation levels, by their codes.
+pub(super) const LEVELS: [IsolationLevel; 4] = [IsolationLevel::Serializable, IsolationLevel::RepeatableRead, IsolationLevel::ReadCommitted, IsolationLevel::ReadUncommitted];
+
+/// What a host needs of a session. It rarely changes, so both sides keep it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Identity {
+    #[prost(uint32, tag = "1")]
+    pub(super) database_id: u32,
+    #[prost(string, tag = "2")]
+    pub(super) database: String,
+    #[prost(uint32, tag = "3")]
+    pub(super) first_owner: u32,
+    #[prost(uint32, tag = "4")]
+    pub(super) role: u32,
+    #[prost(string, tag = "5")]
+    pub(super) user: String,
+    #[prost(string, optional, tag = "6")]
+    pub(super) region: Option<String>,
+    /// Names and values in turn.
+    #[prost(string, repeated, tag = "7")]
+    pub(super) settings: Vec<String>,
+}
+
+/// A statement with its inputs.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Call {
+    /// An encoded [`Identity`].
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) identity: Bytes,
+    #[prost(string, tag = "2")]
+    pub(super) text: String,
+    /// The text differs from an earlier one only in its literals.
+    #[prost(bool, tag = "3")]
+    pub(super) has_template: bool,
+    /// The EXPLAIN statement whose options apply.
+    #[prost(string, optional, tag = "4")]
+    pub(super) explain: Option<String>,
+    #[prost(uint32, repeated, tag = "5")]
+    pub(super) type_oids: Vec<u32>,
+    #[prost(sint32, repeated, tag = "6")]
+    pub(super) typmods: Vec<i32>,
+    #[prost(bytes = "bytes", repeated, tag = "7")]
+    pub(super) params: Vec<Bytes>,
+    #[prost(uint64, tag = "8")]
+    pub(super) fingerprint: u64,
+    #[prost(sint32, tag = "9")]
+    pub(super) connection: i32,
+    #[prost(sint64, tag = "10")]
+    pub(super) statement_time: i64,
+    #[prost(sint64, tag = "11")]
+    pub(super) transaction_time: i64,
+    #[prost(uint32, tag = "12")]
+    pub(super) level: u32,
+    #[prost(bool, tag = "13")]
+    pub(super) read_only: bool,
+    #[prost(bool, tag = "14")]
+    pub(super) deferrable: bool,
+    #[prost(bool, tag = "15")]
+    pub(super) explicit: bool,
+    #[prost(bool, tag = "16")]
+    pub(super) is_first: bool,
+    #[prost(bool, tag = "17")]
+    pub(super) alone: bool,
+    #[prost(uint32, tag = "18")]
+    pub(super) restarts: u32,
+    #[prost(bool, tag = "19")]
+    pub(super) may_queue: bool,
+    #[prost(uint64, tag = "20")]
+    pub(super) time_limit_ms: u64,
+    /// For `currval`. That of `lastval` comes last.
+    #[prost(message, repeated, tag = "21")]
+    pub(super) last_values: Vec<SequenceValue>,
+    /// The host declines unless it already has leases on these.
+    #[prost(uint32, repeated, tag = "22")]
+    pub(super) warm_tables: Vec<u32>,
+}
+
+/// A statement's result, and its effects on the session and the transaction.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Output {
+    #[prost(uint64, tag = "1")]
+    pub(super) count: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) rows: u64,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub(super) values: Vec<Bytes>,
+    #[prost(message, repeated, tag = "4")]
+    pub(super) notices: Vec<Report>,
+    #[prost(message, optional, tag = "5")]
+    pub(super) error: Option<Report>,
+    /// The results of `nextval`, in order.
+    #[prost(message, repeated, tag = "6")]
+    pub(super) drawn: Vec<SequenceValue>,
+    #[prost(message, repeated, tag = "7")]
+    pub(super) tables: Vec<UsedTable>,
+    #[prost(message, repeated, tag = "8")]
+    pub(super) written: Vec<Written>,
+    #[prost(message, repeated, tag = "9")]
+    pub(super) deferred: Vec<DeferredCheck>,
+}
+
+/// A value of a sequence.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct SequenceValue {
+    #[prost(uint32, tag = "1")]
+    pub(super) id: u32,
+    #[prost(sint64, tag = "2")]
+    pub(super) value: i64,
+}
+
+/// A descriptor that the host has leased.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct UsedTable {
+    #[prost(uint32, tag = "1")]
+    pub(super) id: u32,
+    #[prost(uint64, tag = "2")]
+    pub(super) version: u64,
+    #[prost(bool, tag = "3")]
+    pub(super) is_written: bool,
+    #[prost(bool, tag = "4")]
+    pub(super) has_row_locks: bool,
+}
+
+/// The changes to a table's rows, for its statistics.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Written {
+    #[prost(uint32, tag = "1")]
+    pub(super) id: u32,
+    #[prost(sint64, tag = "2")]
+    pub(super) growth: i64,
+    #[prost(uint64, tag = "3")]
+    pub(super) modified: u64,
+}
+
+/// New keys that a deferred foreign key must check.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct DeferredCheck {
+    #[prost(uint32, tag = "1")]
+    pub(super) table: u32,
+    #[prost(uint32, tag = "2")]
+    pub(super) constraint: u32,
+    #[prost(uint32, tag = "3")]
+    pub(super) width: u32,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub(super) values: Vec<Bytes>,
+}
+
+/// An error or a notice.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Report {
+    #[prost(string, tag = "1")]
+    pub(super) state: String,
+    #[prost(string, tag = "2")]
+    pub(super) message: String,
+    #[prost(string, optional, tag = "3")]
+    pub(super) detail: Option<String>,
+    #[prost(string, optional, tag = "4")]
+    pub(super) hint: Option<String>,
+    #[prost(string, optional, tag = "5")]
+    pub(super) schema: Option<String>,
+    #[prost(string, optional, tag = "6")]
+    pub(super) table: Option<String>,
+    #[prost(string, optional, tag = "7")]
+    pub(super) column: Option<String>,
+    #[prost(string, optional, tag = "8")]
+    pub(super) datatype: Option<String>,
+    #[prost(string, optional, tag = "9")]
+    pub(super) constraint: Option<String>,
+    #[prost(string, optional, tag = "10")]
+    pub(super) context: Option<String>,
+    #[prost(string, optional, tag = "11")]
+    pub(super) routine: Option<String>,
+    #[prost(string, optional, tag = "12")]
+    pub(super) severity: Option<String>,
+}
+
+impl From<SqlError> for Report {
+    fn from(SqlError { state, message, detail, hint, object, .. }: SqlError) -> Report {
+        let ErrorObject { schema, table, column, datatype, constraint, context, routine, severity, .. } = *object.unwrap_or_default();
+        let (state, severity) = (state.as_str().to_owned(), severity.map(str::to_owned));
+        Report { state, message, detail, hint, schema, table, column, datatype, constraint, context, routine, severity }
+    }
+}
+
+impl From<Report> for SqlError {
+    fn from(report: Report) -> SqlError {
+        let Report { schema, table, column, datatype, constraint, context, routine, .. } = report;
+        let mut severities = ["DEBUG", "LOG", "INFO", "NOTICE", "WARNING", "ERROR"].into_iter();
+        let severity = severities.find(|it| report.severity.as_deref() == Some(it));
+        let object = ErrorObject { schema, table, column, datatype, constraint, context, routine, severity, ..ErrorObject::default() };
+        let object = (object != ErrorObject::default()).then(|| Box::new(object));
+        let plain = SqlError::new(SqlState::new(&report.state), report.message);
+        SqlError { detail: report.detail, hint: report.hint, object, ..plain }
+    }
+}
+
+pub(super) fn encode_values(values: &[Datum]) -> SqlResult<Vec<Bytes>> {
+    values.iter().map(encode_datum).collect()
+}
+
+/// False if the row format leaves out something that only the value's type can restore.
+pub(super) fn is_self_describing(value: &Datum) -> bool {
+    !matches!(value, Datum::Enum(_) | Datum::Packed(sql_values::types::TypeId::Enum, _) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_))
+}
+
+pub(super) fn decode_values(values: &[Bytes], types: &[SqlType]) -> SqlResult<Vec<Datum>> {
+    let decode = |(bytes, ty): (&Bytes, &SqlType)| match decode_datum(bytes)? {
+        value if is_self_describing(&value) => Ok(value),
+        value => ty.adopt_stored(value),
+    };
+    values.iter().zip(types).map(decode).collect()
+}
+
+/// Digests the descriptors and result types on which the two nodes' plans must agree.
+pub(super) fn fingerprint(plan: &Plan) -> u64 {
+    let mix = |one: u64, other: u64| {
+        let mixed = (one ^ other.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
+    };
+    let tables = plan.tables.iter().map(|(id, version)| mix(mix(1, id.0.into()), *version));
+    let types = plan.columns.iter().map(|column| u64::from(column.ty.oid()));
+    types.fold(tables.fold(0, u64::wrapping_add), mix)
+}

@@ -1,0 +1,43 @@
+//! Copies a session's settings to the node that runs one of its statements.
+
+use std::collections::BTreeMap;
+
+use super::Settings;
+use super::values::Value;
+
+/// Entries for what is not a plain value. No setting's name has a space.
+const ROLE: &str = "current role";
+const SESSION_ROLE: &str = "session role";
+const HAS_SCHEMA: &str = "has schema";
+
+impl Settings {
+    /// Returns the names and values, in turn, of all settings that may differ from the built-in ones.
+    pub fn export(&self) -> Vec<String> {
+        let assigned = self.session.iter().chain(&self.local).map(|(name, it)| (name, it.text()));
+        let mut all: BTreeMap<&str, &str> = BTreeMap::new();
+        for (name, value) in self.cluster.iter().chain(&self.start).chain(assigned) {
+            all.insert(name, value);
+        }
+        all.extend(self.present.role.as_deref().map(|role| (ROLE, role)));
+        all.extend(self.present.session_role.as_deref().map(|role| (SESSION_ROLE, role)));
+        all.extend((self.has_schema == Some(true)).then_some((HAS_SCHEMA, "")));
+        all.into_iter().flat_map(|(name, value)| [name.to_owned(), value.to_owned()]).collect()
+    }
+
+    /// Creates settings with the values of [`Settings::export`]. Their origins are lost, so they must
+    /// not be reset or listed.
+    pub fn import(user: &str, exported: Vec<String>) -> Settings {
+        let mut settings = Settings { user: user.to_owned(), ..Settings::default() };
+        let mut texts = exported.into_iter();
+        settings.start.extend(std::iter::from_fn(|| texts.next().zip(texts.next())));
+        for (entry, key) in [(ROLE, "role"), (SESSION_ROLE, "session_authorization")] {
+            if let Some(role) = settings.start.remove(entry) {
+                settings.session.insert(key.to_owned(), Value::short(&role));
+            }
+        }
+        let has_schema = settings.start.remove(HAS_SCHEMA).is_some();
+        settings.derive();
+        settings.set_schema_of_user(Some(has_schema));
+        settings
+    }
+}
