@@ -308,6 +308,12 @@ mutants! {
     /// A transaction commits although a version that it read was lost (breaks
     /// B3 of `coordinator::provisional`).
     LostVersionUnchecked "lost-version-unchecked" HotRows 4;
+    /// A leaseholder moves a commit without repeating its checks (breaks
+    /// E1 of `server::checked_commit`).
+    PushedCommitUnchecked "pushed-commit-unchecked" Keys 30;
+    /// A lease that returns to a node finds its earlier stocks (breaks U2 of `server::stock`).
+    /// Seeds seldom move a lease back so soon: see `sql/tests/sessions/sequences.rs`.
+    StockSurvivesLease "stock-survives-lease" Nowhere 0;
     /// A reader without an anchor stays out of the wait-for graph (breaks N3 of `coordinator::wait`).
     /// Seeds seldom form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;

@@ -90,6 +90,7 @@ gates! {
     Regions = 3, "regions, survival goals and voter constraints";
     ReadLeases = 3, "current reads on replicas that hold a read lease";
     StoredLocks = 4, "intents with the strength of their locks, and checks of lost locks";
+    OneRoundCommits = 4, "commits that carry their checks, and sequence values from the leaseholder";
     MovedRows = 4, "locks that follow a row whose key changes";
     LargeValues = 4, "large values beside their rows";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";

@@ -10,6 +10,8 @@ mod provisional;
 mod put_run;
 mod read_lease;
 mod response;
+mod staging;
+mod stock;
 
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub use self::put_run::{PutRun, RunWrite};
 pub(crate) use self::read_lease::spans_covering;
 pub use self::read_lease::{ReadLease, ReadLeaseCall};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
+pub use self::staging::{InFlight, QueryWrites, Recover, Stage};
+pub use self::stock::{Draw, Drawn, Restock};
 use crate::processor::ModifyRow;
 pub use crate::rows::Row;
 use crate::rows::Rows;
@@ -257,6 +261,10 @@ pub struct BatchRequest {
     /// anchor. `TooLarge` declines it. Requires `Gate::JointCommit`.
     #[prost(bool, tag = "420")]
     pub is_joint: bool,
+    /// All that a one-phase commit must check at its timestamp (`server::checked_commit`). Requires
+    /// `Gate::OneRoundCommits`.
+    #[prost(message, repeated, tag = "1210")]
+    pub checks: Vec<Refresh>,
     /// On a cleanup request: it may wait for another write (`server::deferred`). On the writes of a
     /// parallel commit: asks for [`BatchResponse::may_defer`]. Requires `Gate::DeferredCleanup`.
     #[prost(bool, tag = "421")]
@@ -346,7 +354,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 422, 500, 820, 890, 900";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 422, 500, 820, 890, 900, 1210, 1211";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -401,6 +409,10 @@ requests! {
     ("890") Amend(Amend): Amend;
     /// Writes many keys as intents.
     ("900", boxed) PutRun(Box<PutRun>): PutRun;
+    /// Takes values of a counter from the leaseholder's memory.
+    ("1210") Draw(Draw): Draw;
+    /// Leaves values of a counter there.
+    ("1211") Restock(Restock): Restock;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.
@@ -740,7 +752,7 @@ pub struct EndTxn {
     /// Commit, or abort.
     #[prost(bool, tag = "1")]
     pub commit: bool,
-    /// All writes and locks are in this batch or on this range, so no intents or record remain.
+    /// All writes are in this batch, so no intents or record remain.
     #[prost(bool, tag = "2")]
     pub one_phase: bool,
     /// All written or locked keys outside `spans`. Stored in the record for cleanup.
@@ -759,69 +771,6 @@ pub struct EndTxn {
     /// Ascending keys on the anchor's range whose intents are resolved in the command that writes
     /// the record.
     #[prost(bytes = "bytes", repeated, tag = "7")]
-    pub resolve: Vec<Bytes>,
-}
-
-/// Stages a parallel commit. The transaction commits at its write timestamp if all its writes
-/// become intents at or below it.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Stage {
-    /// The in-flight writes, ordered by key.
-    #[prost(message, repeated, tag = "1")]
-    pub writes: Vec<InFlight>,
-    /// As [`EndTxn::keys`].
-    #[prost(bytes = "bytes", repeated, tag = "2")]
-    pub keys: Vec<Bytes>,
-    /// As [`EndTxn::spans`].
-    #[prost(message, repeated, tag = "3")]
-    pub spans: Vec<Span>,
-    /// As [`EndTxn::deadline`].
-    #[prost(fixed64, tag = "4")]
-    pub deadline: u64,
-}
-
-/// An in-flight write.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct InFlight {
-    /// The key.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: Bytes,
-    /// The number of the write.
-    #[prost(uint32, tag = "2")]
-    pub sequence: u32,
-}
-
-/// Asks whether all writes are intents at or below the batch's read timestamp.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct QueryWrites {
-    /// The writing transaction, as opposed to the batch's transaction, which only queries.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub txn_id: Bytes,
-    /// The writes.
-    #[prost(message, repeated, tag = "2")]
-    pub writes: Vec<InFlight>,
-}
-
-/// The outcome determined for a staged transaction.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Recover {
-    /// The transaction.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub txn_id: Bytes,
-    /// Its anchor.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub anchor: Bytes,
-    /// The transaction's `min_ts`.
-    #[prost(fixed64, tag = "3")]
-    pub min_ts: u64,
-    /// The staged timestamp. The request is a no-op if the record now has a different one.
-    #[prost(fixed64, tag = "4")]
-    pub staged_ts: u64,
-    /// True if all writes succeeded at the staged timestamp, false if one was prevented.
-    #[prost(bool, tag = "5")]
-    pub committed: bool,
-    /// As [`EndTxn::resolve`].
-    #[prost(bytes = "bytes", repeated, tag = "6")]
     pub resolve: Vec<Bytes>,
 }
 

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{Change, IngestResult, LockInfo, Provisional, ReadLease, Ticket, TxnRecord, Wait};
+use super::{
+    Change, Drawn, IngestResult, LOCK_LOST, LockInfo, Provisional, ReadLease, Ticket, TxnRecord,
+    Wait,
+};
 use crate::processor::Processed;
 use crate::rows::{Row, Rows};
 
@@ -98,6 +101,9 @@ pub struct Response {
     /// For `Get`: the value is not durable yet.
     #[prost(message, optional, boxed, tag = "820")]
     pub provisional: Option<Box<Provisional>>,
+    /// The result of `Draw`.
+    #[prost(message, optional, boxed, tag = "1210")]
+    pub drawn: Option<Box<Drawn>>,
 }
 
 impl Response {
@@ -131,6 +137,19 @@ pub struct BatchError {
     /// For `RefreshFailed`, the key that another transaction wrote. Requires `Gate::Reports`.
     #[prost(bytes = "bytes", tag = "6")]
     pub conflict_key: Bytes,
+}
+
+impl BatchError {
+    /// Interprets the error of a batch that takes locks again.
+    pub(crate) fn for_lost_lock(self) -> BatchError {
+        let conflict_key = match self.kind() {
+            ErrorKind::RefreshFailed => self.conflict_key,
+            ErrorKind::Locked => self.ticket.unwrap_or_default().key,
+            _ => return self,
+        };
+        let (kind, message) = (ErrorKind::RefreshFailed as i32, LOCK_LOST.into());
+        BatchError { kind, message, conflict_key, ..BatchError::default() }
+    }
 }
 
 /// Batch errors, classified by the coordinator's reaction.

@@ -50,8 +50,8 @@ use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
 use super::{Isolation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, HeldLock, LOCK_LOST, LockMode, LockStrength, Put, Refresh,
-    RequestKind, Span, TxnMeta, WaitPolicy,
+    BatchRequest, HeldLock, LockMode, LockStrength, Put, Refresh, RequestKind, Span, TxnMeta,
+    WaitPolicy,
 };
 use crate::sync::{Mutex, MutexGuard};
 
@@ -73,6 +73,17 @@ pub(super) struct Grant {
 }
 
 impl Grant {
+    /// Returns the request that takes the lock again.
+    fn check(&self, replicated: bool) -> Refresh {
+        let lock = RowLock { strength: self.strength, policy: WaitPolicy::Error };
+        Refresh {
+            span: Span { start: self.key.clone(), end: successor(&self.key) },
+            from_ts: self.since.raw(),
+            is_kept: false,
+            lock: Some(LockMode { replicated, ..lock.mode(self.number, Replication::Async) }),
+        }
+    }
+
     fn slot(&self) -> (Bytes, LockStrength) {
         (self.key.clone(), self.strength)
     }
@@ -183,6 +194,11 @@ impl AsyncLocks {
         round
     }
 
+    /// Returns the requests that enforce A2.
+    pub(super) fn checks(&self) -> impl ExactSizeIterator<Item = Refresh> {
+        self.unwritten.iter().map(|grant| grant.check(false))
+    }
+
     /// True if the commit may not choose another timestamp without the gateway (A2).
     pub(super) fn has_unwritten(&self) -> bool {
         !self.unwritten.is_empty()
@@ -198,15 +214,7 @@ async fn take_again(
     replicated: bool,
     bound: FanOutDeadline,
 ) -> Result<(), TxnError> {
-    let refresh = |grant: &Grant| {
-        let lock = RowLock { strength: grant.strength, policy: WaitPolicy::Error };
-        request(RequestKind::Refresh(Refresh {
-            span: Span { start: grant.key.clone(), end: successor(&grant.key) },
-            from_ts: grant.since.raw(),
-            is_kept: false,
-            lock: Some(LockMode { replicated, ..lock.mode(grant.number, Replication::Async) }),
-        }))
-    };
+    let refresh = |grant: &Grant| request(RequestKind::Refresh(grant.check(replicated)));
     let batch = |grants: &[Grant]| BatchRequest {
         txn: Some(meta.clone()),
         requests: grants.iter().map(refresh).collect(),
@@ -215,15 +223,9 @@ async fn take_again(
     for some in grants.chunks(ROUND_LOCKS) {
         let answers = sender.fan_out(some.to_vec(), bound, batch).await;
         let answers = answers.map_err(TxnError::from_send)?;
-        let Some(error) = answers.iter().find_map(|(_, it)| it.response.error.as_ref()) else {
-            continue;
-        };
-        let key = match error.kind() {
-            ErrorKind::RefreshFailed => error.conflict_key.clone(),
-            ErrorKind::Locked => error.ticket.clone().unwrap_or_default().key,
-            _ => return Err(TxnError::from_server(error)),
-        };
-        return Err(TxnError::retry_for(RetryCause::Conflict(key), LOCK_LOST));
+        if let Some(error) = answers.into_iter().find_map(|(_, it)| it.response.error) {
+            return Err(TxnError::from_server(&error.for_lost_lock()));
+        }
     }
     Ok(())
 }

@@ -8,7 +8,7 @@
 //!   never assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all
 //!   responses arrive, the client has no acknowledgement and the record may still be aborted.
 //! - M2. A commit is sent with `read_ts == write_ts` and all reads valid at that timestamp. For a
-//!   one-phase commit without reads, the server chooses the timestamp.
+//!   one-phase commit without reads, or with its checks, the server chooses the timestamp.
 //! - M3. After an unknown outcome, only the record proves failure. A refused retry does not: the
 //!   first request may have committed and been cleaned up.
 //! - M4. A one-phase commit deletes any record that a heartbeat created. A record that remains
@@ -71,6 +71,7 @@ use super::cleanup::{Outcome, Unresolved, commit_resolving, hand_off};
 use super::deadline::CommitDeadline;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
+use super::locks::release;
 use super::passing::pushed_above;
 use super::row_call::RowCall;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
@@ -78,8 +79,8 @@ use super::spans::named_or_covered;
 use super::wait::LockWait;
 use super::{Phase, Txn};
 use crate::api::{
-    BatchError, BatchRequest, EndTxn, ErrorKind, Put, QueryTxn, RequestKind, Span, TxnMeta,
-    TxnStatus,
+    BatchError, BatchRequest, EndTxn, ErrorKind, Put, QueryTxn, RequestKind, Resolve, Restock,
+    Span, TxnMeta, TxnStatus,
 };
 
 /// After a slower refresh, the new timestamp is nearly closed (`StoreConfig::closed_lag`), so every
@@ -101,6 +102,10 @@ pub(super) struct CommitState {
     pub(super) staged: Option<Duration>,
     /// See [`Txn::call_row_at_commit`].
     pub(super) row_call: Option<Arc<RowCall>>,
+    /// See [`Txn::restock_at_commit`].
+    pub(super) restock: Option<Box<Restock>>,
+    /// The leaseholder has handed back a commit with checks, which the gateway now runs itself.
+    pub(super) has_sent_checks: bool,
     /// The batches of a parallel commit ask whether its cleanup may be deferred.
     pub(super) asks_to_defer: bool,
     /// Every leaseholder has agreed so far (`server::deferred`).
@@ -165,7 +170,15 @@ impl Txn {
         // While the buffer has all writes, an abort need not be final (A5 of `async_locks`).
         let mut may_renew = !self.flushed;
         loop {
-            match self.commit_once().await {
+            let result = self.commit_once().await;
+            // A second delivery of that request may have found a timestamp after all.
+            if self.commit.has_sent_checks
+                && result.as_ref().is_err_and(|error| *error != TxnError::Ambiguous)
+                && let Ok(Attempt::Committed(ts)) = Box::pin(self.settle_one_phase()).await
+            {
+                return Ok(ts);
+            }
+            match result {
                 Err(error) if may_renew && self.renew_after(&error) => may_renew = false,
                 result => return result,
             }
@@ -196,6 +209,11 @@ impl Txn {
             let may_join = self.erased.is_empty() && self.version().is_active(Gate::JointCommit);
             if !is_joint || may_join && self.is_on_single_node() {
                 return Ok(Protocol::OnePhase { range, is_joint });
+            }
+            // Mere locks on other ranges, such as that of a referenced row, need no record.
+            if self.erased.is_empty() && self.buffer.iter().all(|(key, ..)| range.contains_key(key))
+            {
+                return Ok(Protocol::OnePhase { range, is_joint: false });
             }
         }
         if !self.erased.is_empty() {
@@ -291,10 +309,15 @@ impl Txn {
         wait: &mut LockWait,
         deadline: Duration,
     ) -> Result<Attempt, TxnError> {
-        let before = self.sender.env.clock.monotonic();
-        self.refresh_reads(self.state.write_ts(), deadline).await?;
-        if self.sender.env.clock.monotonic() > before + SLOW_REFRESH {
-            return Ok(Attempt::TooLarge);
+        let may_carry = !is_joint && !self.commit.has_sent_checks && self.erased.is_empty();
+        let checks = if may_carry { self.checks_within(&range) } else { Vec::new() };
+        let has_checks = !checks.is_empty();
+        if !has_checks {
+            let before = self.sender.env.clock.monotonic();
+            self.refresh_reads(self.state.write_ts(), deadline).await?;
+            if self.sender.env.clock.monotonic() > before + SLOW_REFRESH {
+                return Ok(Attempt::TooLarge);
+            }
         }
         self.commit.check_deadline(self.state.write_ts())?;
         let puts = self.buffered_puts();
@@ -302,12 +325,17 @@ impl Txn {
         requests.extend(self.deletions());
         requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
         requests.extend(self.provisional.checks());
+        if let Some(restock) = self.commit.restock.as_deref().filter(|_| !is_joint) {
+            requests.push(request(RequestKind::Restock(restock.clone())));
+        }
         // The server unlocks written keys implicitly.
-        let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned().collect();
+        let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned();
+        let (locked, elsewhere): (Vec<_>, Vec<_>) =
+            locked.partition(|key| is_joint || range.contains_key(key));
         let is_unrecorded = self.heartbeater.is_none();
         let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
         requests.push(request(RequestKind::EndTxn(end)));
-        let mut batch = BatchRequest { is_joint, ..self.state.batch(requests) };
+        let mut batch = BatchRequest { is_joint, checks, ..self.state.batch(requests) };
         batch.can_forward &= !self.locks.asynchronous.has_unwritten();
         let batch = wait.complete(batch, self.wait_budget(wait)?);
         self.phase.enter(Phase::InDoubt);
@@ -334,6 +362,15 @@ impl Txn {
             Err(SendError::Moved) => Ok(Attempt::Moved),
             Err(error) => Err(TxnError::from_send(error)),
         };
+        match attempt {
+            Ok(Attempt::MoveTo(_)) => self.commit.has_sent_checks |= has_checks,
+            Ok(Attempt::Committed(ts)) if !elsewhere.is_empty() => {
+                let (txn_id, commit_ts) = (self.id().clone(), ts.raw());
+                let all = Resolve { txn_id, commit_ts, keys: elsewhere, ..Resolve::default() };
+                drop(release(&self.sender, all, None));
+            }
+            _ => {}
+        }
         self.conclude(attempt)
     }
 

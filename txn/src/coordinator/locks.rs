@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::Shared;
-use kv::clock::Clock;
+use kv::clock::{Clock, Timestamp};
 use kv::mutant::Mutant;
 use kv::regions::trips::Background;
 use tokio::sync::oneshot;
@@ -17,7 +17,8 @@ use super::config::Config;
 use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
-    BatchResponse, HeldLock, LockNumbers, LockStrength, Put, Resolve, SequenceRange, Span, TxnMeta,
+    BatchResponse, HeldLock, LockMode, LockNumbers, LockStrength, Put, Resolve, SequenceRange,
+    Span, TxnMeta,
 };
 
 /// Completes when the locks are released, or the release has failed and they stay until their owner
@@ -45,6 +46,13 @@ impl KeyNumbers {
     }
 }
 
+/// The responses that await their locking reads (H1 of `lock_ahead`).
+#[derive(Default)]
+pub(super) struct EarlyReads {
+    pub(super) ts: Timestamp,
+    pub(super) values: BTreeMap<Bytes, (LockMode, Option<Bytes>)>,
+}
+
 /// What the caller requires of new locks, weakest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Protection {
@@ -69,6 +77,7 @@ pub(super) struct HeldLocks {
     /// Rows whose FOR UPDATE locks the leaseholder may not have (V6 of `isolation`).
     pub(super) exclusive: BTreeSet<Bytes>,
     pub(super) asynchronous: AsyncLocks,
+    pub(super) early: Option<Box<EarlyReads>>,
     pub(super) protection: Protection,
     /// See [`super::Txn::set_synchronous_locks`].
     pub(super) are_synchronous: bool,
@@ -90,6 +99,7 @@ impl HeldLocks {
             kept: BTreeSet::new(),
             exclusive: BTreeSet::new(),
             asynchronous: AsyncLocks::default(),
+            early: None,
             protection: Protection::None,
             are_synchronous: false,
             are_optional: false,
@@ -127,6 +137,22 @@ impl HeldLocks {
         self.keys.get(key).and_then(|numbers| numbers.of(strength)).unwrap_or(self.numbers.current)
     }
 
+    /// Returns the key's value, if the same request at `ts` was answered in advance.
+    pub(super) fn take_early(
+        &mut self,
+        key: &Bytes,
+        mode: LockMode,
+        ts: Timestamp,
+    ) -> Option<Option<Bytes>> {
+        let (granted, value) = self.early.as_mut().filter(|it| it.ts == ts)?.values.remove(key)?;
+        (granted.strength == mode.strength && granted.is_async == mode.is_async).then_some(value)
+    }
+
+    /// Returns whether [`HeldLocks::take_early`] may have the key.
+    pub(super) fn has_early(&self, key: &Bytes) -> bool {
+        self.early.as_ref().is_some_and(|early| early.values.contains_key(key))
+    }
+
     /// Records the keys that a failed batch locked.
     pub(super) fn note_locked(&mut self, response: &BatchResponse, strength: LockStrength) {
         if !self.are_stored {
@@ -162,6 +188,7 @@ impl HeldLocks {
         sender: &Sender,
         meta: &TxnMeta,
     ) {
+        self.early = None;
         let spans = self.numbers.take_spans(savepoint);
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
         self.asynchronous.roll_back(numbers.first);
@@ -202,7 +229,7 @@ impl HeldLocks {
     }
 }
 
-/// Sends a savepoint rollback to its keys and spans in the background. The receiver signals when the
+/// Sends a release of locks to its keys and spans in the background. The receiver signals when the
 /// attempt ends.
 pub(super) fn release(
     sender: &Sender,

@@ -65,6 +65,7 @@ mod heartbeat;
 mod heartbeat_state;
 mod isolation;
 mod leased_spans;
+mod lock_ahead;
 mod locks;
 mod parallel_commit;
 mod passing;
@@ -86,6 +87,7 @@ mod sorted;
 mod spans;
 pub(crate) mod spill;
 mod state;
+mod stock;
 mod stored_locks;
 mod tentative;
 mod wait;
@@ -783,6 +785,7 @@ impl Txn {
     fn abandon(&mut self) {
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
+        self.locks.early = None;
         self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
         if self.heartbeater.take().is_none() {

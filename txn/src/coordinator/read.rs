@@ -33,8 +33,8 @@ use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use super::{Isolation, Operation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, RequestKind,
-    Response, Scan, Span, WaitPolicy,
+    BatchRequest, ErrorKind, FastRead, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES,
+    RequestKind, Response, Scan, Span, WaitPolicy,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -175,7 +175,10 @@ impl Txn {
             return None;
         }
         let mode = lock.mode(self.locks.number(key, lock.strength), replication);
-        let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
+        let read = match self.locks.take_early(key, mode, self.state.read_ts()) {
+            Some(value) => FastRead { value },
+            None => self.sender.here()?.fast_lock(&self.state.meta, key, mode)?,
+        };
         let covered = (key.clone(), successor(key));
         self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
         self.note_row_lock(key, Some((lock, replication)), read.value.is_some());
@@ -235,7 +238,9 @@ impl Txn {
             // An asynchronous lock leaves the read set as it is.
             let is_free = self.has_read() || self.lock_replication() == Replication::Async;
             let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && is_free;
-            if is_few && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock)) {
+            if (is_few || self.locks.has_early(first))
+                && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock))
+            {
                 found.push(value);
                 rest = &rest[1..];
                 continue;

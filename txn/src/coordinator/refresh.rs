@@ -6,12 +6,16 @@ use futures::future;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
 use super::Txn;
 use super::error::TxnError;
-use super::sender::{FanOutDeadline, request};
+use super::sender::{FanOutDeadline, Piece, request};
 use crate::api::{BatchRequest, Refresh, RequestKind, Span, TxnMeta};
+
+/// A commit with more checks sends them apart, and only if they are needed.
+const MAX_CARRIED: usize = 256;
 
 /// The spans that a refresh checks, in ascending order.
 #[derive(Default)]
@@ -52,6 +56,37 @@ impl Txn {
     ) -> Result<(), TxnError> {
         let reads = self.reads_to_refresh();
         self.refresh_part(reads, from, to, deadline).await
+    }
+
+    /// Returns the requests of [`Txn::refresh_reads`] if a commit on `range` can carry them all
+    /// (`server::checked_commit`), and otherwise none.
+    pub(super) fn checks_within(&mut self, range: &RangeDescriptor) -> Vec<Refresh> {
+        let mut checks = Vec::new();
+        let locks = self.locks.asynchronous.checks().len() + self.locks.kept.len();
+        if !(1..=MAX_CARRIED).contains(&(locks + self.state.reads.len()))
+            || self.is_on_single_node()
+            || !self.version().is_active(Gate::OneRoundCommits)
+        {
+            return checks;
+        }
+        if !self.mutation(Mutant::LostLockUnverified) {
+            checks.extend(self.locks.asynchronous.checks());
+        }
+        if !self.state.reads.is_empty() && !self.mutation(Mutant::SkipReadRefresh) {
+            let (reads, from_ts) = (self.reads_to_refresh(), self.state.meta.read_ts);
+            for (spans, is_kept) in [(reads.spans, false), (reads.kept, true)] {
+                let refresh = |span| Refresh { span, from_ts, is_kept, lock: None };
+                checks.extend(spans.into_iter().map(refresh));
+            }
+        }
+        let bytes: usize = checks.iter().map(|it| it.span.size()).sum();
+        if checks.len() > MAX_CARRIED
+            || bytes + self.buffer.bytes() > self.sender.config.batch_bytes
+            || !checks.iter().all(|it| range.contains_span(&it.span.start, &it.span.end))
+        {
+            checks.clear();
+        }
+        checks
     }
 
     pub(super) fn reads_to_refresh(&mut self) -> Reads {

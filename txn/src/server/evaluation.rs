@@ -14,6 +14,7 @@ use super::ServerState;
 use super::markers::committed_record;
 use super::plan::Plan;
 use super::prefetch::Window;
+use super::stock::Stock;
 use super::view::Leased;
 use crate::api::{
     BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Request, RequestKind,
@@ -147,6 +148,8 @@ pub(super) enum Effect {
     Refuse { anchor: Bytes, id: Bytes, ts: Timestamp },
     /// The transaction committed in one phase.
     Committed { anchor: Bytes, id: Bytes, ts: Timestamp, min_ts: Timestamp },
+    /// A committed version has a stock.
+    Restock(Stock),
     /// The transaction finished with this outcome.
     Finished { id: Bytes, finished: Finished },
     /// The transaction has finished, and its locks on the keys are released.

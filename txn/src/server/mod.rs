@@ -40,6 +40,7 @@
 mod backpressure;
 mod batch;
 mod bounded_scan;
+mod checked_commit;
 mod chunk_reader;
 mod column_cache;
 mod command;
@@ -78,6 +79,7 @@ mod roll_back;
 mod scan_load;
 mod sole_get;
 mod spilled;
+mod stock;
 mod summary;
 mod view;
 mod wait;
@@ -187,6 +189,7 @@ struct ServerState {
     last_run: backpressure::LastRun,
     recent: RecentWrites,
     markers: Markers,
+    stocks: stock::Stocks,
     quarantine: Quarantine,
     receipts: Receipts,
     finished: FinishedTxns,
@@ -264,6 +267,7 @@ impl Server {
             last_run: backpressure::LastRun::default(),
             recent,
             markers: Markers::new(),
+            stocks: stock::Stocks::default(),
             quarantine: Quarantine::default(),
             receipts: Receipts::default(),
             finished: FinishedTxns::default(),
@@ -332,6 +336,12 @@ impl RangeService<BatchProtocol> for Server {
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             let response = match deferred::concerns(&request) {
                 true => Box::pin(inner.run_or_defer(range, &request)).await?,
+                false
+                    if !request.checks.is_empty()
+                        && let Some(txn) = &request.txn =>
+                {
+                    Box::pin(inner.run_checked(range, &request, txn)).await?
+                }
                 false => inner.run(range, &request).await?,
             };
             scan_load::note(&*inner.ranges, range, &response);
@@ -361,8 +371,14 @@ impl RangeObserver for Server {
             }
             let records = inner.record_latches.acquire(whole((records.start, records.end))).await;
             let with_history = inner.env.version.is_active(Gate::StoredLocks);
-            let (summary, is_whole) =
-                summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks, with_history);
+            let (summary, is_whole) = summary::of_range(
+                &range,
+                &inner.reads,
+                &inner.markers,
+                &inner.stocks,
+                &inner.locks,
+                with_history,
+            );
             LeaseTransferState { summary, is_whole, held: Box::new((latches, records)) }
         }
         .boxed()
@@ -394,11 +410,20 @@ impl RangeObserver for Server {
             RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
                 let began = lease.start_ts();
+                if !inner.env.mutation(Mutant::StockSurvivesLease) {
+                    inner.stocks.clear(start, end);
+                }
                 inner.markers.end_exemptions(start, end);
                 let (mut locks, mut history) = (Vec::new(), None);
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
-                        match summary::learn(summary, descriptor, &inner.reads, &inner.markers) {
+                        match summary::learn(
+                            summary,
+                            descriptor,
+                            &inner.reads,
+                            &inner.markers,
+                            &inner.stocks,
+                        ) {
                             Ok(handed_over) => (locks, history) = handed_over,
                             Err(error) => inner.ranges.damaged(&error),
                         }
@@ -449,6 +474,7 @@ impl RangeObserver for Server {
                 // If this node served the right range, its state is already here, keyed by user
                 // key.
                 if let Some(until) = *served_until {
+                    inner.stocks.clear(start, end);
                     inner.markers.end_exemptions(start, end);
                     if !inner.env.mutation(Mutant::MergedReadsForgotten) {
                         inner.reads.add(start, end, until, None);
@@ -660,8 +686,7 @@ impl ServerState {
                     // Another delivery of this commit may still be waiting. It must not succeed
                     // after the gateway has reported this failure (I3).
                     if plan.one_phase && given_up {
-                        return Box::pin(self.give_up(range, request, txn, plan, attempt, error))
-                            .await;
+                        return Box::pin(self.give_up(range, request, txn, plan, error)).await;
                     }
                     return Ok(Err(error));
                 }
@@ -806,7 +831,6 @@ impl ServerState {
         request: &BatchRequest,
         txn: &TxnMeta,
         plan: &Plan,
-        attempt: &mut Attempt,
         error: BatchError,
     ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
         // A delivery that is committing holds this latch, so its marker is visible below.
@@ -823,10 +847,7 @@ impl ServerState {
         };
         let _eval = self.ranges.begin(range, &access)?;
         match self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
-            Creation::Committed(ts) => {
-                (attempt.read_ts, attempt.write_ts) = (ts, ts);
-                return Ok(Ok(committed_answers(request, ts)));
-            }
+            Creation::Committed(ts) => return Ok(Ok(committed_answers(request, ts))),
             Creation::Refused => {}
             Creation::Allowed => {
                 self.markers.refuse(&txn.anchor, &txn.id, access.ts);

@@ -214,6 +214,7 @@ impl ServerState {
                 Effect::Committed { anchor, id, ts, min_ts } => {
                     self.markers.committed(&anchor, &id, ts, min_ts);
                 }
+                Effect::Restock(stock) => self.stocks.insert(stock),
                 Effect::Finished { id, finished } => self.finished.learn(&id, &finished),
                 Effect::Release { id, keys } => {
                     self.ended.add(&id);
@@ -252,6 +253,7 @@ impl ServerState {
                 | Effect::IntentUndone { .. }
                 | Effect::RollBack { .. }
                 | Effect::Unreplicated { .. }
+                | Effect::Restock(_)
                 | Effect::Finished { .. } => {}
             }
         }

@@ -21,6 +21,7 @@ use prost::Message;
 
 use super::markers::{Creation, Markers};
 use super::plan::record_key;
+use super::stock::{Stock, Stocks};
 use crate::concurrency::{GrantHistory, LockTable, Marked, TimestampCache, TxnLocks};
 
 const VERSION: u8 = 1;
@@ -45,6 +46,8 @@ struct Summary {
     /// Absent before `Gate::StoredLocks`, when a transfer may lose locks like a failover.
     #[prost(message, optional, tag = "5")]
     history: Option<GrantHistory>,
+    #[prost(message, repeated, tag = "1210")]
+    stocks: Vec<Stock>,
 }
 
 /// The summary of a timestamp cache.
@@ -75,6 +78,7 @@ pub(super) fn of_range(
     range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
+    stocks: &Stocks,
     table: &LockTable,
     with_history: bool,
 ) -> (ReadSummary, bool) {
@@ -86,6 +90,7 @@ pub(super) fn of_range(
         markers: memory(markers.cache(), &records.start, &records.end),
         locks: locks.unwrap_or_default(),
         exempt: Vec::new(),
+        stocks: stocks.within(&range.start, &range.end),
         history: with_history.then(|| table.history(&range.start, &range.end)),
     };
     for TxnLocks { txn, .. } in &summary.locks {
@@ -109,6 +114,7 @@ pub(super) fn learn(
     range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
+    stocks: &Stocks,
 ) -> Result<(Vec<TxnLocks>, Option<GrantHistory>), EngineError> {
     let understood = match summary.0.split_first() {
         Some((&VERSION, body)) => Summary::decode(body).ok(),
@@ -121,6 +127,7 @@ pub(super) fn learn(
     remember(reads, summary.reads, &range.start, &range.end);
     remember(markers.cache(), summary.markers, &records.start, &records.end);
     markers.exempt(summary.exempt);
+    summary.stocks.into_iter().for_each(|stock| stocks.insert(stock));
     Ok((summary.locks, summary.history))
 }
 
@@ -162,11 +169,13 @@ mod tests {
         reads.add(&key("c"), &key("f"), ts, Some(&txn.id));
         markers.refuse(&txn.anchor, &txn.id, ts);
         locks.acquire(&key("k"), &txn, (1, LockStrength::Update), ts);
-        let (whole, _) = of_range(&range, &reads, &markers, &locks, true);
+        let (whole, _) = of_range(&range, &reads, &markers, &Stocks::default(), &locks, true);
         // Returns the resulting read timestamp of a key that was never read.
         let learned = |bytes: Bytes| {
             let (reads, markers, locks) = memory();
-            locks.take_over(&learn(&ReadSummary(bytes), &range, &reads, &markers).ok()?.0);
+            locks.take_over(
+                &learn(&ReadSummary(bytes), &range, &reads, &markers, &Stocks::default()).ok()?.0,
+            );
             Some(reads.max(b"x").0)
         };
         assert!(learned(whole.0.clone()).is_some_and(|read| read < ts));

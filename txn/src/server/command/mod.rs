@@ -9,6 +9,7 @@ mod changes;
 mod check_version;
 mod collect_txn;
 mod delete_span;
+mod draw;
 mod end_txn;
 mod get;
 mod hand_off;

@@ -18,13 +18,14 @@ use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get};
 
-const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Block };
+pub(super) const KEY_SHARE: RowLock =
+    RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Block };
 const NOWAIT: RowLock = RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE };
 /// Time for a background round.
 const ROUND: Duration = Duration::from_millis(150);
 
 /// Returns two ranges, with a row `a` on the first and a row `n` on the second.
-async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
+pub(super) async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
     let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
     cluster.split("m");
     let db = db(&cluster);
@@ -33,7 +34,7 @@ async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
     (cluster, db)
 }
 
-async fn set(db: &Db, key: &'static str, value: Option<i64>) {
+pub(super) async fn set(db: &Db, key: &'static str, value: Option<i64>) {
     let mut txn = db.begin(TxnOptions::default());
     match value {
         Some(value) => txn.put(key.into(), bytes(value)).expect("small"),
@@ -43,7 +44,7 @@ async fn set(db: &Db, key: &'static str, value: Option<i64>) {
 }
 
 /// Returns a READ COMMITTED block that has locked each key in a statement of its own.
-async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
+pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
     txn.protect_locks(true);
@@ -58,14 +59,14 @@ async fn both_rows(db: &Db) -> Txn {
     block(db, &[("a", RowLock::UPDATE), ("n", RowLock::UPDATE)]).await
 }
 
-async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
+pub(super) async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
     for key in written {
         txn.put((*key).into(), bytes(2))?;
     }
     txn.commit().await.map(drop)
 }
 
-async fn is_locked(db: &Db, key: impl Into<Bytes>) -> bool {
+pub(super) async fn is_locked(db: &Db, key: impl Into<Bytes>) -> bool {
     let mut txn = db.begin(TxnOptions::default());
     let is_locked = txn.get_locked(key.into(), NOWAIT).await == Err(TxnError::Locked);
     txn.rollback();

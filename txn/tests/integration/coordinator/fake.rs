@@ -169,6 +169,8 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::HandOff(_) => "hand off",
         RequestKind::Ingest(_) => "ingest",
         RequestKind::Amend(_) => "amend",
+        RequestKind::Draw(_) => "draw",
+        RequestKind::Restock(_) => "restock",
         RequestKind::PutRun(_) => "put run",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",

@@ -23,6 +23,7 @@ mod handoff;
 mod joint;
 mod large;
 mod lifetimes;
+mod one_round;
 mod passing;
 mod reads;
 mod runs;

@@ -171,6 +171,8 @@ impl State {
             | RequestKind::HandOff(_)
             | RequestKind::Ingest(_)
             | RequestKind::Amend(_)
+            | RequestKind::Draw(_)
+            | RequestKind::Restock(_)
             | RequestKind::PutRun(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")

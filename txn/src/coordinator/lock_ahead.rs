@@ -1,0 +1,104 @@
+//! Requests a statement's locks on several ranges in one round trip, before it reads their keys.
+//!
+//! - H1. A response is only kept for the locking read that follows, which records it as usual. It
+//!   serves that read only under the same timestamp and transaction ID.
+//! - H2. The requests never wait. Unless all locks are granted, all are released, so that the
+//!   statement waits in its usual order and meets no new deadlock.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Txn;
+use super::error::TxnError;
+use super::locks::EarlyReads;
+use super::row_lock::{Replication, RowLock};
+use super::sender::{Piece, request};
+use super::wait::LockWait;
+use crate::api::{BatchRequest, ErrorKind, Get, MAX_KEY_BYTES, RequestKind};
+
+impl Piece for Get {
+    fn start(&self) -> &Bytes {
+        &self.key
+    }
+    fn cut(&mut self, _: &Bytes) -> Option<Self> {
+        None
+    }
+    fn size(&self) -> usize {
+        self.key.len()
+    }
+}
+
+impl Txn {
+    /// Returns whether [`Txn::lock_ahead`] can save a round trip.
+    pub fn may_lock_ahead(&self) -> bool {
+        !self.is_on_single_node()
+            && !self.flushed
+            && !self.locks.was_refused
+            && self.state.may_advance()
+            && self.replication() != Replication::Sync
+    }
+
+    /// Tries to take the locks that the statement is about to request. The first key should be one
+    /// that it writes, because that may become the anchor.
+    #[kv::boxed]
+    pub async fn lock_ahead(&mut self, mut wanted: Vec<(Bytes, RowLock)>) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        // A written key is usually locked, and may have a provisional version.
+        wanted.retain(|(key, _)| key.len() <= MAX_KEY_BYTES && self.buffer.get(key).is_none());
+        let Some((anchor, _)) = wanted.first().cloned() else { return Ok(()) };
+        let range = self.sender.lookup(&anchor, self.op_deadline()).await;
+        let range = range.map_err(TxnError::from_send)?;
+        if !self.may_lock_ahead()
+            || wanted.iter().all(|(key, _)| range.contains_key(key))
+            || self.locks.keys.len() + wanted.len() > self.sender.config.max_locks
+        {
+            return Ok(());
+        }
+        wanted.sort_unstable_by(|a, b| (&a.0, a.1.strength).cmp(&(&b.0, b.1.strength)));
+        wanted.dedup_by(|next, first| next.0 == first.0);
+        let locks = self.begin_locks()?;
+        self.begin_locking(&anchor, wanted.len());
+        let are_granted = self.request_early(wanted).await;
+        match self.settle(are_granted)? {
+            true => self.keep_locks(locks).await,
+            false => self.give_up_locks(locks, &[]).await,
+        }
+    }
+
+    /// Returns whether all locks were granted.
+    async fn request_early(&mut self, wanted: Vec<(Bytes, RowLock)>) -> Result<bool, TxnError> {
+        let mut gets = Vec::with_capacity(wanted.len());
+        for (key, lock) in wanted {
+            self.locks.add(key.clone(), lock.strength);
+            let mode = lock.mode(self.locks.number(&key, lock.strength), self.replication());
+            gets.push(Get { key, lock: true, mode: Some(mode) });
+        }
+        let blank =
+            LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
+        let batch = |gets: &[Get]| BatchRequest {
+            requests: gets.iter().cloned().map(RequestKind::Get).map(request).collect(),
+            ..blank.clone()
+        };
+        let sent = self.sender.fan_out(gets, self.fan_out_deadline(), batch);
+        let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
+        let mut early = EarlyReads { ts: self.read_ts(), ..EarlyReads::default() };
+        for (gets, answer) in answers {
+            self.state.learn(&answer);
+            // A batch that asks for a refresh has its locks. The read will meet any error again.
+            if answer.response.error.is_some_and(|error| error.kind() != ErrorKind::RetryAt) {
+                return Ok(false);
+            }
+            for (get, response) in gets.into_iter().zip(answer.response.responses) {
+                if response.resume.is_empty()
+                    && let Some(rows) = response.into_rows()
+                {
+                    let value = rows.into_value(&get.key);
+                    early.values.insert(get.key, (get.mode.unwrap_or_default(), value));
+                }
+            }
+        }
+        self.locks.early = Some(Box::new(early));
+        Ok(true)
+    }
+}

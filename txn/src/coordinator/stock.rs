@@ -1,0 +1,58 @@
+//! The gateway's side of the stocks of counters (`server::stock`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Txn;
+use super::error::TxnError;
+use super::sender::request;
+use crate::api::{BatchRequest, Draw, Drawn, RequestKind, Restock};
+
+fn batch_of(draws: impl Iterator<Item = Draw>) -> BatchRequest {
+    let requests = draws.map(RequestKind::Draw).map(request).collect();
+    BatchRequest { requests, ..BatchRequest::default() }
+}
+
+impl Txn {
+    /// Draws from a key's stock, outside the transaction: no rollback returns the units, and a lost
+    /// response wastes them. Returns `None` if the key has an intent, another label or no value.
+    #[kv::boxed]
+    pub async fn draw(&mut self, draw: Draw) -> Result<Option<Drawn>, TxnError> {
+        let (key, batch) = (draw.key.clone(), Arc::new(batch_of(std::iter::once(draw))));
+        let sent = self.sender.send_to_key(&key, batch, true, self.op_deadline()).await;
+        let mut response = sent.map_err(TxnError::from_send)?.response;
+        match &response.error {
+            Some(error) => Err(TxnError::from_server(error)),
+            None => Ok(response.responses.pop().and_then(|it| it.drawn).map(|drawn| *drawn)),
+        }
+    }
+
+    /// Reads the stocks of keys, outside the transaction.
+    #[kv::boxed]
+    pub async fn stocks(
+        &mut self,
+        mut keys: Vec<Bytes>,
+    ) -> Result<BTreeMap<Bytes, Drawn>, TxnError> {
+        keys.sort_unstable();
+        let read = |key: &Bytes| Draw { key: key.clone(), count: 0, label: None };
+        let batch = |keys: &[Bytes]| batch_of(keys.iter().map(read));
+        let answers = self.sender.fan_out(keys, self.fan_out_deadline(), batch).await;
+        let mut stocks = BTreeMap::new();
+        for (keys, answer) in answers.map_err(TxnError::from_send)? {
+            if let Some(error) = &answer.response.error {
+                return Err(TxnError::from_server(error));
+            }
+            let found = keys.into_iter().zip(answer.response.responses);
+            stocks.extend(found.filter_map(|(key, response)| Some((key, *response.drawn?))));
+        }
+        Ok(stocks)
+    }
+
+    /// Gives a stock to a key that the transaction has written. Only a one-phase commit on one range
+    /// can do so. After any other, the units are skipped.
+    pub fn restock_at_commit(&mut self, restock: Restock) {
+        self.commit.restock = Some(Box::new(restock));
+    }
+}

@@ -1,0 +1,106 @@
+//! Commits that carry their checks, and locks that are requested together.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv::keys::Space;
+use kv::mutant::Mutant;
+use tokio::time::sleep;
+use txn::db::{Db, Isolation, RowLock, Txn, TxnOptions};
+use txn_testing::LocalCluster;
+
+use super::async_locks::{KEY_SHARE, block, commit, is_locked, set, start};
+use super::end_to_end::{bytes, get};
+
+/// Returns a transaction that has read `a` and locked `b`, and whose write of `c` will be pushed.
+async fn pushed(db: &Db, isolation: Isolation, changes_read: bool) -> Txn {
+    let mut txn = db.begin(TxnOptions { isolation, ..TxnOptions::default() });
+    txn.protect_locks(true);
+    txn.get("a".into()).await.unwrap();
+    txn.get_locked("b".into(), KEY_SHARE).await.unwrap();
+    if changes_read {
+        set(db, "a", Some(7)).await;
+    }
+    get(db, "c").await;
+    txn
+}
+
+async fn is_clean(cluster: &Arc<LocalCluster>) -> bool {
+    sleep(Duration::from_millis(10)).await;
+    cluster.server().locked_keys() + cluster.count(Space::Held) == 0
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pushed_commit_is_one_request_even_if_it_is_delivered_twice() {
+    for isolation in [Isolation::Serializable, Isolation::Snapshot, Isolation::ReadCommitted] {
+        for is_duplicated in [false, true] {
+            let (cluster, db) = start(None).await;
+            let txn = pushed(&db, isolation, false).await;
+            if is_duplicated {
+                cluster.deliver_twice();
+            }
+            let before = cluster.sent().len();
+            assert_eq!(commit(txn, &["a", "c"]).await, Ok(()), "{isolation:?}");
+            assert!(is_clean(&cluster).await);
+            assert_eq!(cluster.sent().len() - before, 1, "{isolation:?}");
+            assert_eq!(get(&db, "c").await, 2);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pushed_commit_fails_if_its_reads_have_changed() {
+    for mutant in [None, Some(Mutant::PushedCommitUnchecked)] {
+        let (_cluster, db) = start(mutant).await;
+        let result = commit(pushed(&db, Isolation::Serializable, true).await, &["c"]).await;
+        assert_eq!(result.is_err_and(|error| error.is_retry()), mutant.is_none());
+        assert_eq!(get(&db, "c").await == 0, mutant.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_in_flight_does_not_block_the_row_that_it_references() {
+    let (cluster, db) = start(None).await;
+    let first = block(&db, &[("a", KEY_SHARE)]).await;
+    cluster.set_apply_delay(Duration::from_millis(50));
+    let second = async {
+        sleep(Duration::from_millis(1)).await;
+        tokio::time::timeout(Duration::from_millis(5), block(&db, &[("a", KEY_SHARE)])).await
+    };
+    let (first, second) = tokio::join!(commit(first, &["b"]), second);
+    assert!(first.is_ok() && second.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_on_another_range_needs_no_intents() {
+    for pause in [0, 150] {
+        let (cluster, db) = start(None).await;
+        let txn = block(&db, &[("a", RowLock::UPDATE), ("n", KEY_SHARE)]).await;
+        sleep(Duration::from_millis(pause)).await;
+        commit(txn, &["a"]).await.unwrap();
+        assert_eq!(cluster.count(Space::Lock) + cluster.count(Space::RangeLocal), 0);
+        assert!(is_clean(&cluster).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn locks_ahead_answer_their_reads_or_are_all_released() {
+    let (cluster, db) = start(None).await;
+    let wanted = || vec![("b".into(), RowLock::UPDATE), ("n".into(), KEY_SHARE)];
+    let holder = block(&db, &[("b", RowLock::UPDATE)]).await;
+    let mut txn = block(&db, &[]).await;
+    txn.lock_ahead(wanted()).await.unwrap();
+    assert!(!is_locked(&db, "n").await);
+    commit(holder, &[]).await.unwrap();
+
+    txn.lock_ahead(wanted()).await.unwrap();
+    let before = cluster.sent().len();
+    assert_eq!(txn.get_for_update("b".into()).await, Ok(None));
+    assert_eq!(txn.get_locked("n".into(), KEY_SHARE).await, Ok(Some(bytes(1))));
+    assert_eq!(cluster.sent().len(), before);
+    assert!(is_locked(&db, "n").await);
+    // The commit checks such a lock like any other.
+    cluster.change_lease(b"n");
+    set(&db, "n", None).await;
+    assert!(commit(txn, &["b"]).await.is_err_and(|error| error.is_retry()));
+}
