@@ -166,6 +166,9 @@ pub struct ChangeLog {
     inner: Mutex<Inner>,
     /// `session_replication_role` is `replica`: foreign keys and ordinary triggers are off.
     pub(crate) is_replica: bool,
+    /// The referenced tables whose rows the statement's end will lock, by the foreign key's OID. The
+    /// list may be incomplete (`write::ahead`).
+    pub parents: Vec<(u32, Arc<TableDescriptor>)>,
 }
 
 struct Inner {
@@ -201,7 +204,7 @@ impl ChangeLog {
             calls_held: pool.reserve(),
             accesses: Vec::new(),
         };
-        ChangeLog { inner: Mutex::new(inner), is_replica: false }
+        ChangeLog { inner: Mutex::new(inner), is_replica: false, parents: Vec::new() }
     }
 
     /// Sets whether `session_replication_role` is `replica`.
@@ -210,7 +213,7 @@ impl ChangeLog {
     }
 
     /// True if writes to `table` are checked against the foreign key with this OID.
-    fn enforces(&self, table: &TableDescriptor, oid: u32) -> bool {
+    pub(crate) fn enforces(&self, table: &TableDescriptor, oid: u32) -> bool {
         !self.is_replica && !table.disabled_foreign_keys.contains(&oid)
     }
 

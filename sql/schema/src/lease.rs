@@ -249,6 +249,11 @@ impl Leases {
         self.by_id_with_privileges(table, level).map(|(lease, _)| lease)
     }
 
+    /// Returns a leased descriptor without using its lease. It may be outdated at any time.
+    pub fn peek(&self, table: QualifiedTableId) -> Option<Descriptor> {
+        self.state().held.shared(table).map(|taken| taken.table.clone())
+    }
+
     /// As [`Leases::by_id`]. Also returns whether the same call would succeed at `Privileges`, in
     /// which case the descriptor has the current privileges.
     pub(crate) fn by_id_with_privileges(

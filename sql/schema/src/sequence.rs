@@ -11,13 +11,16 @@
 //!   rewrites the state without a mark. Earlier binaries do not, so marks wait for the gate.
 //! - S3. A state never moves. One that lies among the data exists as long as its descriptor, unless
 //!   a recovery has left out its range.
+//! - S4. The last values of a marked state may be a *stock* at its leaseholder, which no call has
+//!   drawn yet. A writer that needs the exact position withdraws them first. Any other skips them.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
-use sql_catalog::descriptor::sequence::{Mark, SequenceDescriptor, SequenceState};
+use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Descriptor, Header, IndexId, TableId};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::api::{Draw, Drawn};
 use txn::db::{Txn, TxnError};
 use txn::version::Gate;
 
@@ -70,9 +73,22 @@ impl Stored {
     }
 }
 
-/// Reads a sequence and locks its state. Returns `None` for an unknown ID.
+/// Reads a sequence, locks its state and withdraws its stock. Returns `None` for an unknown ID.
 #[txn::boxed]
 pub async fn lock(
+    txn: &mut Txn,
+    id: QualifiedTableId,
+) -> Result<SqlResult<Option<Stored>>, TxnError> {
+    let mut stored = lock_stored(txn, id).await?;
+    if let Ok(Some(Stored { table, state: Some(state), mark: Some(mark) })) = &mut stored
+        && let Some(definition) = table.sequence()
+    {
+        *state = withdraw(txn, id, definition, *state, *mark).await?;
+    }
+    Ok(stored)
+}
+
+async fn lock_stored(
     txn: &mut Txn,
     id: QualifiedTableId,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
@@ -174,6 +190,92 @@ fn marked(stored: Option<Bytes>) -> Option<(SequenceState, Mark)> {
     // The caller falls back to `lock` or `read`, which report a malformed state.
     let (state, mark) = codec::decode_marked_state(&stored?).ok()?;
     Some((state, mark?))
+}
+
+/// The result of a draw from a stock (S4).
+pub struct Stocked {
+    /// The values drawn. There may be fewer than requested, or none.
+    pub values: Block,
+    /// The number of values that remain.
+    pub left: u64,
+    /// The stamp of the stored state.
+    pub stamp: u64,
+}
+
+/// Returns the state that a draw has found, without the values of its stock.
+fn before_stock(drawn: &Drawn, definition: &SequenceDescriptor) -> Option<SequenceState> {
+    let state = codec::decode_state(&drawn.value).ok()?;
+    let distance = definition.increment.wrapping_mul(drawn.stock.cast_signed());
+    Some(SequenceState { last_value: state.last_value.wrapping_sub(distance), ..state })
+}
+
+/// Returns whether a sequence can have a stock.
+pub fn may_have_stock(txn: &Txn, definition: &SequenceDescriptor) -> bool {
+    definition.cache <= 1 && txn.version().is_active(Gate::OneRoundCommits)
+}
+
+/// Draws up to `count` values, outside the transaction. `version` is that of the definition.
+#[txn::boxed]
+pub async fn draw(
+    txn: &mut Txn,
+    id: QualifiedTableId,
+    definition: &SequenceDescriptor,
+    version: u64,
+    count: u64,
+) -> Result<Option<Stocked>, TxnError> {
+    if !may_have_stock(txn, definition) {
+        return Ok(None);
+    }
+    let draw = Draw { key: Place::new(id, definition).key(), count, label: Some(version) };
+    Ok(txn.draw(draw).await?.and_then(|drawn| {
+        let (state, count) = (before_stock(&drawn, definition)?, count.min(drawn.stock));
+        let values = match count {
+            0 => Block::EMPTY,
+            _ => definition.take("", state, count).ok()?.0,
+        };
+        Some(Stocked { values, left: drawn.stock - count, stamp: state.stamp })
+    }))
+}
+
+/// Puts the stock of a locked state back into that state, and returns the result. A rollback leaves
+/// a gap.
+#[txn::boxed]
+pub async fn withdraw(
+    txn: &mut Txn,
+    id: QualifiedTableId,
+    definition: &SequenceDescriptor,
+    state: SequenceState,
+    mark: Mark,
+) -> Result<SequenceState, TxnError> {
+    if !may_have_stock(txn, definition) {
+        return Ok(state);
+    }
+    let place = Place::new(id, definition);
+    let drawn = txn.draw(Draw { key: place.key(), count: u64::MAX, label: None }).await?;
+    let exact = drawn.filter(|it| it.stock > 0).and_then(|it| before_stock(&it, definition));
+    let Some(exact) = exact.filter(|exact| exact.stamp == state.stamp) else { return Ok(state) };
+    let exact = SequenceState { stamp: state.stamp + 1, ..exact };
+    put_marked(txn, place, exact, Some(mark)).map(|()| exact)
+}
+
+/// Returns the exact positions of the sequences that can have a stock.
+#[txn::boxed]
+pub async fn positions(
+    txn: &mut Txn,
+    sequences: &[&Descriptor],
+) -> SqlResult<Vec<(TableId, SequenceState)>> {
+    let mut wanted = Vec::new();
+    for table in sequences {
+        if let Some(definition) = table.sequence().filter(|it| may_have_stock(txn, it)) {
+            wanted.push((Place::new(table.place(), definition).key(), table.id, *definition));
+        }
+    }
+    let keys = wanted.iter().map(|(key, ..)| key.clone()).collect();
+    let stocks = txn.stocks(keys).await.or_sql()?;
+    let exact = wanted.into_iter().filter_map(|(key, id, definition)| {
+        Some((id, before_stock(stocks.get(&key)?, &definition)?))
+    });
+    Ok(exact.collect())
 }
 
 /// Writes a sequence's state after values were taken or returned (S1).

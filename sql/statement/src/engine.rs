@@ -139,6 +139,7 @@ impl SqlEngine {
         let (activities, plans) = (Arc::default(), Arc::default());
         let monitor = Monitor::new(&db, env.clone(), Arc::clone(&activities));
         let sessions = Sessions { activities: Arc::clone(&activities), plans: Arc::clone(&plans) };
+        let sequence_reserves = Reserves::new(db.clone(), env.clone());
         let presences = Presences::new(leases.clone(), Arc::new(sessions));
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
@@ -165,7 +166,7 @@ impl SqlEngine {
             prepared_texts: Arc::default(),
             templates: Arc::default(),
             sequence_queues: Arc::default(),
-            sequence_reserves: Arc::default(),
+            sequence_reserves,
             node_blocks: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })

@@ -23,10 +23,11 @@ pub mod parse_cache;
 pub mod plan_cache;
 pub mod plpgsql_code;
 mod sampled_expression;
-mod sequence_reserve;
 mod sequence_steps;
 pub mod sinks;
 pub mod snapshot;
+
+mod sequence_reserve;
 
 mod call_state;
 pub mod engine;

@@ -1,132 +1,134 @@
-//! Values that a node reserves ahead for a busy sequence that no other node uses.
+//! Decides when a busy sequence gets a stock of values at its leaseholder (S4 of `sql_schema::sequence`).
 //!
-//! A reserved value is issued only after a read shows that the stored sequence is unchanged. Most
-//! calls thus cost a read instead of a commit, while values still rise in real time across nodes
-//! and `setval` takes effect at once. The node returns unused values when the sequence goes idle,
-//! before a schema change and when it stops. They become a gap if the node crashes, or if another
-//! node uses the sequence first.
+//! All nodes draw from that stock, so values rise in real time across nodes without a commit for each.
+//! The node that filled it last returns it when the sequence goes idle, before a schema change or a
+//! backup, and when it stops. The stock becomes a gap if the leaseholder fails.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::sequence::{Block, SequenceState};
+use sql_catalog::descriptor::sequence::SequenceDescriptor;
+use txn::db::{Db, TxnOptions};
 
-/// The number of values reserved ahead. A PostgreSQL crash skips as many.
-const AHEAD: u64 = 32;
-/// A sequence is busy after this many reservations by one node, without a pause or another change.
-const BUSY_STREAK: u64 = 500;
-/// The same for a cluster's only node, where no other node can turn the reserve into a gap.
-const SINGLE_NODE_STREAK: u64 = 8;
-/// A sequence is idle after a pause of this length.
-pub(crate) const IDLE: Duration = Duration::from_millis(100);
+use crate::sequence_steps::{Request, draw, extend_stock, return_stock};
 
-type Key = (DatabaseId, TableId);
+/// A sequence is busy after this many calls on one node without a pause.
+const BUSY_STREAK: u64 = 8;
+/// In a cluster, the call that brings a stock down to this size has it refilled in the background.
+pub(crate) const LOW_STOCK: u64 = 16;
 
-/// Identifies one stored state of a sequence.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Revision {
-    pub(crate) stamp: u64,
-    pub(crate) descriptor_version: u64,
+/// The size of a stock, and the pause after which it is returned.
+#[derive(Clone, Copy)]
+pub(crate) struct Policy {
+    pub(crate) size: u64,
+    idle: Duration,
 }
 
-/// A node's recently used sequences. Only the head of a sequence's queue changes its entry.
+impl Policy {
+    pub(crate) fn new(is_single_node: bool, definition: &SequenceDescriptor) -> Policy {
+        if is_single_node {
+            // A PostgreSQL crash skips as many.
+            return Policy { size: 32, idle: Duration::from_millis(100) };
+        }
+        // A failover must not use up a short sequence.
+        let values = definition.max.abs_diff(definition.min) / definition.increment.unsigned_abs();
+        Policy { size: (values / 1_000).min(128), idle: Duration::from_secs(2) }
+    }
+}
+
+/// A node's recently used sequences.
+pub(crate) struct Reserves {
+    db: Db,
+    env: txn::Env,
+    uses: Mutex<BTreeMap<(DatabaseId, TableId), Use>>,
+}
+
 #[derive(Default)]
-pub(crate) struct Reserves(Mutex<BTreeMap<Key, Reserve>>);
-
-struct Reserve {
-    revision: Revision,
+struct Use {
     streak: u64,
-    used_at: Duration,
-    last_issued: i64,
-    unused: Block,
-}
-
-impl Reserve {
-    fn is_idle(&self, now: Duration) -> bool {
-        now >= self.used_at + IDLE
-    }
-
-    fn issue(&mut self, count: u64, now: Duration) -> Block {
-        let values = self.unused.split_off_front(count);
-        self.last_issued = values.last().unwrap_or(self.last_issued);
-        self.used_at = now;
-        values
-    }
+    idle_at: Duration,
+    /// The node's last refill, with the resulting stamp.
+    refill: Option<Request>,
 }
 
 impl Reserves {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Key, Reserve>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn new(db: Db, env: txn::Env) -> Arc<Self> {
+        Arc::new(Reserves { db, env, uses: Mutex::default() })
     }
 
-    /// Returns the stamp of the reservation that still has unused values, if any.
-    pub(crate) fn pending(&self, key: Key) -> Option<u64> {
-        let all = self.all();
-        all.get(&key).filter(|one| !one.unused.is_empty()).map(|one| one.revision.stamp)
+    fn uses(&self) -> MutexGuard<'_, BTreeMap<(DatabaseId, TableId), Use>> {
+        self.uses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the sequences that have unused values.
-    pub(crate) fn all_pending(&self) -> Vec<Key> {
-        self.all().iter().filter(|(_, one)| !one.unused.is_empty()).map(|(key, _)| *key).collect()
+    /// Counts a call, and returns whether its sequence is busy.
+    pub(crate) fn note_call(&self, request: &Request, policy: Policy) -> bool {
+        let (key, now) = ((request.database, request.id), self.env.clock.monotonic());
+        let mut uses = self.uses();
+        if !uses.contains_key(&key) {
+            uses.retain(|_, used| now < used.idle_at || used.refill.is_some());
+        }
+        let used = uses.entry(key).or_default();
+        used.streak = if now < used.idle_at { used.streak + 1 } else { 0 };
+        used.idle_at = now + policy.idle;
+        used.streak >= BUSY_STREAK
     }
 
-    /// Returns the number of extra values that the next reservation should include.
-    pub(crate) fn extra(&self, key: Key, now: Duration, is_single_node: bool) -> u64 {
-        let busy = if is_single_node { SINGLE_NODE_STREAK } else { BUSY_STREAK };
-        match self.all().get(&key) {
-            Some(one) if one.streak >= busy && !one.is_idle(now) => AHEAD,
-            _ => 0,
+    /// Adds to the stock of the state with the request's stamp, in the background.
+    pub(crate) fn extend(self: &Arc<Self>, request: Request, policy: Policy) {
+        let (own, request) = (self.clone(), Request { ahead: policy.size, ..request });
+        let task = async move {
+            let extended = own.db.run(TxnOptions::default(), move |txn| extend_stock(txn, request));
+            // After a failure, the call that finds the stock empty fills it.
+            if let Ok(Ok(stamp @ Some(_))) = extended.await {
+                own.watch(Request { stamp, ..request }, policy);
+            }
+        };
+        self.env.tasks.spawn("sequence stock", Box::pin(task));
+    }
+
+    /// Returns the stock of the state with the request's stamp once no node draws from it.
+    pub(crate) fn watch(self: &Arc<Self>, request: Request, policy: Policy) {
+        let (own, key) = (self.clone(), (request.database, request.id));
+        self.uses().entry(key).or_default().refill = Some(request);
+        let task = async move {
+            if own.goes_idle(request, policy).await {
+                own.give_back(request).await;
+            }
+            if let Some(used) = own.uses().get_mut(&key) {
+                used.refill.take_if(|last| last.stamp == request.stamp);
+            }
+        };
+        self.env.tasks.spawn("unused sequence values", Box::pin(task));
+    }
+
+    /// Returns false as soon as the stock is used up or replaced.
+    async fn goes_idle(&self, request: Request, policy: Policy) -> bool {
+        let mut left = None;
+        loop {
+            self.env.clock.sleep(policy.idle).await;
+            let mut txn = self.db.begin(TxnOptions::default());
+            let Ok(Some(found)) = draw(&mut txn, request, 0).await else { return false };
+            if Some(found.stamp) != request.stamp || found.left == 0 {
+                return false;
+            }
+            if left.replace(found.left) == Some(found.left) {
+                return true;
+            }
         }
     }
 
-    /// Records a committed reservation, and issues its first `count` values.
-    pub(crate) fn refill(
-        &self,
-        key: Key,
-        revision: Revision,
-        unused: Block,
-        count: u64,
-        now: Duration,
-    ) -> Block {
-        let mut all = self.all();
-        all.retain(|_, one| !one.is_idle(now) || !one.unused.is_empty());
-        let previous = all.get(&key).filter(|one| one.revision.stamp + 1 == revision.stamp);
-        let streak = previous.map_or(0, |one| one.streak) + 1;
-        let mut reserve = Reserve { revision, streak, used_at: now, last_issued: 0, unused };
-        let values = reserve.issue(count, now);
-        all.insert(key, reserve);
-        values
+    async fn give_back(&self, request: Request) {
+        let returned = self.db.run(TxnOptions::default(), move |txn| return_stock(txn, request));
+        // A failure leaves a gap at worst.
+        let _ = Box::pin(returned).await;
     }
 
-    /// Issues up to `count` reserved values. Abandons them all if the sequence has changed.
-    pub(crate) fn issue(&self, key: Key, stored: Revision, count: u64, now: Duration) -> Block {
-        let mut all = self.all();
-        if let Some(reserve) = all.get_mut(&key).filter(|one| one.revision == stored) {
-            return reserve.issue(count, now);
-        }
-        all.remove(&key);
-        Block::EMPTY
-    }
-
-    /// True if this node has issued no value for [`IDLE`].
-    pub(crate) fn is_idle(&self, key: Key, now: Duration) -> bool {
-        self.all().get(&key).is_none_or(|one| one.is_idle(now))
-    }
-
-    /// Gives up the unused values, if any. Returns the last issued value and the stamp.
-    pub(crate) fn surrender(&self, key: Key) -> Option<(i64, u64)> {
-        let reserve = self.all().remove(&key).filter(|one| !one.unused.is_empty())?;
-        Some((reserve.last_issued, reserve.revision.stamp))
-    }
-
-    /// Returns a stored state without this node's unused values.
-    pub(crate) fn visible(&self, key: Key, stored: SequenceState) -> SequenceState {
-        match self.all().get(&key).filter(|one| one.revision.stamp == stored.stamp) {
-            Some(one) => SequenceState { last_value: one.last_issued, ..stored },
-            None => stored,
-        }
+    /// Returns all stocks that this node has filled.
+    pub(crate) async fn give_all_back(&self) {
+        let all: Vec<Request> = self.uses().values().filter_map(|used| used.refill).collect();
+        futures::future::join_all(all.into_iter().map(|request| self.give_back(request))).await;
     }
 }

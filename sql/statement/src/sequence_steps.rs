@@ -6,13 +6,12 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::{Block, Mark, SequenceDescriptor, SequenceState};
-use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
+use sql_schema::sequence::{self, Place, Stocked, Stored, not_a_sequence};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Mutant;
+use txn::api::Restock;
 use txn::db::{Txn, TxnError};
 use txn::version::Gate;
-
-use crate::sequence_reserve::Revision;
 
 /// The outcome of a [`Step`]. An SQL error leaves the transaction usable.
 type Outcome<'t, T> = BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
@@ -29,6 +28,12 @@ pub(crate) struct Request {
     pub(crate) size: u64,
     /// The values are for the node's block, so CACHE does not apply.
     pub(crate) is_for_node: bool,
+    /// All values will be used, so they may come from the stock.
+    pub(crate) may_draw: bool,
+    /// Number of further values to reserve, for the stock.
+    pub(crate) ahead: u64,
+    /// The stamp of a state that is known to have no stock.
+    pub(crate) empty_at: Option<u64>,
     /// The value to set.
     pub(crate) value: i64,
     pub(crate) is_called: bool,
@@ -53,6 +58,9 @@ impl Request {
             id,
             size: 1,
             is_for_node: false,
+            may_draw: false,
+            ahead: 0,
+            empty_at: None,
             value: 0,
             is_called: true,
             stamp: None,
@@ -82,6 +90,21 @@ pub(crate) fn found(
     Ok((stored, current, state))
 }
 
+/// Identifies one stored state of a sequence.
+#[derive(Clone, Copy)]
+pub(crate) struct Revision {
+    pub(crate) stamp: u64,
+    pub(crate) descriptor_version: u64,
+}
+
+/// How a reservation has used the sequence's stock.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum StockUse {
+    None,
+    Drawn,
+    Filled,
+}
+
 /// The result of a reservation.
 pub(crate) struct ReservedBlock {
     pub(crate) block: Block,
@@ -89,20 +112,59 @@ pub(crate) struct ReservedBlock {
     pub(crate) mark: Option<Mark>,
     /// True if the values belong in the session's cache.
     pub(crate) is_cached: bool,
+    pub(crate) stock: StockUse,
 }
 
-pub(crate) fn read_revision(txn: &mut Txn, request: Request) -> Outcome<'_, Revision> {
+/// Draws up to `count` values from the stock, outside the transaction.
+pub(crate) async fn draw(
+    txn: &mut Txn,
+    request: Request,
+    count: u64,
+) -> Result<Option<Stocked>, TxnError> {
+    let Some(Known { version, definition }) = request.known else { return Ok(None) };
+    sequence::draw(txn, request.database.place(request.id), &definition, version, count).await
+}
+
+/// Reserves the values after a state for its stock, and returns the new stamp. With `inherits`, the
+/// stored stock ends at that state.
+fn fill_stock(
+    txn: &mut Txn,
+    request: Request,
+    state: SequenceState,
+    mark: Mark,
+    inherits: bool,
+) -> Result<Option<u64>, TxnError> {
+    let Some(known) = request.known.filter(|_| request.ahead > 0) else { return Ok(None) };
+    // A stock is one run of values, so it cannot wrap around.
+    let definition = SequenceDescriptor { cycle: false, ..known.definition };
+    let Ok((block, state)) = definition.take("", state, request.ahead) else { return Ok(None) };
+    let (place, count) = (request.place(known), block.remaining());
+    sequence::put_marked(txn, place, state, Some(mark))?;
+    txn.restock_at_commit(Restock { key: place.key(), count, label: known.version, inherits });
+    Ok(Some(state.stamp))
+}
+
+/// Adds to the stock, if the state still has the request's stamp. Returns the new stamp.
+pub(crate) fn extend_stock(txn: &mut Txn, request: Request) -> Outcome<'_, Option<u64>> {
+    Box::pin(async move {
+        let Some(known) = request.known else { return Ok(Ok(None)) };
+        let found = sequence::lock_marked(txn, request.place(known), known.version).await?;
+        match found.filter(|(state, _)| Some(state.stamp) == request.stamp) {
+            Some((state, mark)) => fill_stock(txn, request, state, mark, true).map(Ok),
+            None => Ok(Ok(None)),
+        }
+    })
+}
+
+pub(crate) fn return_stock(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {
     Box::pin(async move {
         if let Some(known) = request.known
-            && let Some((state, mark)) = sequence::read_marked(txn, request.place(known)).await?
-            && mark.version == known.version
+            && let place = request.place(known)
+            && let Some((state, mark)) = sequence::lock_marked(txn, place, known.version).await?
         {
-            return Ok(Ok(Revision { stamp: state.stamp, descriptor_version: known.version }));
+            sequence::withdraw(txn, place.id, &known.definition, state, mark).await?;
         }
-        let stored = sequence::read(txn, request.database.place(request.id)).await?;
-        Ok(stored.and_then(|stored| found(stored, request.id)).map(|(_, current, state)| {
-            Revision { stamp: state.stamp, descriptor_version: current.version }
-        }))
+        Ok(Ok(()))
     })
 }
 
@@ -126,7 +188,7 @@ fn reserve(
     let size = if is_cached { definition.cache.unsigned_abs() } else { request.size };
     let (block, state) = definition.take(name, state, size)?;
     let revision = Revision { stamp: state.stamp, descriptor_version: version };
-    Ok((ReservedBlock { block, revision, mark, is_cached }, state))
+    Ok((ReservedBlock { block, revision, mark, is_cached, stock: StockUse::None }, state))
 }
 
 /// Starting again would repeat values that rows elsewhere still have (S3 of `sql_schema::sequence`).
@@ -136,16 +198,46 @@ fn lost(name: &str) -> SqlError {
         .hint("Set it with setval or ALTER SEQUENCE ... RESTART.")
 }
 
+/// Takes values without reading the catalog. Returns `None` if the state lacks the mark of the known
+/// definition, or is exhausted: that error cites the current name.
+async fn take_marked(txn: &mut Txn, request: Request) -> Result<Option<ReservedBlock>, TxnError> {
+    let Some(known) = request.known else { return Ok(None) };
+    let place = request.place(known);
+    let found = sequence::lock_marked(txn, place, known.version).await?;
+    let Some((mut state, mark)) = found else { return Ok(None) };
+    // Another call may have filled the stock while this one waited. Nodes' blocks leave gaps anyway.
+    if !request.is_for_node && request.empty_at != Some(state.stamp) {
+        if !request.may_draw {
+            state = sequence::withdraw(txn, place.id, &known.definition, state, mark).await?;
+        } else if let Some(Stocked { values: block, stamp, .. }) =
+            draw(txn, request, request.size).await?
+            && !block.is_empty()
+        {
+            let revision = Revision { stamp, descriptor_version: known.version };
+            let stock = StockUse::Drawn;
+            return Ok(Some(ReservedBlock {
+                block,
+                revision,
+                mark: None,
+                is_cached: false,
+                stock,
+            }));
+        }
+    }
+    let Ok((mut reserved, state)) = reserve(request, "", known, state, Some(mark)) else {
+        return Ok(None);
+    };
+    match fill_stock(txn, request, state, mark, false)? {
+        Some(stamp) => (reserved.revision.stamp, reserved.stock) = (stamp, StockUse::Filled),
+        None => sequence::put_marked(txn, place, state, Some(mark))?,
+    }
+    Ok(Some(reserved))
+}
+
 pub(crate) fn take(txn: &mut Txn, request: Request) -> Outcome<'_, ReservedBlock> {
     Box::pin(async move {
         txn.set_lock_timeout(request.lock_timeout);
-        // An exhausted sequence falls through, because its error cites the current name.
-        if let Some(known) = request.known
-            && let place = request.place(known)
-            && let Some((state, mark)) = sequence::lock_marked(txn, place, known.version).await?
-            && let Ok((reserved, state)) = reserve(request, "", known, state, Some(mark))
-        {
-            sequence::put_marked(txn, place, state, Some(mark))?;
+        if let Some(reserved) = take_marked(txn, request).await? {
             return Ok(Ok(reserved));
         }
         // Without a known definition, the version may be the transaction's own and yet roll back.

@@ -165,39 +165,75 @@ async fn an_insert_of_known_size_reserves_its_values_at_once() {
     }
 }
 
-/// Calls `nextval` until the node reserves ahead. The values must be consecutive from `first`.
+const NEXT: &str = "select nextval('s')";
+
+/// Calls `nextval` until the sequence has a stock. The values must be consecutive from `first`.
 async fn make_busy(session: &mut Session, first: i64) -> i64 {
-    for value in first..first + 505 {
-        assert_eq!(take(session, "select nextval('s')").await, [value]);
+    for value in first..first + 12 {
+        assert_eq!(take(session, NEXT).await, [value]);
     }
-    first + 504
+    first + 11
 }
 
 #[tokio::test(start_paused = true)]
-async fn values_reserved_ahead_keep_their_order_and_go_back() {
+async fn all_nodes_draw_consecutive_values_from_one_stock() {
+    let cluster = LocalCluster::new();
+    let mut sessions = [session(&engine(&cluster)), session(&engine(&cluster))];
+    ok(&mut sessions[0], "create sequence s").await;
+    let last = make_busy(&mut sessions[0], 1).await;
+    let before = cluster.sent().len();
+    for value in last + 1..last + 300 {
+        assert_eq!(take(&mut sessions[value as usize % 2], NEXT).await, [value]);
+        pause(1).await;
+    }
+    let requests = cluster.sent().into_iter().skip(before).flat_map(|batch| batch.requests);
+    let is_state = |key: &[u8]| key[0] == sql::row::DATA_PREFIX;
+    let writes =
+        requests.filter(|it| matches!(&it.kind, Some(RequestKind::Put(put)) if is_state(&put.key)));
+    assert_eq!(writes.count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stock_leaves_no_gap_and_follows_changes() {
     let cluster = LocalCluster::new();
     let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
-    let (next, last_value) = ("select nextval('s')", "select last_value from s");
     ok(&mut near, "create sequence s").await;
-
     let last = make_busy(&mut near, 1).await;
-    assert_eq!(take(&mut near, last_value).await, [last]);
-    assert!(take(&mut far, last_value).await[0] > last, "nothing is reserved ahead");
-    pause(1_000).await;
-    assert_eq!(take(&mut far, next).await, [last + 1]);
-
-    // A statement that needs a block leaves no gap.
-    let last = make_busy(&mut near, last + 2).await;
-    let many = take(&mut near, "select nextval('s') from generate_series(1, 9)").await;
-    assert_eq!(many, (last + 1..last + 10).collect::<Vec<_>>());
-
-    // Another node's nextval or setval voids the reserve.
-    let last = make_busy(&mut near, last + 10).await;
-    let other = take(&mut far, next).await[0];
-    assert!((last + 1..=last + 33).contains(&other));
-    make_busy(&mut near, other + 1).await;
+    for table in ["s", "pg_sequences"] {
+        assert_eq!(take(&mut far, &format!("select last_value from {table}")).await, [last]);
+    }
+    let many = take(&mut far, "select nextval('s') from generate_series(1, 30)").await;
+    assert_eq!(many, (last + 1..=last + 30).collect::<Vec<_>>());
+    make_busy(&mut near, last + 31).await;
     ok(&mut far, "select setval('s', 7)").await;
-    assert_eq!(take(&mut near, next).await, [8]);
+    let last = make_busy(&mut near, 8).await;
+    ok(&mut far, "alter sequence s increment -3 minvalue -999999").await;
+    for step in 1..20 {
+        assert_eq!(take(&mut near, NEXT).await, [last - 3 * step]);
+    }
+    ok(&mut far, "alter sequence s increment 1 maxvalue 30 restart 1 cycle").await;
+    for value in (1..=30).chain(-999_999..-999_990) {
+        assert_eq!(take(&mut near, NEXT).await, [value]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_failover_skips_a_stock() {
+    for mutant in [None, Some(Mutant::StockSurvivesLease)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        let (mut one, key) = (session(&engine(&cluster)), [sql::row::DATA_PREFIX]);
+        ok(&mut one, "create sequence s").await;
+        let last = make_busy(&mut one, 1).await;
+        cluster.take_over(&key, cluster.prepare_transfer(&key).await);
+        let last = make_busy(&mut one, last + 1).await;
+        // An idle sequence has no stock to lose.
+        pause(5_000).await;
+        cluster.change_lease(&key);
+        let last = make_busy(&mut one, last + 1).await;
+        cluster.change_lease(&key);
+        let skipped = take(&mut one, NEXT).await[0] - last - 1;
+        assert_eq!((100..=128).contains(&skipped), mutant.is_none(), "{skipped}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use jepsen_style_tests::sim::settings::NODES;
 use jepsen_style_tests::sim::wire_client::WireClient;
 use jepsen_style_tests::world::LinkProfile;
 use kv::ids::NodeId;
-use kv::range::bootstrap::DATA_PREFIX;
+use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use tokio::time::{Instant, sleep};
 
 use super::costs::plain_seed;
@@ -18,8 +18,8 @@ use super::{holder, in_the_world};
 
 /// A block of nine still ends before its locks are replicated in the background.
 const ROUND: Duration = Duration::from_millis(10);
-/// The first runs of a request fill caches. The median of the others counts.
-const WARM_RUNS: usize = 4;
+/// The first runs of a request fill caches and the stocks of sequences. The median of the others counts.
+const WARM_RUNS: usize = 9;
 const RUNS: usize = 5;
 
 const SCHEMA: &str = "CREATE TABLE tenants (id int PRIMARY KEY, name text);
@@ -186,4 +186,51 @@ async fn on_another_node() {
 #[tokio::test(start_paused = true)]
 async fn with_everything_split() {
     in_the_world(check(Placement::Split)).await;
+}
+
+/// Returns the number of entries that a node has applied to its data ranges.
+fn data_entries(cluster: &Cluster, node: NodeId) -> u64 {
+    let applied = cluster.node(node).unwrap().0.store().applied_indexes().into_iter();
+    applied.filter(|(range, _)| *range >= FIRST_DATA_RANGE).map(|(_, index)| index).sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_in_one_range_is_one_entry_at_every_level() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        NODES.into_iter().for_each(|id| cluster.disk(id).set_latency(None));
+        cluster.shape_links(LinkProfile::LAN);
+        let at = holder(&cluster).await;
+        let mut clients = Vec::new();
+        for node in [at, NODES.into_iter().find(|id| *id != at).unwrap()] {
+            clients.push(WireClient::open(&cluster, node).await.unwrap());
+        }
+        for statement in SCHEMA.split(';') {
+            run(&mut clients[0], statement).await;
+        }
+        sleep(Duration::from_secs(1)).await;
+        // The first pass makes the sequences busy.
+        let levels = ["read committed", "read committed", "repeatable read", "serializable"];
+        for (pass, level) in levels.into_iter().enumerate() {
+            for client in &mut clients {
+                run(client, &format!("SET default_transaction_isolation = '{level}'")).await;
+            }
+            // On the leaseholder, each transaction is one round trip.
+            for (name, [transactions, ..], statements) in &REQUESTS[3..] {
+                let before = data_entries(&cluster, at);
+                for number in 1..=20 {
+                    for statement in *statements {
+                        let text = statement.replace('#', &number.to_string());
+                        run(&mut clients[number % 2], &text).await;
+                    }
+                }
+                sleep(Duration::from_millis(50)).await;
+                let entries = data_entries(&cluster, at) - before;
+                let allowed = 20 * transactions..=21 * transactions;
+                assert!(pass == 0 || allowed.contains(&entries), "{name}, {level}: {entries}");
+            }
+        }
+        cluster.stop().await;
+    })
+    .await;
 }

@@ -83,14 +83,6 @@ impl Block {
     pub fn remaining(&self) -> u64 {
         self.left
     }
-
-    /// Removes and returns the first `count` values, or all if there are fewer.
-    pub fn split_off_front(&mut self, count: u64) -> Block {
-        let front = Block { left: count.min(self.left), ..*self };
-        self.left -= front.left;
-        self.next = self.next.wrapping_add(self.increment.wrapping_mul(front.left.cast_signed()));
-        front
-    }
 }
 
 impl Iterator for Block {

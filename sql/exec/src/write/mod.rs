@@ -24,6 +24,7 @@
 //! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
 //! - W11. Every path that writes a row records its key in the table's change logs ([`ingest`]).
 
+mod ahead;
 mod constraint;
 mod delete_range;
 mod global_key;
@@ -100,6 +101,11 @@ impl WriteResult {
             }
         }
         run.shared.locks_for_removal = lock::locks_for_removal(node);
+        if let Node::Insert(insert) = node
+            && run.txn.may_lock_ahead()
+        {
+            Box::pin(ahead::lock_ahead(run, insert, &rows)).await.map_err(|error| (0, error))?;
+        }
         prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;

@@ -220,7 +220,12 @@ impl StatementContext<'_> {
         // The change log may outlive the statement, so it has its own memory pool.
         let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
         let is_replica = session.settings.is_replica();
-        let changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
+        let mut changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
+        if let Node::Insert(insert) = &plan.root
+            && txn.may_lock_ahead()
+        {
+            changes.parents = super::parents::of(engine, outer.constraints, &insert.table);
+        }
         let absent = BTreeSet::new();
         let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
         let state = SessionView {

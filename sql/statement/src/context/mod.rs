@@ -25,6 +25,7 @@ mod lookup;
 pub mod monitoring;
 mod names;
 pub mod nested;
+mod parents;
 pub mod paused;
 mod plan_cache;
 mod plan_writes;

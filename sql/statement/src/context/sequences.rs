@@ -1,7 +1,7 @@
 //! Sequence functions. Values are reserved in blocks, in separate transactions.
 //!
 //! ```text
-//!  nextval ─▶ statement's block ─▶ session's CACHE ─▶ one-phase transaction: lock, read, write
+//!  nextval ─▶ statement's block ─▶ session's CACHE ─▶ leaseholder's stock ─▶ one-phase transaction
 //!  statement ends ─▶ unused values are returned if the sequence is unchanged
 //! ```
 //!
@@ -16,7 +16,8 @@
 //!   separate one would block on it and must not see the change.
 //! - N5. Concurrent calls that each need one value share a reservation
 //!   ([`sql_schema::sequence_queue`]).
-//! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
+//! - N6. A busy sequence has a stock ([`crate::sequence_reserve`]). A statement cannot return values to
+//!   it, so it draws only those that it is about to use.
 //! - N7. With `sequence_node_cache`, a node's sessions share a block ([`crate::node_blocks`]). Its
 //!   values are unique but unordered across nodes. Other sessions never receive them.
 //! - N8. A database with regions uses such blocks by default ([`crate::block_upkeep`]). A statement
@@ -39,7 +40,6 @@ use sql_catalog::function::SequenceRequest;
 use sql_exec::Sequences;
 use sql_rows::{OrSql, from_txn};
 use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
-use sql_schema::sequence_queue::SequenceQueues;
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -51,14 +51,16 @@ use super::SessionContext;
 use super::transaction::Outer;
 use crate::call_state::CallState;
 use crate::engine::SqlEngine;
-use crate::sequence_reserve::{IDLE, Reserves};
+use crate::sequence_reserve::{LOW_STOCK, Policy};
 use crate::sequence_steps::{
-    Known, Request, ReservedBlock, Step, found, missing, read_mark, read_revision, set, take,
+    Known, Request, ReservedBlock, Step, StockUse, draw, found, missing, read_mark, set, take,
 };
 use crate::{block_upkeep, node_blocks};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
+/// A statement whose blocks have grown beyond this size stops drawing single values (N6).
+const MAX_DRAWING_BLOCK: u64 = 512;
 /// Sequences that a session remembers.
 const MAX_KNOWN: usize = 10_000;
 /// Maximum retries after an ambiguous reservation.
@@ -128,8 +130,8 @@ struct Taken {
     rest: Block,
     /// The last value issued.
     last: i64,
-    /// The sequence's stamp after the reservation. Unused if no values remain.
-    stamp: u64,
+    /// The sequence's stamp after the reservation. `None` if the rest cannot be returned.
+    stamp: Option<u64>,
     /// The next block's size.
     size: u64,
 }
@@ -159,39 +161,10 @@ pub(crate) struct StatementSequences<'a> {
 /// The current role's privileges and the tables that the statement inserts into.
 type Bound = (Arc<Authority>, BTreeSet<TableId>);
 
-/// Returns the values that this node reserved ahead (N6). A failure leaves a gap.
-async fn return_reserve(db: &Db, queues: &SequenceQueues, reserves: &Reserves, request: Request) {
-    let _head = queues.wait(request.database, request.id).await;
-    if let Some((value, stamp)) = reserves.surrender((request.database, request.id)) {
-        let request = Request { value, stamp: Some(stamp), ..request };
-        let _ = Box::pin(db.run(TxnOptions::default(), move |txn| set(txn, request))).await;
-    }
-}
-
-/// Returns all values that this node reserved ahead, before an event that would make them a gap.
+/// Returns the stocks that this node has filled, before an event that would make them a gap.
 #[txn::boxed]
 pub async fn return_reserves(engine: &SqlEngine) {
-    let (queues, reserves) = (&engine.sequence_queues, &engine.sequence_reserves);
-    let returns = reserves.all_pending().into_iter().map(|(database, id)| {
-        return_reserve(&engine.db, queues, reserves, Request::new(database, id))
-    });
-    engine.env.clock.timeout(MAX_RETURN, futures::future::join_all(returns)).await;
-}
-
-/// Starts a task that returns the rest of the reservation with `stamp` if the sequence goes idle.
-fn return_reserve_when_idle(engine: &SqlEngine, request: Request, stamp: u64) {
-    let (db, clock) = (engine.db.clone(), engine.env.clock.clone());
-    let (queues, reserves) = (engine.sequence_queues.clone(), engine.sequence_reserves.clone());
-    let key = (request.database, request.id);
-    let task = async move {
-        while reserves.pending(key) == Some(stamp) {
-            if reserves.is_idle(key, clock.monotonic()) {
-                return return_reserve(&db, &queues, &reserves, request).await;
-            }
-            clock.sleep(IDLE).await;
-        }
-    };
-    engine.env.tasks.spawn("unused sequence values", Box::pin(task));
+    engine.env.clock.timeout(MAX_RETURN, engine.sequence_reserves.give_all_back()).await;
 }
 
 impl<'a> StatementSequences<'a> {
@@ -364,7 +337,16 @@ impl<'a> StatementSequences<'a> {
         };
         let (Stored { table, .. }, _, state) = found(stored.or_sql()??, id)
             .or_else(|error| self.check_no_other(id).and(Err(error)))?;
-        Ok((table, self.engine.sequence_reserves.visible((place.database, id), state)))
+        Ok((table, state))
+    }
+
+    /// Reads a sequence's state without the values of its stock.
+    async fn position(&self, txn: &mut Txn, id: TableId) -> SqlResult<SequenceState> {
+        let (table, stored) = self.read(txn, id).await?;
+        if self.is_changed(id) {
+            return Ok(stored);
+        }
+        Ok(sequence::positions(txn, &[&table]).await?.pop().map_or(stored, |(_, exact)| exact))
     }
 
     /// Reads a sequence's latest descriptor. That must not involve a state in another region.
@@ -419,30 +401,36 @@ impl<'a> StatementSequences<'a> {
             return self.session.took(id, value, None).map(|()| value);
         }
         let is_own = self.is_changed(id);
+        let needed = announced.clamp(1, MAX_BLOCK);
+        let stocked = request.known.filter(|it| sequence::may_have_stock(txn, &it.definition));
+        let policy = stocked.map(|it| Policy::new(txn.is_on_single_node(), &it.definition));
+        if let Some(policy) = policy.filter(|_| request.size <= MAX_DRAWING_BLOCK)
+            && let Some(value) = self.of_stock(txn, &mut request, needed, policy).await?
+        {
+            return self.session.took(id, value, None).map(|()| value);
+        }
         if !is_own {
-            request.size = request.size.max(announced.min(MAX_BLOCK));
+            request.size = request.size.max(needed);
         }
         // The wait in the queue does not observe a lock timeout.
         let may_queue = !is_own && self.lock_timeout.is_none();
-        let (queues, reserves) = (&self.engine.sequence_queues, &self.engine.sequence_reserves);
         let mut head = match request.size == 1 && may_queue {
-            true => Some(queues.wait(request.database, id).await),
+            true => Some(self.engine.sequence_queues.wait(request.database, id).await),
             false => None,
         };
         if let Some(head) = &mut head {
             if let Some(value) = head.reserved() {
-                self.keep(id, value, Block::EMPTY, 0);
+                self.keep(id, value, Block::EMPTY, None);
                 return self.session.took(id, value, None).map(|()| value);
             }
             request.size = head.demand();
-        } else if !is_own && reserves.pending((request.database, id)).is_some() {
-            let returned = return_reserve(self.db, queues, reserves, request);
-            self.engine.env.clock.timeout(self.lock_timeout.unwrap_or(MAX_RETURN), returned).await;
         }
-        let ReservedBlock { mut block, revision, is_cached, .. } = match head.is_some() {
-            true => self.take_for_queue(txn, request).await?,
-            false => self.step(txn, request, take).await?,
-        };
+        let ReservedBlock { mut block, revision, is_cached, stock, .. } =
+            self.step(txn, request, take).await?;
+        let stamp = Some(revision.stamp);
+        if let Some(policy) = policy.filter(|_| stock == StockUse::Filled) {
+            self.engine.sequence_reserves.watch(Request { stamp, ..request }, policy);
+        }
         let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
         let cached = is_cached.then_some(Cached { block, version: revision.descriptor_version });
         // Values cached from an uncommitted change would outlive its rollback.
@@ -450,7 +438,7 @@ impl<'a> StatementSequences<'a> {
             if let Some(head) = head {
                 head.share(std::mem::replace(&mut block, Block::EMPTY));
             }
-            self.keep(id, value, block, revision.stamp);
+            self.keep(id, value, block, stamp.filter(|_| stock == StockUse::None));
         }
         self.session.took(id, value, cached.filter(|_| !is_own))?;
         Ok(value)
@@ -502,32 +490,36 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
-    /// Takes values for the queued calls, from the node's reserve if it is still valid (N6).
-    async fn take_for_queue(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
-        let (reserves, clock) = (&self.engine.sequence_reserves, &self.engine.env.clock);
-        let key = (request.database, request.id);
-        if reserves.pending(key).is_some() {
-            let revision = self.step(txn, request, read_revision).await?;
-            let block = reserves.issue(key, revision, request.size, clock.monotonic());
-            if !block.is_empty() {
-                return Ok(ReservedBlock { block, revision, mark: None, is_cached: false });
-            }
+    /// Draws the `needed` values and returns the first (N6). If the stock has none, prepares `request`
+    /// for a reservation.
+    async fn of_stock(
+        &self,
+        txn: &mut Txn,
+        request: &mut Request,
+        needed: u64,
+        policy: Policy,
+    ) -> SqlResult<Option<i64>> {
+        let reserves = &self.engine.sequence_reserves;
+        let is_first = !self.taken().contains_key(&request.id);
+        if is_first && reserves.note_call(request, policy) {
+            request.ahead = policy.size;
         }
-        let ahead = reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
-        let size = request.size + ahead;
-        let mut reserved = self.step(txn, Request { size, ..request }, take).await?;
-        if !reserved.is_cached {
-            let ReservedBlock { block, revision, .. } = reserved;
-            reserved.block = reserves.refill(key, revision, block, request.size, clock.monotonic());
-            if let Some(stamp) = reserves.pending(key) {
-                return_reserve_when_idle(self.engine, request, stamp);
-            }
+        request.may_draw = request.size <= needed;
+        let Some(mut drawn) = draw(txn, *request, needed).await.or_sql()? else { return Ok(None) };
+        let is_low = (drawn.left..drawn.left + drawn.values.remaining()).contains(&LOW_STOCK);
+        if is_low && !txn.is_on_single_node() {
+            reserves.extend(Request { stamp: Some(drawn.stamp), ..*request }, policy);
         }
-        Ok(reserved)
+        let value = drawn.values.next();
+        match value {
+            Some(value) => self.keep(request.id, value, drawn.values, None),
+            None => request.empty_at = Some(drawn.stamp),
+        }
+        Ok(value)
     }
 
     /// Keeps the rest of a block for this statement, and doubles the next block's size (N2).
-    fn keep(&self, id: TableId, last: i64, rest: Block, stamp: u64) {
+    fn keep(&self, id: TableId, last: i64, rest: Block, stamp: Option<u64>) {
         let mut all = self.taken();
         let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
         all.insert(id, Taken { rest, last, stamp, size });
@@ -611,10 +603,9 @@ impl<'a> StatementSequences<'a> {
     pub(crate) async fn return_unused(&self) {
         let taken = std::mem::take(&mut *self.taken());
         for (id, Taken { rest, last, stamp, .. }) in taken {
-            if rest.is_empty() {
+            if rest.is_empty() || stamp.is_none() {
                 continue;
             }
-            let stamp = Some(stamp);
             let request = Request { value: last, stamp, ..self.request(id) };
             let options = TxnOptions::default();
             let _ = Box::pin(self.db.run(options, move |txn| set(txn, request))).await;
@@ -647,12 +638,12 @@ impl Sequences for StatementSequences<'_> {
                     self.set(txn, request).await?
                 }
                 SequenceRequest::State(id) => {
-                    let (_, state) = self.read(txn, TableId(id)).await?;
+                    let state = self.position(txn, TableId(id)).await?;
                     let fields = [Datum::Int8(state.last_value), Datum::Bool(state.is_called)];
                     return Ok(Datum::record(fields.into()));
                 }
                 SequenceRequest::Last(id) => {
-                    let (_, state) = self.read(txn, TableId(id)).await?;
+                    let state = self.position(txn, TableId(id)).await?;
                     return Ok(match state.is_called {
                         true => Datum::Int8(state.last_value),
                         false => Datum::Null,
@@ -673,7 +664,7 @@ impl Sequences for StatementSequences<'_> {
         txn: &'f mut Txn,
         id: TableId,
     ) -> BoxFuture<'f, SqlResult<SequenceState>> {
-        Box::pin(async move { self.read(txn, id).await.map(|(_, state)| state) })
+        Box::pin(self.position(txn, id))
     }
 }
 
@@ -685,8 +676,8 @@ pub(crate) async fn all_states(
 ) -> SqlResult<BTreeMap<TableId, SequenceState>> {
     let mut other = engine.db.begin(TxnOptions::default());
     // The other transaction would wait for the states that this one has written.
-    let unchanged = catalog.known().filter(|table| !catalog.is_changed(table.id));
-    let places = unchanged.filter_map(Place::of).collect();
+    let unchanged: Vec<_> = catalog.known().filter(|table| !catalog.is_changed(table.id)).collect();
+    let places = unchanged.iter().copied().filter_map(Place::of).collect();
     let mut states: BTreeMap<_, _> =
         sequence::read_all(&mut other, catalog.database(), places).await?.into_iter().collect();
     for id in catalog.changed() {
@@ -695,8 +686,6 @@ pub(crate) async fn all_states(
             _ => drop(states.remove(&id)),
         }
     }
-    for (id, state) in &mut states {
-        *state = engine.sequence_reserves.visible((catalog.database(), *id), *state);
-    }
+    states.extend(sequence::positions(&mut other, &unchanged).await?);
     Ok(states)
 }
