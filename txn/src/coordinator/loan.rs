@@ -120,6 +120,7 @@ impl Txn {
         self.state.import(&loan);
         self.certainty.import(&loan);
         self.locks.import(&mut loan);
+self.locks.early = None;
         self.state.reads = set_of(loan.reads);
         self.validated_reads = set_of(loan.validated_reads);
         self.snapshots.unprotected = set_of(loan.unprotected_reads);
@@ -187,7 +188,7 @@ impl Txn {
         let config = self.sender.config.clone();
         let is_small = !self.buffer.exceeds(config.one_phase_writes, config.one_phase_bytes / 2);
         let range = self.sender.lookup(&receipt.anchor, self.op_deadline()).await;
-        let mut keys = self.buffer.iter().map(|(key, ..)| key).chain(self.locks.keys.keys());
+        let mut keys = self.buffer.iter().map(|(key, ..)| key).chain([&self.state.meta.anchor]);
         if !is_small || !range.is_ok_and(|range| keys.all(|key| range.contains_key(key))) {
             return false;
         }

@@ -68,6 +68,7 @@ mod isolation;
 mod leased_spans;
 mod loan;
 mod loan_terms;
+mod lock_ahead;
 mod locks;
 mod parallel_commit;
 mod passing;
@@ -88,6 +89,7 @@ mod sorted;
 mod spans;
 pub(crate) mod spill;
 mod state;
+mod stock;
 mod stored_locks;
 mod tentative;
 mod wait;
@@ -799,6 +801,7 @@ impl Txn {
         }
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
+        self.locks.early = None;
         self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
         if self.heartbeater.take().is_none() {
