@@ -22,9 +22,9 @@ pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::spill::{SpillFile, SpillStorage};
 pub use crate::coordinator::{
-    BodyError, CommitDeadline, EarlyMove, Isolation, LockWaitObserver, ReadLog, Released,
-    RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, StatementSnapshot,
-    Suspended, Txn, TxnError, WriteView,
+    BodyError, CommitDeadline, EarlyMove, Isolation, LockWaitObserver, PageRead, ReadLog, Released,
+    RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, SpanPage,
+    StatementSnapshot, Suspended, Txn, TxnError, WriteView,
 };
 pub use crate::coordinator::{RowCall, TakenKey, TentativeLocks, WrittenRow};
 use crate::coordinator::{list_locks, report_wait};

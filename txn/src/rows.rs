@@ -88,7 +88,7 @@ impl Rows {
     }
 
     /// Returns the value of the last row if that has `key`, without allocating.
-    pub(crate) fn into_value(mut self, key: &[u8]) -> Option<Bytes> {
+    pub fn into_value(mut self, key: &[u8]) -> Option<Bytes> {
         if self.last_key() != Some(key) {
             return None;
         }

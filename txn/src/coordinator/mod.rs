@@ -107,7 +107,7 @@ pub use error::{BodyError, RetryCause, TxnError};
 pub use flush::Suspended;
 pub use isolation::Isolation;
 pub use locks::Released;
-use read::SpanPage;
+pub use read::{PageRead, SpanPage};
 pub use read_log::ReadLog;
 pub use row_call::{RowCall, WrittenRow};
 pub use row_lock::RowLock;

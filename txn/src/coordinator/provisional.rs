@@ -76,6 +76,11 @@ impl Txn {
         self.get_locked(key, lock).await
     }
 
+    /// True if a read of some keys must first confirm a version (B2).
+    pub(super) fn is_unconfirmed(&self, is_read: impl Fn(&Bytes) -> bool) -> bool {
+        self.provisional.unconfirmed.iter().any(|it| is_read(&it.key))
+    }
+
     /// Confirms the versions of the keys that a read is about to return (B2).
     pub(super) async fn confirm_before_read(
         &mut self,

@@ -13,6 +13,7 @@
 //! [`Txn::read_ts`] before and after.
 
 mod concurrent;
+mod local;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
+pub use self::concurrent::PageRead;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
 use super::read_log::ReadLog;
@@ -55,7 +57,7 @@ const FAST_SPANS: usize = 4;
 const SPANS_BYTES: usize = 4 << 20;
 
 /// The first rows of a span, and its unread remainder.
-pub(super) type SpanPage = (Rows, Option<Range<Bytes>>);
+pub type SpanPage = (Rows, Option<Range<Bytes>>);
 
 /// The result of a multi-key read.
 pub(super) struct KeysRead {
@@ -185,7 +187,7 @@ impl Txn {
         Some(read.value)
     }
 
-    /// Reads keys given in any order, possibly repeated. Sends per-range batches sequentially in
+    /// Reads keys given in any order, possibly repeated. Sends locking batches sequentially in
     /// key order, so that transactions locking the same keys do not deadlock. With `look`
     /// ([`Txn::look_at_rows`]), the keys are not added to the read set.
     pub(super) async fn read_keys(
@@ -223,10 +225,20 @@ impl Txn {
         let may_be_fast = lock.or(look).is_none() && asked.len() <= FAST_READS;
         let (mut found, mut own) = (Vec::with_capacity(asked.len()), Vec::new());
         let (mut rest, mut skipped) = (&asked[..], Vec::new());
+        // Only the responses below report the transaction's own intents.
+        let mut may_fan_out = lock.or(look).is_none() && !self.flushed;
         while let Some(first) = rest.first() {
             if may_be_fast && let Some(values) = self.fast_read_many(rest) {
                 rest = &rest[values.len()..];
                 found.extend(values);
+                continue;
+            }
+            if std::mem::take(&mut may_fan_out) && self.is_spread(rest) {
+                let reads: Vec<_> = rest.iter().cloned().map(PageRead::Key).collect();
+                for page in self.read_together(&reads).await?.into_iter().map_while(|page| page) {
+                    found.push(page.0.into_value(&rest[0]));
+                    rest = &rest[1..];
+                }
                 continue;
             }
             let chunk = self.chunk(rest);
@@ -490,22 +502,43 @@ impl Txn {
         Ok((found, covered))
     }
 
-    /// Overlays the stored rows of the start of a span with buffered writes, and records the read.
-    fn page_of(&mut self, found: Rows, covered: Span, span_end: &Bytes, limit: u32) -> SpanPage {
-        let Span { start, end } = covered;
+    /// Overlays the stored rows of one end of `span` with buffered writes, and records the read.
+    fn page_of(
+        &mut self,
+        mut found: Rows,
+        Span { mut start, mut end }: Span,
+        span: &Range<Bytes>,
+        order: Order,
+        limit: u32,
+    ) -> SpanPage {
         self.note_scanned(&start, found.len());
         // The limit also applies to buffered writes.
-        let excess = self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
-        let end = excess.map_or(&end, |(key, _)| key).clone();
-        let mut rows = RowsBuilder::default();
-        let found = match found.last_key().is_some_and(|last| last >= &end[..]) {
-            true => found.iter().take_while(|(key, _)| *key < &end[..]).collect(),
-            false => found,
+        let (visible, most) = (self.last_visible(), limit as usize);
+        let excess = match order {
+            Order::Ascending => self.buffer.range(&start, &end, visible).nth(most),
+            Order::Descending => self.buffer.range(&start, &end, visible).nth_back(most),
         };
-        let written = self.buffer.range(&start, &end, self.last_visible());
-        merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
-        self.note_read((start, end.clone()), None, std::iter::empty());
-        (rows.finish(), (end < *span_end).then(|| end..span_end.clone()))
+        if let Some(key) = excess.map(|(key, _)| key.clone()) {
+            match order {
+                Order::Ascending => end = key,
+                Order::Descending => start = successor(&key),
+            }
+            found = found.iter().filter(|(key, _)| (&start[..]..&end[..]).contains(key)).collect();
+        }
+        let (mut rows, written) =
+            (RowsBuilder::default(), self.buffer.range(&start, &end, visible));
+        let rest = match order {
+            Order::Ascending => {
+                merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
+                (end < span.end).then(|| end.clone()..span.end.clone())
+            }
+            Order::Descending => {
+                merge(&mut rows, found, written.rev(), usize::MAX, |a, b| a > b);
+                (span.start < start).then(|| span.start.clone()..start.clone())
+            }
+        };
+        self.note_read((start, end), None, std::iter::empty());
+        (rows.finish(), rest)
     }
 
     /// Reads one page of each span. The spans may overlap and be in any order.
@@ -529,15 +562,25 @@ impl Txn {
             start: spans[at].start.clone(),
             end: (&spans[at].end).min(&range.end).clone(),
         };
-        let (mut done, mut bytes) = (0, 0);
+        let (mut done, mut bytes, mut may_fan_out) = (0, 0, true);
         while done < order.len() && bytes < SPANS_BYTES {
             let (at, span) = (order[done], &spans[order[done]]);
             if order.len() <= FAST_SPANS
                 && let Some(read) =
                     self.fast_scan((&span.start, &span.end), Order::Ascending, limit)
             {
-                pages[at] = self.page_of(read.rows, read.covered, &span.end, limit);
+                pages[at] = self.page_of(read.rows, read.covered, span, Order::Ascending, limit);
                 (done, bytes) = (done + 1, bytes + pages[at].0.bytes());
+                continue;
+            }
+            if std::mem::take(&mut may_fan_out) && self.is_spread(&starts[done..]) {
+                let read = |at: &usize| PageRead::ascending(&spans[*at], limit);
+                let reads: Vec<_> = order[done..].iter().map(read).collect();
+                for page in self.read_together(&reads).await?.into_iter().map_while(|page| page) {
+                    bytes += page.0.bytes();
+                    pages[order[done]] = page;
+                    done += 1;
+                }
                 continue;
             }
             // An empty resume key means "complete", so a span from the empty key must go first.
@@ -562,7 +605,8 @@ impl Txn {
                     }
                 }
                 let covered = Span { start, end };
-                pages[at] = self.page_of(rows_of(response)?, covered, &spans[at].end, limit);
+                pages[at] =
+                    self.page_of(rows_of(response)?, covered, &spans[at], Order::Ascending, limit);
                 bytes += pages[at].0.bytes();
             }
         }

@@ -1,22 +1,24 @@
-//! Reads short spans from distant ranges in one round trip.
+//! Reads keys and spans of several ranges in one round trip.
 //!
-//! Each range gets one attempt at the fixed read timestamp. A span stays unread if it needs a
-//! refresh, a long wait or a second page, and the caller then reads it in the ordinary way.
+//! Each range gets one attempt at the fixed read timestamp. A key or span stays unread if it needs
+//! a refresh or a long wait, and is then read in the ordinary way.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use kv::keys::successor;
 
-use super::rows_of;
-use crate::api::{BatchRequest, MAX_KEY_BYTES, RequestKind, Scan, Span};
+use super::{SPANS_BYTES, SpanPage, rows_of};
+use crate::api::{BatchRequest, Get, RequestKind, Response, Scan, Span};
 use crate::coordinator::Txn;
 use crate::coordinator::error::TxnError;
 use crate::coordinator::sender::request;
 use crate::coordinator::wait::LockWait;
+use crate::mvcc::Order;
 use crate::rows::Rows;
 
 /// The most batches of one read.
@@ -25,6 +27,55 @@ const MAX_BATCHES: usize = 64;
 const SPAN_ROWS: u32 = 32;
 /// A range that has not answered by then is left to the ordinary read.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The most ordinary reads of one [`Txn::read_pages`], whose sizes nothing else bounds.
+const MAX_ORDINARY_READS: usize = 32;
+
+/// A plain read of one key, or of one end of a span.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PageRead {
+    /// The row with this key.
+    Key(Bytes),
+    /// The first rows of `[start, end)`, which is not empty.
+    Span {
+        /// The lowest key.
+        start: Bytes,
+        /// The key above the span.
+        end: Bytes,
+        /// Reads from the end.
+        reverse: bool,
+        /// The most stored rows. As many buffered ones may come with them.
+        limit: u32,
+    },
+}
+
+impl PageRead {
+    pub(super) fn ascending(span: &Range<Bytes>, limit: u32) -> Self {
+        PageRead::Span { start: span.start.clone(), end: span.end.clone(), reverse: false, limit }
+    }
+
+    fn span(&self) -> Range<Bytes> {
+        match self {
+            PageRead::Key(key) => key.clone()..successor(key),
+            PageRead::Span { start, end, .. } => start.clone()..end.clone(),
+        }
+    }
+
+    fn is_reverse(&self) -> bool {
+        matches!(self, PageRead::Span { reverse: true, .. })
+    }
+
+    /// Returns the request for the range that has the start, and ends at `range_end`.
+    fn request(&self, range_end: &Bytes) -> RequestKind {
+        match self.clone() {
+            PageRead::Key(key) => RequestKind::Get(Get { key, lock: false, mode: None }),
+            PageRead::Span { start, end, reverse, limit } => {
+                let span = Span { start, end: end.min(range_end.clone()) };
+                RequestKind::Scan(Scan { span, limit, lock: false, mode: None, reverse })
+            }
+        }
+    }
+}
 
 #[derive(Clone, Copy, PartialEq)]
 enum Goal {
@@ -44,39 +95,109 @@ impl Txn {
         stops_at_row: bool,
     ) -> Result<Vec<Option<Rows>>, TxnError> {
         let goal = if stops_at_row { Goal::FirstRow } else { Goal::AllSpans };
-        let read = self.read_concurrently(spans, goal).await;
-        self.settle(read)
+        let pages = self.read_short_spans(spans, goal).await?.into_iter();
+        Ok(pages.map(|page| page.and_then(|(rows, rest)| rest.is_none().then_some(rows))).collect())
     }
 
     /// Returns the position of a span that appears to have a row. Adds nothing to the read set.
     #[kv::boxed]
     pub async fn locate_row(&mut self, spans: &[Range<Bytes>]) -> Result<Option<usize>, TxnError> {
-        let read = self.read_concurrently(spans, Goal::Hint).await;
-        Ok(self.settle(read)?.iter().position(has_row))
+        Ok(self.read_short_spans(spans, Goal::Hint).await?.iter().position(has_row))
+    }
+
+    /// Makes independent reads, normally in one round trip. Returns the rows and the unread
+    /// remainder of each, or `None` if the caller must ask again. At least one has a result.
+    #[kv::boxed]
+    pub async fn read_pages(
+        &mut self,
+        reads: &[PageRead],
+    ) -> Result<Vec<Option<SpanPage>>, TxnError> {
+        let mut pages = vec![None; reads.len()];
+        if reads.len() > 1 {
+            self.begin_plain_read()?;
+            let read = self.read_together(reads).await;
+            pages = self.settle(read)?;
+        }
+        let unread = (0..reads.len()).filter(|at| pages[*at].is_none());
+        let unread: Vec<usize> = unread.take(MAX_ORDINARY_READS).collect();
+        let (mut keys, mut spans, mut most) = (Vec::new(), Vec::new(), 0);
+        for at in unread {
+            match reads[at].clone() {
+                PageRead::Key(key) => keys.push((at, key)),
+                PageRead::Span { start, end, reverse: false, limit } => {
+                    spans.push((at, start..end));
+                    most = most.max(limit as usize);
+                }
+                PageRead::Span { start, end, reverse: true, limit } => {
+                    let (span, limit) = ((start.clone(), end), limit as usize);
+                    let rows = self.scan_rows(span, Order::Descending, limit, None).await?;
+                    let last = rows.last_key().filter(|_| rows.len() == limit);
+                    let rest = last.map(|last| start..Bytes::copy_from_slice(last));
+                    pages[at] = Some((rows, rest.filter(|rest| !rest.is_empty())));
+                }
+            }
+        }
+        if !keys.is_empty() {
+            let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
+            let values = self.get_many(&keys).await?;
+            for ((at, key), value) in places.into_iter().zip(keys).zip(values) {
+                pages[at] = Some((value.map(|value| (key, value)).into_iter().collect(), None));
+            }
+        }
+        if !spans.is_empty() {
+            let (places, spans): (Vec<usize>, Vec<Range<Bytes>>) = spans.into_iter().unzip();
+            let found = self.scan_spans(&spans, most).await?;
+            for ((at, span), page) in places.into_iter().zip(spans).zip(found) {
+                pages[at] = (page.1 != Some(span)).then_some(page);
+            }
+        }
+        Ok(pages)
+    }
+
+    /// True if ascending keys are known to lie in several ranges, which other nodes may serve.
+    pub(super) fn is_spread(&self, keys: &[Bytes]) -> bool {
+        let [first, .., last] = keys else { return false };
+        let range = || self.sender.lookup(first, self.op_deadline()).now_or_never();
+        !self.is_on_single_node() && matches!(range(), Some(Ok(range)) if !range.contains_key(last))
+    }
+
+    /// Makes one attempt at all reads.
+    pub(super) async fn read_together(
+        &mut self,
+        reads: &[PageRead],
+    ) -> Result<Vec<Option<SpanPage>>, TxnError> {
+        Box::pin(self.read_concurrently(reads, Goal::AllSpans)).await
+    }
+
+    async fn read_short_spans(
+        &mut self,
+        spans: &[Range<Bytes>],
+        goal: Goal,
+    ) -> Result<Vec<Option<SpanPage>>, TxnError> {
+        let reads: Vec<_> = spans.iter().map(|span| PageRead::ascending(span, SPAN_ROWS)).collect();
+        self.begin_plain_read()?;
+        let read = self.read_concurrently(&reads, goal).await;
+        self.settle(read)
     }
 
     async fn read_concurrently(
         &mut self,
-        spans: &[Range<Bytes>],
+        reads: &[PageRead],
         goal: Goal,
-    ) -> Result<Vec<Option<Rows>>, TxnError> {
-        self.ensure_open()?;
-        self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.statement.pinned);
-        self.select_snapshot();
+    ) -> Result<Vec<Option<SpanPage>>, TxnError> {
+        let spans: Vec<Range<Bytes>> = reads.iter().map(PageRead::span).collect();
         self.confirm_before_read(|it| spans.iter().any(|span| span.contains(it))).await?;
         if self.must_end_uncertainty() {
             Box::pin(self.reduce_uncertainty()).await?;
         }
-        let is_readable = |Range { start, end }: &Range<Bytes>| {
-            start.len().max(end.len()) <= MAX_KEY_BYTES && !self.has_in_flight(start, end)
+        let is_readable = |at: &usize| match &reads[*at] {
+            PageRead::Key(key) if self.buffer.get(key).is_some() => false,
+            // A scan that resumes at the empty key would look complete.
+            _ => !spans[*at].start.is_empty() && self.is_ready_for(&spans[*at]),
         };
-        let mut order: Vec<usize> =
-            (0..spans.len()).filter(|at| is_readable(&spans[*at])).collect();
+        let mut order: Vec<usize> = (0..spans.len()).filter(is_readable).collect();
         order.sort_by_key(|at| &spans[*at].start);
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
-        let span_at =
-            |at: usize| Span { start: spans[at].start.clone(), end: spans[at].end.clone() };
         let deadline = self.op_deadline().min(self.sender.deadline_in(TIMEOUT));
         let (mut sends, mut done, wait) = (FuturesUnordered::new(), 0, LockWait::default());
         while done < order.len() && sends.len() < MAX_BATCHES {
@@ -84,23 +205,20 @@ impl Txn {
             let count = self.chunk(&starts[done..]).partition_point(|key| range.contains_key(key));
             let mut places = order[done..done + count].to_vec();
             done += count.max(1);
-            places.retain(|at| spans[*at].end <= range.end);
+            places.retain(|at| spans[*at].end <= range.end || !reads[*at].is_reverse());
             if places.is_empty() {
                 continue;
             }
-            let scan =
-                |span| Scan { span, limit: SPAN_ROWS, lock: false, mode: None, reverse: false };
-            let scans =
-                places.iter().map(|at| request(RequestKind::Scan(scan(span_at(*at))))).collect();
+            let scans = places.iter().map(|at| request(reads[*at].request(&range.end))).collect();
             let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.fixed_batch(scans) };
             let batch = Arc::new(wait.complete(batch, self.wait_budget(&wait)?));
-            let (sender, range_id) = (self.sender.clone(), range.range_id);
+            let (sender, range_id, end) = (self.sender.clone(), range.range_id, range.end.clone());
             sends.push(async move {
-                (places, range_id, sender.send(range, batch, true, deadline).await)
+                (places, range_id, end, sender.send(range, batch, true, deadline).await)
             });
         }
-        let mut found = vec![None; spans.len()];
-        while let Some((places, range_id, answer)) = sends.next().await {
+        let (mut found, mut bytes) = (vec![None; spans.len()], 0);
+        while let Some((places, range_id, end, answer)) = sends.next().await {
             let Ok(answer) = answer else { continue };
             self.state.learn(&answer);
             // An aborted transaction may miss its own writes (R3 of `coordinator::read`).
@@ -111,22 +229,49 @@ impl Txn {
                 log.note_batch(range_id, &answer.response.responses);
             }
             for (at, response) in places.into_iter().zip(answer.response.responses) {
-                if goal == Goal::Hint {
-                    found[at] = Some(rows_of(response)?);
-                } else if response.resume.is_empty() {
-                    let (rows, rest) =
-                        self.page_of(rows_of(response)?, span_at(at), &spans[at].end, SPAN_ROWS);
-                    found[at] = rest.is_none().then_some(rows);
-                }
+                let page = match goal {
+                    Goal::Hint => Some((rows_of(response)?, None)),
+                    _ => self.accept_page(&reads[at], &spans[at], &end, response)?,
+                };
+                bytes += page.as_ref().map_or(0, |(rows, _)| rows.bytes());
+                found[at] = page;
             }
-            if goal != Goal::AllSpans && found.iter().any(has_row) {
+            if bytes >= SPANS_BYTES || goal != Goal::AllSpans && found.iter().any(has_row) {
                 break;
             }
         }
         Ok(found)
     }
+
+    /// Records the read of `span` that a response answers. Returns `None` if it made no progress,
+    /// because earlier reads had filled the batch's response.
+    fn accept_page(
+        &mut self,
+        read: &PageRead,
+        span: &Range<Bytes>,
+        range_end: &Bytes,
+        response: Response,
+    ) -> Result<Option<SpanPage>, TxnError> {
+        let mut covered = Span { start: span.start.clone(), end: range_end.min(&span.end).clone() };
+        let resume = response.resume.clone();
+        let &PageRead::Span { reverse, limit, .. } = read else {
+            if !resume.is_empty() {
+                return Ok(None);
+            }
+            self.note_read((span.start.clone(), span.end.clone()), None, std::iter::empty());
+            return Ok(Some((rows_of(response)?, None)));
+        };
+        match reverse {
+            _ if resume.is_empty() => {}
+            false if covered.start < resume && resume <= covered.end => covered.end = resume,
+            true if covered.start < resume && resume < covered.end => covered.start = resume,
+            _ => return Ok(None),
+        }
+        let order = if reverse { Order::Descending } else { Order::Ascending };
+        Ok(Some(self.page_of(rows_of(response)?, covered, span, order, limit)))
+    }
 }
 
-fn has_row(read: &Option<Rows>) -> bool {
-    read.as_ref().is_some_and(|rows| !rows.is_empty())
+fn has_row(read: &Option<SpanPage>) -> bool {
+    read.as_ref().is_some_and(|(rows, _)| !rows.is_empty())
 }

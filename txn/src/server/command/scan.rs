@@ -40,8 +40,9 @@ impl Command for Scan {
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
         // Earlier scans of the batch have filled the response. The gateway sends this one again.
-        if evaluation.answer_bytes >= MAX_ANSWER_BYTES && !self.reverse {
-            return Ok(Response { resume: self.span.start.clone(), ..Response::default() });
+        if evaluation.answer_bytes >= MAX_ANSWER_BYTES {
+            let resume = if self.reverse { &self.span.end } else { &self.span.start };
+            return Ok(Response { resume: resume.clone(), ..Response::default() });
         }
         let limit = rows_limit(self);
         let (start, end) = (&self.span.start, &self.span.end);

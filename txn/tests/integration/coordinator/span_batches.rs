@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use txn::db::{Config, Db, Txn, TxnOptions};
+use txn::db::{Config, Db, PageRead, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
 fn key(n: u64) -> Bytes {
@@ -70,6 +70,49 @@ async fn only_writes_within_the_spans_conflict() {
         let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
         let mut reader = db.begin(TxnOptions::default());
         reader.scan_spans(&[key(0)..key(2), key(10)..key(12)], 10).await.unwrap();
+        let mut writer = db.begin(TxnOptions::default());
+        writer.get(key(99)).await.unwrap();
+        writer.put(key(written), "x".into()).unwrap();
+        writer.commit().await.unwrap();
+        reader.put(key(99), "y".into()).unwrap();
+        assert_eq!(reader.commit().await.is_ok(), commits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_of_either_end_show_own_writes() {
+    let cluster = LocalCluster::with_splits(&["k020", "k041"]);
+    let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
+    fill(&db, 30, "old".into()).await;
+    let mut txn = db.begin(TxnOptions::default());
+    for n in 5..25 {
+        if n % 3 == 0 { txn.delete(key(n)) } else { txn.put(key(n), "new".into()) }.unwrap();
+    }
+    for (reverse, limit) in [(false, 2), (true, 1), (true, 2), (true, 100)] {
+        let (mut rest, mut found) = (Some(key(1)..key(50)), Vec::new());
+        while let Some(Range { start, end }) = rest {
+            let span = PageRead::Span { start, end, reverse, limit };
+            let reads = [PageRead::Key(key(6)), PageRead::Key(key(44)), span];
+            let pages: Vec<_> =
+                txn.read_pages(&reads).await.unwrap().into_iter().flatten().collect();
+            assert_eq!((pages[0].0.len(), pages[1].0.len()), (0, 1));
+            found.extend(pages[2].0.to_vec());
+            rest = pages[2].1.clone();
+        }
+        if reverse {
+            found.reverse();
+        }
+        assert!(found == txn.scan(key(1), key(50), 1_000).await.unwrap(), "{reverse}, {limit}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_that_are_read_concurrently_conflict() {
+    for (written, commits) in [(30, false), (5, true)] {
+        let cluster = LocalCluster::with_splits(&["k020"]);
+        let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
+        let mut reader = db.begin(TxnOptions::default());
+        reader.read_pages(&[PageRead::Key(key(1)), PageRead::Key(key(30))]).await.unwrap();
         let mut writer = db.begin(TxnOptions::default());
         writer.get(key(99)).await.unwrap();
         writer.put(key(written), "x".into()).unwrap();
