@@ -229,6 +229,14 @@ impl ChangeLog {
         access.rows_read += rows as u64;
     }
 
+    /// Counts the reads of a program.
+    pub(crate) fn count_access(&self, key: AccessKey, reads: Access) {
+        let mut inner = self.inner();
+        let access = inner.access(key);
+        access.scans += reads.scans;
+        access.rows_read += reads.rows_read;
+    }
+
     /// Passes the use of each table and index to `observe`, and returns the counts of written rows.
     pub fn take_counts(
         &self,

@@ -266,19 +266,56 @@ pub(crate) trait Subplan: Send + Sync {
 /// Begins to run a plan.
 pub(crate) type OpenSubplan = fn(&Node) -> Box<dyn Subplan>;
 
+/// The parts of a plan that run as programs (D6 of `direct`).
+pub(crate) trait Subprograms: Send + Sync {
+    /// True if a program computes this node.
+    fn has(&self, node: &Node) -> bool;
+
+    /// True if a plan begins with a program whose reads depend on the outer row.
+    fn reads_for_each_row(&self, plan: &Node) -> bool;
+
+    /// Returns the rows that the node's consumer needs, or `None` if its operator must run.
+    fn rows<'f>(
+        &'f self,
+        node: &'f Node,
+        run: &'f mut Run<'_>,
+    ) -> BoxFuture<'f, SqlResult<Option<Vec<Row>>>>;
+
+    /// Runs plans for the given outer rows with shared requests, and keeps the results for
+    /// [`Subprograms::rows`].
+    fn run_ahead<'f>(
+        &'f self,
+        runs: Vec<(&'f Node, Row)>,
+        run: &'f mut Run<'_>,
+    ) -> BoxFuture<'f, SqlResult<()>>;
+}
+
+/// The most outer rows of one [`Subprograms::run_ahead`].
+pub(crate) const AHEAD_ROWS: usize = 128;
+
+/// The result of a program for one outer row.
+pub(crate) struct Computed {
+    /// `None` if it gave up.
+    pub(crate) rows: Option<Vec<Row>>,
+    /// The arguments for [`Profile::count`].
+    pub(crate) trace: Vec<(usize, usize)>,
+    pub(crate) held: Reservation,
+}
+
 /// A WITH query that produces rows only when a reader requests them.
 pub(crate) struct LazyCte {
-    /// Boxed because cached subquery results are keyed by address.
-    pub(crate) node: Box<Node>,
+    pub(crate) node: Arc<Node>,
+    /// A reader that repeats its work after an error must not take it for the end of the rows.
+    pub(crate) failure: Option<SqlError>,
     /// None after the last row.
     pub(crate) op: Option<Box<dyn Subplan>>,
 }
 
-/// The stored rows that a subquery's scan will need (`op::prefetch`).
+/// The stored rows that a partition's scan will need (`op::append`).
 pub(crate) struct Prefetched {
     /// By the start and end of their span.
     pub(crate) rows: BTreeMap<(bytes::Bytes, bytes::Bytes), txn::rows::Rows>,
-    pub(crate) held: Reservation,
+    pub(crate) _held: Reservation,
 }
 
 /// Execution state that a portal keeps between fetches.
@@ -291,6 +328,13 @@ pub(crate) struct Shared {
     pub(crate) ctes: Vec<Spool>,
     /// The working tables of recursive queries, by query number.
     pub(crate) rounds: BTreeMap<usize, Arc<Spool>>,
+    /// The queries that fill a work table for its first reader, with the number of their outer rows.
+    pub(crate) unstarted: BTreeMap<usize, (Arc<Node>, usize)>,
+    /// The copies in `unstarted`, by the original's address. Results are cached under theirs.
+    pub(crate) copies: BTreeMap<usize, Arc<Node>>,
+    pub(crate) subprograms: Option<Arc<dyn Subprograms>>,
+    /// The results of [`Subprograms::run_ahead`], by the node's address and its outer values.
+    pub(crate) computed: BTreeMap<usize, BTreeMap<bytes::Bytes, Computed>>,
     /// Results of uncorrelated subqueries, by plan address.
     pub(crate) answers: BTreeMap<usize, SubqueryResult>,
     /// Whether each subquery is correlated, by plan address.
@@ -369,6 +413,10 @@ impl Shared {
             open,
             ctes: Vec::new(),
             rounds: BTreeMap::new(),
+            unstarted: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            subprograms: None,
+            computed: BTreeMap::new(),
             answers: BTreeMap::new(),
             correlated: BTreeMap::new(),
             materialized: Materialized::new(&pool),
@@ -449,6 +497,29 @@ impl Run<'_> {
             let found = lineage::selections(plan, Vec::new(), &|scan| scan.is_locking());
             self.shared.selections.extend(found);
         }
+    }
+
+    /// Returns the plan's programs, which see neither a recheck's rows nor changed settings.
+    fn subprograms(&self) -> Option<&Arc<dyn Subprograms>> {
+        self.shared.subprograms.as_ref().filter(|_| {
+            self.shared.replaced.is_empty()
+                && self.shared.kept_rows.is_empty()
+                && !self.ctx.routines.has_changed_settings()
+        })
+    }
+
+    /// Returns the programs if they should run for many outer rows at once, to save round trips.
+    pub(crate) fn batched_subprograms(&self) -> Option<Arc<dyn Subprograms>> {
+        let pays = || !self.txn.is_on_single_node() && !self.shared.pace.has_effects();
+        self.subprograms().filter(|_| pays()).cloned()
+    }
+
+    /// See [`Subprograms::rows`].
+    pub(crate) async fn compiled_rows(&mut self, node: &Node) -> SqlResult<Option<Vec<Row>>> {
+        let Some(programs) = self.subprograms().filter(|it| it.has(node)).cloned() else {
+            return Ok(None);
+        };
+        programs.rows(node, self).await
     }
 
     /// Starts measuring a call of a node, if the execution has a profile.

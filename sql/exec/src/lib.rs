@@ -515,6 +515,11 @@ impl Execution {
         let program = Program::of(plan);
         program.reference_tables.declare(txn);
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
+        // A program cannot spill.
+        if matches!(self.state, State::New) && !plan.in_batches {
+            let has_room = |_: &_| !self.shared.pool.should_spill(MAX_SHORT_BYTES - 1);
+            self.shared.subprograms = program.parts(plan).filter(has_room);
+        }
         if matches!(self.state, State::New) && program.assigns_keys && ctx.may_restart {
             self.shared.start = Some(txn.savepoint().or_sql()?);
         }
@@ -570,45 +575,29 @@ impl Execution {
     }
 }
 
-/// True if a plan has a LIMIT that does not follow a sort of all rows.
-fn has_row_limit(root: &Node) -> bool {
-    root.contains(&|node| {
-        matches!(node, Node::Limit(limit) if !limit.input.contains(&|it| matches!(it, Node::Sort(_))))
-    })
-}
-
-/// Runs the WITH queries and keeps their rows. A query is only opened, and its readers advance
-/// it, if it has side effects or they may stop early.
+/// Runs the WITH queries that write, and keeps their rows. The others are only opened, and their
+/// readers advance them.
 async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
     // CALL is planned as a WITH query without a reader.
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
-    let may_stop = !plan.ctes.is_empty() && has_row_limit(&plan.root);
-    for (index, node) in plan.ctes.iter().enumerate() {
+    for (index, node) in Program::of(plan).ctes.iter().enumerate() {
+        if let Some(profile) = &mut run.shared.profile {
+            profile.note_copy(node, &plan.ctes[index]);
+        }
+        run.trace_locks(node);
         let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
-        let is_lazy = !is_call
-            && (may_stop
-                || node.effects() > Effects::None
-                || run.shared.pace.reads_singly(node)
-                || node.contains(&|node| {
-                    lineage::locks_rows(node) || matches!(node, Node::RecursiveUnion(_))
-                }))
-            && !node.contains(&Node::is_modification);
+        let is_lazy = !is_call && !node.contains(&Node::is_modification);
         let writes_on_demand = run.shared.pace.has_effects()
             && node.is_modification()
             && batch_policy::writes_on_demand(plan, index);
         if is_lazy || writes_on_demand {
-            let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
-            if let Some(profile) = &mut run.shared.profile {
-                profile.note_copy(&node, &plan.ctes[index]);
-            }
-            run.trace_locks(&node);
+            let node = std::sync::Arc::clone(node);
             let op = Some(match writes_on_demand {
                 true => Box::pin(op::start_on_demand(&node, run)).await?,
                 false => open_subplan(&node),
             });
-            run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
+            run.shared.lazy_ctes.insert(index, context::LazyCte { node, op, failure: None });
         } else {
-            run.trace_locks(node);
             let mut op = Op::open(node);
             while let Some(batch) = op.next(node, run).await? {
                 rows.push(batch)?;

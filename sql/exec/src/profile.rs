@@ -68,10 +68,18 @@ impl Profile {
             node.inputs(&mut |input, _| children.push(input));
             children
         }
-        self.originals.insert(address(copy), address(original));
+        let first = self.originals.get(&address(original)).copied().unwrap_or(address(original));
+        self.originals.insert(address(copy), first);
         for (copy, original) in children(copy).into_iter().zip(children(original)) {
             grow_stack(|| self.note_copy(copy, original));
         }
+    }
+
+    /// Counts one execution of a node by a program, which measures nothing else.
+    pub(crate) fn count(&mut self, node: usize, rows: usize) {
+        let counters = self.nodes.entry(*self.originals.get(&node).unwrap_or(&node)).or_default();
+        counters.loops += 1;
+        counters.rows += rows as u64;
     }
 
     fn now(&self) -> Duration {

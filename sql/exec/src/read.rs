@@ -8,10 +8,10 @@ mod lookups;
 mod matching;
 mod merge;
 mod nearest;
-mod point_scan;
 mod posting_list;
 mod postings;
 pub(crate) mod recheck;
+mod resolved;
 mod searches;
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ pub(crate) use self::found::FoundRows;
 pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
 pub(crate) use self::merge::{Merge, page_of};
-pub(crate) use self::point_scan::PointScan;
+pub(crate) use self::resolved::ResolvedScan;
 pub(crate) use self::searches::run_search;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
@@ -220,7 +220,7 @@ pub(crate) async fn rows_of(
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter. `update` is
 /// the statement, if it updates this row and returns nothing.
 pub(crate) async fn point_row(
-    (node, resolved): (&node::Scan, Option<&PointScan>),
+    (node, resolved): (&node::Scan, Option<&ResolvedScan>),
     update: Option<&Node>,
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
@@ -233,7 +233,7 @@ pub(crate) async fn point_row(
     let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
-    let key = match resolved.and_then(|it| it.key((node, index), run.ctx.params)) {
+    let key = match resolved.and_then(|it| it.key((node, index), run.ctx.params, &mut |_| None)) {
         Some(key) => key,
         None => match keys(node, index, run).await?.pop() {
             Some(Keys::Point(key)) => key,

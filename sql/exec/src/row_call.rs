@@ -120,7 +120,7 @@ impl DeferredRow {
     /// Runs the ordinary INSERT as if its key were free, and keeps the write for the call.
     async fn insert(root: &Node, run: &mut Run<'_>) -> Option<DeferredRow> {
         let insert = single_insert(root)?;
-        let row = direct::chain(&insert.input, run).await.ok()??;
+        let row = direct::one_row(&insert.input, run).await.ok()??;
         let (table, key) = match &insert.leaves {
             Some(leaves) => {
                 let (leaf, row) = run.placed(&insert.table, leaves, &row).await.ok()?;

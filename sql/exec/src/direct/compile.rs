@@ -1,224 +1,140 @@
-//! Compiles the plan of a short query (D1).
+//! Decides what a program can run (D1, D3), and resolves its scans.
 
-use sql_catalog::function::Body;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use sql_catalog::function::{Body, Volatility};
 use sql_plan::node::{self, JoinMethod};
-use sql_plan::{AggregateCall, Expr, JoinKind, Node, Plan};
+use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, SubqueryKind};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Form, SqlType};
 
-use super::frame::MAX_SCANS;
-use super::index_read::IndexRead;
-use super::join::Pairs;
-use super::pipeline::{Limit, Pipeline, Source, Stage};
-use super::reduce::{Aggregate, Call, Keys};
 use crate::access::AccessKey;
 use crate::lookup_cache::hash_alike;
+use crate::read::ResolvedScan;
+use crate::result_cache::address;
 
-/// The most nodes and expressions that a program copies from its plan.
+/// The most nodes and expressions in one query.
 const MAX_PARTS: usize = 1_024;
+/// The most scans in one query.
+pub(super) const MAX_SCANS: usize = 16;
+/// The most nodes of a plan that is known to have one row.
+const MAX_STEPS: usize = 8;
+/// A query whose rows are always many is tried once in two to the power of this many executions.
+const MAX_MISSES: u32 = 10;
 
-/// A compiled query.
+/// What every run of a node would otherwise derive from it again.
+pub(super) enum Note {
+    /// A scan and its number. A projection that only rearranges a scan's columns is one too.
+    Scan(Box<ResolvedScan>, usize),
+    /// The number of slots that a join yields.
+    Width(usize),
+    /// A filter is tested before anything is read.
+    OneTime,
+}
+
+/// A plan without side effects, or a part of one, that has been compiled.
+#[derive(Default)]
 pub(super) struct Query {
-    pub(super) root: Pipeline,
+    /// By the address of the node. The top node, which may move with its plan, has zero.
+    pub(super) notes: Vec<(usize, Note)>,
+    /// The addresses of the subqueries that have one result for all rows.
+    pub(super) uncorrelated: Vec<usize>,
     /// What each scan reads.
     pub(super) accesses: Vec<AccessKey>,
     pub(super) is_point: bool,
     pub(super) calls_functions: bool,
+    /// How often in a row it has met many rows.
+    pub(super) misses: AtomicU32,
+    /// The number of executions that will not try it.
+    skips: AtomicU32,
 }
 
 impl Query {
-    pub(super) fn of(plan: &Plan) -> Option<Query> {
-        // A value that shows an object's name needs the catalog on its way to the client.
-        if plan.writes
-            || !plan.ctes.is_empty()
-            || plan.columns.iter().any(|column| column.ty.may_show_names())
-        {
-            return None;
+    /// Compiles `top` and the WITH queries that it may read.
+    pub(super) fn of(top: &Node, ctes: &[Arc<Node>]) -> Option<Query> {
+        let (query, has_ctes) = (Query::default(), !ctes.is_empty());
+        let mut compiler = Compiler { query, top, has_ctes, work_tables: Vec::new(), parts: 0 };
+        let is_accepted = compiler.node(top) && ctes.iter().all(|cte| compiler.node(cte));
+        is_accepted.then(|| {
+            let is_point = has_one_row(top) && !top.contains(&|it| !it.subplans().is_empty());
+            Query { is_point, ..compiler.query }
+        })
+    }
+
+    /// False if its latest rows were many.
+    pub(super) fn should_try(&self) -> bool {
+        // Concurrent executions may lose an update, which only moves the next attempt.
+        let skips = self.skips.load(Ordering::Relaxed).checked_sub(1);
+        skips.inspect(|skips| self.skips.store(*skips, Ordering::Relaxed)).is_none()
+    }
+
+    pub(super) fn note_outcome(&self, were_many: bool) {
+        let misses = self.misses.load(Ordering::Relaxed);
+        if were_many {
+            self.misses.store((misses + 1).min(MAX_MISSES), Ordering::Relaxed);
+            self.skips.store((1 << misses) - 1, Ordering::Relaxed);
+        } else if misses > 0 {
+            self.misses.store(0, Ordering::Relaxed);
+            self.skips.store(0, Ordering::Relaxed);
         }
-        let mut compiler = Compiler { accesses: Vec::new(), calls_functions: false, parts: 0 };
-        let (root, _) = compiler.pipeline(&plan.root)?;
-        let is_one_row = match &root.source {
-            Source::Scan(read) => read.is_point,
-            Source::Values(rows, _) => rows.len() <= 1,
-        };
-        let keeps_row = |it: &Stage| matches!(it, Stage::Filter(_) | Stage::Project(_));
-        let is_point = is_one_row && root.paged.iter().chain(&root.rest).all(keeps_row);
-        let Compiler { accesses, calls_functions, .. } = compiler;
-        Some(Query { root, accesses, is_point, calls_functions })
     }
 }
 
-struct Compiler {
-    accesses: Vec<AccessKey>,
-    calls_functions: bool,
-    parts: usize,
-}
-
-impl Compiler {
-    /// Returns the steps that compute a node's rows, and the width of those.
-    fn pipeline(&mut self, node: &Node) -> Option<(Pipeline, usize)> {
-        self.accept(node)?;
-        grow_stack(|| self.steps(node))
-    }
-
-    /// Checks a node's own expressions.
-    fn accept(&mut self, node: &Node) -> Option<()> {
-        let mut is_accepted = true;
-        self.parts += 1;
-        node.exprs(&mut |expr| match expr {
-            Expr::Const(..) | Expr::Slot(..) | Expr::Param(..) | Expr::Outer { .. } => {
-                self.parts += 1;
-            }
-            _ => {
-                is_accepted = is_accepted && !expr.waits() && !calls_volatile(expr);
-                self.parts += expr.size();
-                self.calls_functions = true;
-            }
-        });
-        (is_accepted && self.parts <= MAX_PARTS).then_some(())
-    }
-
-    fn steps(&mut self, node: &Node) -> Option<(Pipeline, usize)> {
+/// True if a plan's shape guarantees at most one row (D3).
+pub(crate) fn has_one_row(mut node: &Node) -> bool {
+    for _ in 0..MAX_STEPS {
         match node {
-            Node::Scan(scan) => self.scanning(scan.clone()),
-            Node::Values(node::Values { rows, types }) => {
-                Some((from(Source::Values(rows.clone(), types.len())), types.len()))
+            Node::Filter(node::Filter { input, .. })
+            | Node::Project(node::Project { input, .. }) => node = input,
+            Node::Values(values) => return values.rows.len() == 1,
+            // One partition at most has the row.
+            Node::Append(append) => {
+                return append.is_single() && append.inputs.iter().all(has_one_row);
             }
-            // The operator tests such a condition before it reads anything.
-            Node::Filter(filter) if node::Filter::is_one_time(&filter.predicate) => None,
-            Node::Filter(node::Filter { input, predicate }) => {
-                let (input, width) = self.pipeline(input)?;
-                Some((then(input, Stage::Filter(predicate.clone())), width))
-            }
-            Node::Project(node::Project { input, exprs }) => match picked(input, exprs) {
-                Some(scan) => self.accept(input).and_then(|()| self.scanning(scan)),
-                None => {
-                    let (input, _) = self.pipeline(input)?;
-                    Some((then(input, Stage::Project(exprs.clone())), exprs.len()))
-                }
-            },
-            Node::Limit(node::Limit { input, limit, offset, ties }) if ties.is_empty() => {
-                let (mut input, width) = self.pipeline(input)?;
-                let limit = Limit { limit: limit.clone(), offset: offset.clone() };
-                match (&input.limit, input.rest.is_empty()) {
-                    // Steps keep their order, so a security barrier needs none of its own.
-                    _ if limit.limit.is_none() && limit.offset.is_none() => {}
-                    (None, true) => input.limit = Some(limit),
-                    _ => input.rest.push(Stage::Limit(limit)),
-                }
-                Some((input, width))
-            }
-            Node::Sort(node::Sort { input, keys, .. }) if keys.is_empty() => self.pipeline(input),
-            Node::Sort(node::Sort { input, keys, limit }) => {
-                keys.iter().all(|key| is_comparable(key.expr.ty())).then_some(())?;
-                let (input, width) = self.pipeline(input)?;
-                Some((then(input, Stage::Sort(Keys::ordering(keys), limit.clone())), width))
-            }
-            Node::Distinct(node::Distinct { input, on }) => {
-                let slots =
-                    input.types().into_iter().enumerate().map(|(at, ty)| Expr::Slot(at, ty));
-                let keys = grouping(if on.is_empty() { slots.collect() } else { on.clone() })?;
-                let (input, width) = self.pipeline(input)?;
-                Some((then(input, Stage::Distinct(keys)), width))
-            }
-            Node::Aggregate(node::Aggregate { input, keys, sets, aggregates })
-                if sets.is_empty() =>
-            {
-                let calls = aggregates.iter().map(call).collect::<Option<_>>()?;
-                let aggregate = Aggregate { keys: grouping(keys.clone())?, calls };
-                let (input, _) = self.pipeline(input)?;
-                self.calls_functions = true;
-                Some((then(input, Stage::Aggregate(aggregate)), keys.len() + aggregates.len()))
-            }
-            Node::Apply(apply) => self.apply(apply),
-            Node::Join(join) => self.join(join),
-            _ => None,
+            Node::Scan(scan) => return ResolvedScan::reads_one_key(scan) && scan.limit != Some(0),
+            _ => return false,
         }
     }
+    false
+}
 
-    fn read(&mut self, scan: node::Scan) -> Option<Box<IndexRead>> {
-        if scan.is_locking()
-            || scan.search.is_some()
-            || scan.limit == Some(0)
-            || self.accesses.len() == MAX_SCANS
-        {
-            return None;
+/// True if a program yields a node's rows as its operator does (D4), given those of its inputs.
+fn supports(node: &Node) -> bool {
+    let can_sort = |keys: &[SortKey]| keys.iter().all(|key| is_comparable(key.expr.ty()));
+    let can_group = |exprs: &[Expr]| exprs.iter().all(|expr| is_comparable(expr.ty()));
+    let can_dedup = || node.types().into_iter().all(is_comparable);
+    match node {
+        Node::Values(_) | Node::Filter(_) | Node::Project(_) | Node::Materialize(_) => true,
+        Node::Scan(scan) => !scan.is_locking() && scan.search.is_none(),
+        Node::Limit(limit) => limit.ties.is_empty(),
+        Node::Sort(sort) => sort.is_whole() && can_sort(&sort.keys),
+        Node::Distinct(distinct) if distinct.on.is_empty() => can_dedup(),
+        Node::Distinct(distinct) => can_group(&distinct.on),
+        Node::Append(append) => append.choice.is_none(),
+        Node::RecursiveUnion(union) => !union.distinct || can_dedup(),
+        Node::Apply(apply) => apply.kind != JoinKind::Full,
+        Node::Aggregate(node::Aggregate { keys, sets, aggregates, .. }) => {
+            let can_call = |call: &AggregateCall| {
+                matches!((&call.function.body, &call.fold), (Body::Aggregate(_), None))
+                    && can_sort(&call.order)
+                    && (!call.distinct || can_group(&call.args))
+            };
+            sets.is_empty() && can_group(keys) && aggregates.iter().all(can_call)
         }
-        let read = IndexRead::new(scan, self.accesses.len())?;
-        self.accesses.push(AccessKey::of(&read.scan));
-        self.calls_functions |= read.needs_zone();
-        Some(Box::new(read))
-    }
-
-    fn scanning(&mut self, scan: node::Scan) -> Option<(Pipeline, usize)> {
-        let width = scan.columns.len();
-        Some((from(Source::Scan(self.read(scan)?)), width))
-    }
-
-    fn apply(&mut self, apply: &node::Apply) -> Option<(Pipeline, usize)> {
-        let (input, left) = self.pipeline(&apply.input)?;
-        let pairs = |right| pairs(apply.kind, apply.condition.as_ref(), left, right);
-        let (width, stage) = match apply.batched_scan() {
-            Some(scan) => {
-                self.accept(&apply.inner)?;
-                let pairs = pairs(scan.columns.len())?;
-                (pairs.width, Stage::Lookup(pairs, self.read(scan.clone())?))
-            }
-            None => {
-                let (inner, right) = self.pipeline(&apply.inner)?;
-                let pairs = pairs(right)?;
-                (pairs.width, Stage::Apply(pairs, Box::new(inner)))
-            }
-        };
-        Some((then(input, stage), width))
-    }
-
-    fn join(&mut self, join: &node::Join) -> Option<(Pipeline, usize)> {
-        let compares_alike = |(left, right): &(Expr, Expr)| {
-            let (left, right) = (left.ty(), right.ty());
-            let is_plain = left.text_order().is_none() && right.text_order().is_none();
-            is_comparable(left) && hash_alike(left, right) && is_plain
-        };
-        // The rows of a join that buffers its left input come in another order (D4).
-        if join.method == JoinMethod::BuildLeft || !join.equal.iter().all(compares_alike) {
-            return None;
+        Node::Join(join) => {
+            let compares_alike = |(left, right): &(Expr, Expr)| {
+                let (left, right) = (left.ty(), right.ty());
+                let is_plain = left.text_order().is_none() && right.text_order().is_none();
+                is_comparable(left) && hash_alike(left, right) && is_plain
+            };
+            // The rows of a join that buffers its left input come in another order.
+            join.method != JoinMethod::BuildLeft
+                && join.kind != JoinKind::Full
+                && join.equal.iter().all(compares_alike)
         }
-        let ((input, left), (other, right)) =
-            (self.pipeline(&join.left)?, self.pipeline(&join.right)?);
-        let pairs = pairs(join.kind, join.condition.as_ref(), left, right)?;
-        let (width, (left_keys, right_keys)) = (pairs.width, join.equal.iter().cloned().unzip());
-        Some((then(input, Stage::Join(pairs, Box::new(other), [left_keys, right_keys])), width))
+        _ => false,
     }
-}
-
-fn calls_volatile(expr: &Expr) -> bool {
-    use sql_catalog::function::Volatility::Volatile;
-    expr.any(
-        &mut |part| matches!(part, Expr::Call { function, .. } if function.volatility == Volatile),
-    )
-}
-
-fn from(source: Source) -> Pipeline {
-    Pipeline { source, paged: Vec::new(), limit: None, rest: Vec::new() }
-}
-
-fn then(mut pipeline: Pipeline, stage: Stage) -> Pipeline {
-    match stage.is_paged() && pipeline.limit.is_none() && pipeline.rest.is_empty() {
-        true => pipeline.paged.push(stage),
-        false => pipeline.rest.push(stage),
-    }
-    pipeline
-}
-
-/// If a projection only rearranges the columns of a scan, returns the scan that yields them so.
-fn picked(input: &Node, exprs: &[Expr]) -> Option<node::Scan> {
-    let Node::Scan(scan @ node::Scan { filter: None, .. }) = input else { return None };
-    let column = |expr: &Expr| match expr {
-        Expr::Slot(slot, _) => scan.columns.get(*slot).copied(),
-        _ => None,
-    };
-    let columns = exprs.iter().map(column).collect::<Option<_>>()?;
-    Some(node::Scan { columns, ..scan.clone() })
 }
 
 /// The operators normalize nested values before they compare them, and may fail on a record.
@@ -226,27 +142,87 @@ fn is_comparable(ty: SqlType) -> bool {
     !matches!(ty.form(), Form::Array | Form::Record)
 }
 
-fn grouping(exprs: Vec<Expr>) -> Option<Keys> {
-    exprs.iter().all(|expr| is_comparable(expr.ty())).then(|| Keys::grouping(exprs))
+struct Compiler<'p> {
+    query: Query,
+    top: &'p Node,
+    has_ctes: bool,
+    /// The numbers of the recursions so far.
+    work_tables: Vec<usize>,
+    parts: usize,
 }
 
-fn call(call: &AggregateCall) -> Option<Call> {
-    let AggregateCall { function, args, distinct, filter, order, ty: _, fold } = call;
-    let (Body::Aggregate(make), None, []) = (&function.body, fold, &order[..]) else { return None };
-    Some(Call {
-        make: *make,
-        is_strict: function.strict,
-        args: if *distinct { grouping(args.clone())? } else { Keys::grouping(args.clone()) },
-        is_distinct: *distinct,
-        filter: filter.clone(),
-    })
-}
+impl Compiler<'_> {
+    /// Compiles a node and all below it. Returns false if a program cannot run them.
+    fn node(&mut self, node: &Node) -> bool {
+        self.parts += 1;
+        let mut is_accepted = self.parts <= MAX_PARTS
+            && match node {
+                Node::CteScan(_) => self.has_ctes,
+                Node::WorkTableScan(scan) => self.work_tables.contains(&scan.number),
+                node => supports(node),
+            };
+        node.exprs(&mut |expr| is_accepted = is_accepted && self.expr(expr));
+        match node {
+            _ if !is_accepted => return false,
+            Node::Scan(scan) => return self.scan(node, scan, ResolvedScan::new(scan)),
+            Node::Project(project) => {
+                if let Node::Scan(scan) = &*project.input
+                    && supports(&project.input)
+                    && let Some(picked) = ResolvedScan::picking(scan, &project.exprs)
+                {
+                    project.input.exprs(&mut |expr| is_accepted = is_accepted && self.expr(expr));
+                    return is_accepted && self.scan(node, scan, Some(picked));
+                }
+            }
+            Node::Filter(filter) if node::Filter::is_one_time(&filter.predicate) => {
+                self.note(node, Note::OneTime);
+            }
+            Node::Aggregate(_) => self.query.calls_functions = true,
+            Node::RecursiveUnion(union) => self.work_tables.push(union.number),
+            _ => {}
+        }
+        grow_stack(|| node.inputs(&mut |input, _| is_accepted = is_accepted && self.node(input)));
+        if is_accepted && matches!(node, Node::Join(_) | Node::Apply(_)) {
+            self.note(node, Note::Width(node.types().len()));
+        }
+        is_accepted
+    }
 
-fn pairs(kind: JoinKind, condition: Option<&Expr>, left: usize, right: usize) -> Option<Pairs> {
-    let width = match kind {
-        JoinKind::Inner | JoinKind::Left => left + right,
-        JoinKind::Semi | JoinKind::Anti => left,
-        JoinKind::Full => return None,
-    };
-    Some(Pairs { kind, condition: condition.cloned(), width })
+    fn expr(&mut self, expr: &Expr) -> bool {
+        self.parts += 1;
+        let mut is_accepted = match expr {
+            _ if self.parts > MAX_PARTS => return false,
+            Expr::Const(..) | Expr::Slot(..) | Expr::Param(..) | Expr::Outer { .. } => return true,
+            Expr::Call { function, .. } => {
+                function.volatility != Volatility::Volatile
+                    && !matches!(function.body, Body::Request(_) | Body::UserFunction(_))
+            }
+            Expr::Subquery { kind: SubqueryKind::Any | SubqueryKind::Shared(_), .. } => false,
+            Expr::Subquery { plan, .. } => {
+                let is_accepted = grow_stack(|| self.node(plan));
+                if is_accepted && !plan.is_correlated() && !plan.reads_outer_work_table() {
+                    self.query.uncorrelated.push(address(plan));
+                }
+                is_accepted
+            }
+            _ => true,
+        };
+        self.query.calls_functions = true;
+        grow_stack(|| expr.parts(&mut |part| is_accepted = is_accepted && self.expr(part)));
+        is_accepted
+    }
+
+    fn scan(&mut self, node: &Node, scan: &node::Scan, resolved: Option<ResolvedScan>) -> bool {
+        let number = self.query.accesses.len();
+        let Some(resolved) = resolved.filter(|_| number < MAX_SCANS) else { return false };
+        self.query.accesses.push(AccessKey::of(scan));
+        self.query.calls_functions |= resolved.needs_zone;
+        self.note(node, Note::Scan(Box::new(resolved), number));
+        true
+    }
+
+    fn note(&mut self, node: &Node, note: Note) {
+        let key = if std::ptr::eq(node, self.top) { 0 } else { address(node) };
+        self.query.notes.push((key, note));
+    }
 }

@@ -1,6 +1,9 @@
-//! The state of one run of a short query.
+//! The state of one pass over a query, and the evaluation of its expressions.
 
-use sql_plan::Expr;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_plan::{Expr, Node};
 use sql_rows::Row;
 use sql_values::error::SqlError;
 use sql_values::interrupt::Interrupt;
@@ -8,16 +11,20 @@ use sql_values::memory::heap_bytes;
 use sql_values::types::Datum;
 use txn::db::Txn;
 
+use super::compile::{MAX_SCANS, Note, Query};
+use super::fetch::Fetches;
 use super::rows::RowList;
+use crate::access::{Access, AccessKey};
 use crate::context::ExecContext;
-use crate::eval::Evaluator;
+use crate::eval::{self, Evaluator};
 use crate::lookup_cache::{LookupCache, ValueSet};
+use crate::result_cache::{ResultCache, SubqueryResult, address};
 
-/// The bytes that a short query may read and compute in all. Any statement may hold as many without
+/// The bytes that a short query may hold. Any statement may hold as many without
 /// charging the node (M3 of `sql_values::memory`), so a short query reserves none.
 pub const MAX_SHORT_BYTES: usize = 256 << 10;
-/// The most scans in one program.
-pub(super) const MAX_SCANS: usize = 8;
+/// The most work units of a pass, which cannot yield.
+const MAX_WORK: usize = 12_000;
 
 /// The inputs of a short query.
 #[derive(Clone, Copy)]
@@ -30,8 +37,10 @@ pub struct Inputs<'a> {
     pub context: Option<&'a ExecContext<'a>>,
 }
 
-/// Why a short query has no result.
+/// Why a pass has no result.
 pub(super) enum Stop {
+    /// It needs the results of reads that it has asked for (D5).
+    Blocked,
     /// The rows are too many or too large.
     Many,
     /// An expression has failed, for a row that the statement may not need.
@@ -55,23 +64,156 @@ impl Stop {
 
 pub(super) type Step<T> = Result<T, Stop>;
 
+/// Takes a page of rows, and returns whether it wants more.
+pub(super) type Sink<'s> = &'s mut dyn FnMut(RowList, &mut Frame<'_>) -> Step<bool>;
+
+/// How many rows the consumer of a node needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    All,
+    /// The first rows, up to this number.
+    First(usize),
+    /// Probably the first rows up to this number, and possibly more.
+    About(usize),
+}
+
+impl Demand {
+    pub(super) fn before_filter(self) -> Demand {
+        if let Demand::First(rows) = self { Demand::About(rows) } else { self }
+    }
+}
+
+/// Lets a loop continue past a blocked step, to find the reads of the later ones (D5). What it
+/// computes from then on is incomplete, so it must return through [`Waits::end`].
+pub(super) struct Waits {
+    is_whole: bool,
+    is_blocked: bool,
+}
+
+impl Waits {
+    /// Unless the loop `is_whole`, a blocked step may turn out to be the last one needed.
+    pub(super) fn reading(is_whole: bool) -> Self {
+        Waits { is_whole, is_blocked: false }
+    }
+
+    #[inline]
+    pub(super) fn pass<T>(&mut self, step: Step<T>) -> Step<Option<T>> {
+        let is_passed = self.is_whole && matches!(step, Err(Stop::Blocked));
+        self.is_blocked |= is_passed;
+        if is_passed { Ok(None) } else { step.map(Some) }
+    }
+
+    pub(super) fn end<T>(self, value: T) -> Step<T> {
+        if self.is_blocked { Err(Stop::Blocked) } else { Ok(value) }
+    }
+}
+
 pub(super) struct Frame<'a> {
+    pub(super) query: &'a Query,
+    top: &'a Node,
+    pub(super) ctes: &'a [Arc<Node>],
     pub(super) txn: &'a mut Txn,
     pub(super) inputs: Inputs<'a>,
+    pub(super) fetches: &'a mut Fetches,
     /// The rows that [`Expr::Outer`] refers to, innermost last.
     pub(super) outer: Vec<Row>,
+    /// The allocation of the last outer row.
+    spare: Row,
+    /// The latest rows of the running recursions, with their numbers.
+    pub(super) work_tables: Vec<(usize, RowList)>,
+    /// The results of uncorrelated subqueries and nodes, by address.
+    pub(super) answers: BTreeMap<usize, SubqueryResult>,
+    pub(super) kept: BTreeMap<usize, RowList>,
     /// For each scan, how often it has started and how many rows it has read.
-    pub(super) counts: [(u64, u64); MAX_SCANS],
-    bytes_left: usize,
+    pub(super) counts: [(u32, u32); MAX_SCANS],
+    /// For EXPLAIN ANALYZE, the address and the row count of each run of a node.
+    pub(super) trace: Option<Vec<(usize, usize)>>,
+    pub(super) bytes_left: usize,
+    work: usize,
     sets: LookupCache<ValueSet>,
 }
 
 impl<'a> Frame<'a> {
-    /// Batches would not help a query on one row, so that row may have any size.
-    pub(super) fn new(txn: &'a mut Txn, inputs: Inputs<'a>, is_point: bool) -> Self {
-        let bytes_left = if is_point { usize::MAX } else { MAX_SHORT_BYTES };
-        let (counts, sets) = (Default::default(), LookupCache::new());
-        Frame { txn, inputs, outer: Vec::new(), counts, bytes_left, sets }
+    pub(super) fn new(
+        query: &'a Query,
+        top: &'a Node,
+        txn: &'a mut Txn,
+        inputs: Inputs<'a>,
+        fetches: &'a mut Fetches,
+    ) -> Self {
+        Frame {
+            query,
+            top,
+            ctes: &[],
+            txn,
+            inputs,
+            fetches,
+            outer: Vec::new(),
+            spare: Row::new(),
+            work_tables: Vec::new(),
+            answers: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            counts: Default::default(),
+            trace: None,
+            // Batches would not help a query on one row, so that row may have any size.
+            bytes_left: if query.is_point { usize::MAX } else { MAX_SHORT_BYTES },
+            work: 0,
+            sets: LookupCache::new(),
+        }
+    }
+
+    /// Runs the query. If that succeeds, passes the use of each index to `count`.
+    pub(super) fn pass(
+        &mut self,
+        demand: Demand,
+        count: &dyn Fn(AccessKey, Access),
+    ) -> Step<RowList> {
+        let memory = self.inputs.context.map(|it| (it.eval.memory, it.eval.memory.scratch()));
+        let rows = self.collect(self.top, demand);
+        if let Some((memory, scratch)) = memory {
+            memory.set_scratch(scratch);
+        }
+        if matches!(rows, Ok(_) | Err(Stop::Many)) {
+            self.query.note_outcome(rows.is_err());
+        }
+        for (key, (scans, read)) in self.query.accesses.iter().zip(&self.counts) {
+            if rows.is_ok() && *scans > 0 {
+                let (scans, rows_read) = (u64::from(*scans), u64::from(*read));
+                count(*key, Access { scans, rows_read, ..Access::default() });
+            }
+        }
+        rows
+    }
+
+    pub(super) fn note(&self, node: &Node) -> Option<&'a Note> {
+        let key = if std::ptr::eq(node, self.top) { 0 } else { address(node) };
+        self.query.notes.iter().find(|(at, _)| *at == key).map(|(_, note)| note)
+    }
+
+    /// Runs steps that do not depend on each other.
+    pub(super) fn each(
+        &mut self,
+        count: usize,
+        mut step: impl FnMut(usize, &mut Self) -> Step<()>,
+    ) -> Step<()> {
+        let mut waits = Waits::reading(true);
+        for at in 0..count {
+            self.spend(1)?;
+            waits.pass(step(at, self))?;
+        }
+        waits.end(())
+    }
+
+    pub(super) fn with_outer<T>(&mut self, row: &[Datum], run: impl FnOnce(&mut Self) -> T) -> T {
+        row.clone_into(&mut self.spare);
+        self.outer.push(std::mem::take(&mut self.spare));
+        let result = run(self);
+        self.spare = self.outer.pop().unwrap_or_default();
+        result
+    }
+
+    pub(super) fn charge_rows(&mut self, rows: usize, width: usize) -> Step<()> {
+        self.charge(rows * width.max(1) * size_of::<Datum>())
     }
 
     pub(super) fn charge(&mut self, bytes: usize) -> Step<()> {
@@ -79,20 +221,14 @@ impl<'a> Frame<'a> {
         Ok(())
     }
 
-    /// Counts work on `values` values, and fails if the statement was asked to stop.
+    /// Counts work on `rows` rows, and fails if the statement was asked to stop.
     #[inline]
-    pub(super) fn spend(&self, values: usize) -> Step<()> {
-        Ok(self.inputs.interrupt.spend(u32::try_from(values).unwrap_or(u32::MAX))?)
-    }
-
-    /// Like [`Frame::spend`], and yields to other tasks if that is due.
-    #[inline]
-    pub(super) async fn step(&mut self, values: usize) -> Step<()> {
-        self.spend(values)?;
-        if self.inputs.interrupt.is_due() {
-            Box::pin(self.inputs.interrupt.give_way()).await?;
+    pub(super) fn spend(&mut self, rows: usize) -> Step<()> {
+        self.work += rows;
+        if self.work > MAX_WORK {
+            return Err(Stop::Many);
         }
-        Ok(())
+        Ok(self.inputs.interrupt.spend(rows as u32)?)
     }
 
     pub(super) fn context(&self) -> Step<&'a ExecContext<'a>> {
@@ -115,56 +251,68 @@ impl<'a> Frame<'a> {
 
     fn compute(&mut self, expr: &Expr, row: &[Datum]) -> Step<Datum> {
         let context = self.context()?;
-        let mut evaluator = Evaluator::new(context, &self.outer);
-        evaluator.sets = Some(&self.sets);
-        let value = evaluator.value(expr, row).map_err(Stop::of_call)?;
-        self.charge(heap_bytes(&value))?;
-        Ok(value)
+        let (mut local, calls) = (BTreeMap::new(), BTreeMap::new());
+        let scratch = context.eval.memory.scratch();
+        loop {
+            let mut evaluator = Evaluator::new(context, &self.outer);
+            evaluator.sets = Some(&self.sets);
+            evaluator.answers = ResultCache::new(&self.answers, &local, &calls);
+            let value = evaluator.eval(expr, row);
+            // The budget of a point query is unlimited, so the pool must bound its values.
+            if !self.query.is_point {
+                context.eval.memory.set_scratch(scratch);
+            }
+            match value {
+                Ok(value) => return self.charge(heap_bytes(&value)).map(|()| value),
+                Err(eval::Stop::Subquery(needed)) => self.answer(expr, needed, row, &mut local)?,
+                Err(eval::Stop::Error(error)) => return Err(Stop::of_call(error)),
+                Err(eval::Stop::Request(..)) => return Err(Stop::Unevaluated),
+            }
+        }
     }
 
     /// True iff a condition is true, neither false nor NULL.
     pub(super) fn holds(&mut self, condition: &Expr, row: &[Datum]) -> Step<bool> {
-        let memory = self.inputs.context.map(|it| (it.eval.memory, it.eval.memory.scratch()));
-        let value = self.value(condition, row)?;
-        if let Some((memory, scratch)) = memory {
-            memory.set_scratch(scratch);
-        }
-        Ok(matches!(value, Datum::Bool(true)))
+        Ok(matches!(self.value(condition, row)?, Datum::Bool(true)))
     }
 
-    /// Keeps the rows that satisfy a condition, and their `owners` if there are any.
-    pub(super) async fn filter(
-        &mut self,
-        condition: &Expr,
-        rows: &mut RowList,
-        owners: &mut [usize],
-    ) -> Step<()> {
+    /// Keeps the rows that satisfy a condition.
+    pub(super) fn filter(&mut self, condition: &Expr, rows: &mut RowList) -> Step<()> {
         let mut kept = 0;
-        for at in 0..rows.len() {
-            self.step(1).await?;
-            if self.holds(condition, rows.row(at))? {
+        self.each(rows.len(), |at, frame| {
+            if frame.holds(condition, rows.row(at))? {
                 rows.move_up(at, kept);
-                if !owners.is_empty() {
-                    owners[kept] = owners[at];
-                }
                 kept += 1;
             }
-        }
+            Ok(())
+        })?;
         rows.truncate(kept);
         Ok(())
     }
 
+    /// Appends the values of expressions over `row`.
+    pub(super) fn push<'e>(
+        &mut self,
+        exprs: impl Iterator<Item = &'e Expr>,
+        row: &[Datum],
+        out: &mut RowList,
+    ) -> Step<()> {
+        let (values, mut waits) = (out.begin_row(), Waits::reading(true));
+        for expr in exprs {
+            values.push(waits.pass(self.value(expr, row))?.unwrap_or(Datum::Null));
+        }
+        waits.end(())
+    }
+
     /// Evaluates expressions over each row.
-    pub(super) async fn project(&mut self, exprs: &[Expr], rows: &RowList) -> Step<RowList> {
+    pub(super) fn project<'e>(
+        &mut self,
+        exprs: impl ExactSizeIterator<Item = &'e Expr> + Clone,
+        rows: &RowList,
+    ) -> Step<RowList> {
         self.charge(rows.len() * exprs.len() * size_of::<Datum>())?;
         let mut out = RowList::with_capacity(exprs.len(), rows.len());
-        for at in 0..rows.len() {
-            self.step(exprs.len()).await?;
-            let (row, values) = (rows.row(at), out.begin_row());
-            for expr in exprs {
-                values.push(self.value(expr, row)?);
-            }
-        }
+        self.each(rows.len(), |at, frame| frame.push(exprs.clone(), rows.row(at), &mut out))?;
         Ok(out)
     }
 

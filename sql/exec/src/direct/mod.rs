@@ -3,82 +3,98 @@
 //! A plan is compiled at its first execution and keeps its [`Program`], so every user of a cached
 //! plan shares it.
 //!
-//! - D1. A query runs as a [`ShortQuery`] if it only scans indexes without locks, joins, filters,
-//!   projects, sorts, aggregates and limits, and no expression waits or is volatile.
-//! - D2. A short query holds its rows until it ends, and has no side effects. It can therefore give
-//!   up at any point, and the plan then runs as if it had no program. It gives up if the rows turn
-//!   out to be many, and if an expression fails, because other paths may not evaluate that row.
-//! - D3. Any other plan runs as a [`chain()`] iff its shape guarantees at most one row: Filter and
-//!   Project over a point scan or a one-row Values, optionally under INSERT, UPDATE or DELETE.
-//!   Inner plans of an Apply also qualify, so per-row lookups build no batches.
+//! - D1. A query runs as a [`ShortQuery`] if it has no side effects, and [`compile`] accepts all its
+//!   nodes and expressions.
+//! - D2. A short query holds its rows until it ends. It can therefore give up at any point, and the
+//!   plan then runs on operators. It gives up if the rows turn out to be many, and if an expression
+//!   fails, because the operators may not evaluate that row.
+//! - D3. Steps with side effects can neither give up nor be repeated. A program has them only if
+//!   its shape guarantees at most one row: Filter and Project over a point scan or a one-row Values,
+//!   optionally under INSERT, UPDATE or DELETE.
 //! - D4. Rows and their order are the same as with batches. All paths share the evaluator, the
 //!   encoding of spans and the write code.
+//! - D5. A pass over a query never waits. It notes each read that this node cannot answer, and
+//!   continues with all that does not depend on the result. One round then makes these reads
+//!   together, and the next pass starts over. Only a pass that needs no round returns rows.
+//! - D6. A plan that is no short query still runs its subqueries as such.
 
-mod chain;
 mod compile;
+mod fetch;
 mod frame;
 mod index_read;
 mod join;
-mod pipeline;
+mod nodes;
 mod reduce;
 mod reference_tables;
 mod rows;
+mod single_row;
+mod subprograms;
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use sql_plan::{Effects, Node, Plan};
 use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
 use txn::db::Txn;
 
-pub(crate) use self::chain::{chain, is_chain, rows, write_each};
 use self::compile::Query;
-use self::frame::{Frame, Stop};
+pub(crate) use self::compile::has_one_row;
+use self::fetch::Fetches;
+use self::frame::{Demand, Frame, Stop};
 pub use self::frame::{Inputs, MAX_SHORT_BYTES};
 pub(crate) use self::index_read::MAX_ROWS as MAX_SHORT_ROWS;
 use self::reference_tables::ReferenceTables;
 pub use self::rows::RowList;
+pub(crate) use self::single_row::{one_row, rows, write_each};
+use self::subprograms::Parts;
 use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
 use crate::batch_policy::BatchPolicy;
-use crate::read::PointScan;
-
-/// A query whose rows are always many is tried once in two to the power of this many executions.
-const MAX_MISSES: u32 = 10;
+use crate::context::Subprograms;
+use crate::read::ResolvedScan;
+use crate::write::input_of;
 
 /// What every execution of a plan would otherwise derive from it again.
 pub(crate) struct Program {
-    /// The root is a chain, or writes the row of one (D3).
+    /// The root yields or writes at most one row (D3).
     pub(crate) is_single_row: bool,
-    /// That chain has no condition or subquery that could see the statement's snapshot.
+    /// That plan has no condition or subquery that could see the statement's snapshot.
     pub(crate) is_single_read: bool,
-    /// No expression of that chain has a side effect.
+    /// No expression of that plan has a side effect.
     pub(crate) is_pure: bool,
     /// It assigns to a column that FOR KEY SHARE protects, or may delete under a weaker lock.
     pub(crate) assigns_keys: bool,
     /// Whether it may run as a row call. Only a cluster asks.
     pub(crate) fits_row_call: OnceLock<bool>,
-    /// The scan of that chain.
-    pub(crate) scan: Option<PointScan>,
+    /// The scan of that plan.
+    pub(crate) scan: Option<ResolvedScan>,
     pub(crate) pace: BatchPolicy,
     pub(crate) reference_tables: ReferenceTables,
     query: Option<Query>,
-    /// How often in a row the query has met many rows.
-    misses: AtomicU32,
-    /// The number of executions that will not try the query.
-    skips: AtomicU32,
+    /// Copies of the WITH queries, which a running statement can keep between its fetches.
+    pub(crate) ctes: Vec<Arc<Node>>,
+    parts: OnceLock<Option<Arc<dyn Subprograms>>>,
 }
 
 impl Program {
     pub(crate) fn of(plan: &Plan) -> &Program {
         plan.compiled.get_or_init(|| {
-            let is_single_row = chain::is_direct(&plan.root);
+            let is_single_row = match &plan.root {
+                Node::Merge(_) => false,
+                root if root.is_modification() => input_of(root).is_ok_and(has_one_row),
+                root => has_one_row(root),
+            };
             let reads_more =
                 |node: &Node| matches!(node, Node::Filter(_)) || !node.subplans().is_empty();
-            let query = Query::of(plan);
-            let is_chain = is_single_row && query.is_none();
+            let copy = |cte: &Node| Arc::new(grow_stack(|| cte.clone()));
+            let ctes: Vec<_> = plan.ctes.iter().map(copy).collect();
+            // A value that shows an object's name needs the catalog on its way to the client.
+            let is_plain = !plan.writes && !plan.columns.iter().any(|it| it.ty.may_show_names());
+            let query = is_plain.then(|| Query::of(&plan.root, &ctes)).flatten();
+            let has_steps = is_single_row && query.is_none();
             Program {
-                scan: is_chain.then(|| chain::resolve_scan(&plan.root)).flatten(),
+                scan: has_steps.then(|| single_row::resolve_scan(&plan.root)).flatten(),
                 is_single_row,
                 is_single_read: is_single_row && !plan.root.contains(&reads_more),
                 is_pure: is_single_row && plan.root.effects() == Effects::None,
@@ -87,10 +103,15 @@ impl Program {
                 pace: BatchPolicy::of(plan),
                 reference_tables: ReferenceTables::of(plan),
                 query,
-                misses: AtomicU32::new(0),
-                skips: AtomicU32::new(0),
+                ctes,
+                parts: OnceLock::new(),
             }
         })
+    }
+
+    /// Returns the compiled parts of the program's plan (D6).
+    pub(crate) fn parts(&self, plan: &Plan) -> Option<Arc<dyn Subprograms>> {
+        self.parts.get_or_init(|| Parts::of(&plan.root, &self.ctes)).clone()
     }
 }
 
@@ -98,6 +119,7 @@ impl Program {
 pub struct ShortQuery<'p> {
     program: &'p Program,
     query: &'p Query,
+    root: &'p Node,
 }
 
 impl<'p> ShortQuery<'p> {
@@ -105,18 +127,13 @@ impl<'p> ShortQuery<'p> {
     pub fn of(Authorized(plan): Authorized<'p>) -> Option<Self> {
         let program = Program::of(plan);
         let query = program.query.as_ref().filter(|_| !plan.in_batches)?;
-        // Concurrent executions may lose an update, which only moves the next attempt.
-        if let Some(skips) = program.skips.load(Ordering::Relaxed).checked_sub(1) {
-            program.skips.store(skips, Ordering::Relaxed);
-            return None;
-        }
-        Some(ShortQuery { program, query })
+        query.should_try().then_some(ShortQuery { program, query, root: &plan.root })
     }
 
     /// True if a plan's program has not given up in its latest attempt because of many rows.
     pub fn suffices_for(plan: &Plan) -> bool {
-        let program = Program::of(plan);
-        program.query.is_some() && !plan.in_batches && program.misses.load(Ordering::Relaxed) == 0
+        let query = Program::of(plan).query.as_ref().filter(|_| !plan.in_batches);
+        query.is_some_and(|query| query.misses.load(Ordering::Relaxed) == 0)
     }
 
     /// True if it reads at most one row, by its key.
@@ -138,29 +155,27 @@ impl<'p> ShortQuery<'p> {
         wanted: Option<usize>,
         count: &(dyn Fn(AccessKey, Access) + Sync),
     ) -> SqlResult<Option<RowList>> {
-        let ShortQuery { program, query } = self;
+        let ShortQuery { program, query, root } = self;
         program.reference_tables.declare(txn);
-        let mut frame = Frame::new(txn, inputs, query.is_point);
-        let misses = program.misses.load(Ordering::Relaxed);
-        match query.root.run(wanted, &mut frame).await {
-            Ok(rows) => {
-                if misses > 0 {
-                    program.misses.store(0, Ordering::Relaxed);
-                }
-                for (key, (scans, rows_read)) in query.accesses.iter().zip(frame.counts) {
-                    if scans > 0 {
-                        count(*key, Access { scans, rows_read, ..Access::default() });
-                    }
-                }
-                Ok(Some(rows))
+        let (demand, mut fetches) = (wanted.map_or(Demand::All, Demand::First), Fetches::default());
+        loop {
+            if inputs.interrupt.is_due() {
+                Box::pin(inputs.interrupt.give_way()).await?;
             }
-            Err(Stop::Many) => {
-                program.misses.store((misses + 1).min(MAX_MISSES), Ordering::Relaxed);
-                program.skips.store((1 << misses) - 1, Ordering::Relaxed);
-                Ok(None)
+            {
+                let mut frame = Frame::new(query, root, txn, inputs, &mut fetches);
+                frame.ctes = &program.ctes;
+                match frame.pass(demand, count) {
+                    Ok(rows) => return Ok(Some(rows)),
+                    Err(Stop::Many | Stop::Unevaluated) => return Ok(None),
+                    Err(Stop::Error(error)) => return Err(*error),
+                    Err(Stop::Blocked) => {}
+                }
             }
-            Err(Stop::Unevaluated) => Ok(None),
-            Err(Stop::Error(error)) => Err(*error),
+            if !Box::pin(fetches.round(txn)).await? {
+                query.note_outcome(true);
+                return Ok(None);
+            }
         }
     }
 }

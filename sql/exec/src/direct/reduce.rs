@@ -1,41 +1,31 @@
-//! The steps of a short query that need all their input: ORDER BY, DISTINCT and aggregates.
+//! The steps of a program that need all their input: ORDER BY, DISTINCT and aggregates.
 //!
 //! They find equal keys by a stable sort, which needs no allocation for each row.
 
 use std::cmp::Ordering;
 
-use sql_catalog::function::Accumulator;
-use sql_plan::{Expr, SortKey};
+use sql_plan::{AggregateCall, Expr, SortKey, node};
 use sql_values::memory::heap_bytes;
 use sql_values::types::{Datum, SqlType};
 
-use super::frame::{Frame, Step, Stop};
+use super::frame::{Demand, Frame, Step, Stop};
 use super::rows::RowList;
+use crate::accumulators::constructor;
 
-/// Expressions by which rows are ordered or told apart.
-pub(super) struct Keys {
-    exprs: Vec<Expr>,
-    /// Each key's type, whether it descends, and whether its NULLs come first.
-    orders: Vec<(SqlType, bool, bool)>,
-}
+/// Each key's type, whether it descends, and whether its NULLs come first.
+pub(super) struct Keys(Vec<(SqlType, bool, bool)>);
 
 impl Keys {
     pub(super) fn ordering(keys: &[SortKey]) -> Keys {
-        Keys {
-            exprs: keys.iter().map(|key| key.expr.clone()).collect(),
-            orders: keys
-                .iter()
-                .map(|key| (key.expr.ty(), key.descending, key.nulls_first))
-                .collect(),
-        }
+        Keys(keys.iter().map(|key| (key.expr.ty(), key.descending, key.nulls_first)).collect())
     }
 
-    pub(super) fn grouping(exprs: Vec<Expr>) -> Keys {
-        Keys { orders: exprs.iter().map(|expr| (expr.ty(), false, false)).collect(), exprs }
+    pub(super) fn grouping(types: impl IntoIterator<Item = SqlType>) -> Keys {
+        Keys(types.into_iter().map(|ty| (ty, false, false)).collect())
     }
 
     fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
-        for ((a, b), (ty, descending, nulls_first)) in a.iter().zip(b).zip(&self.orders) {
+        for ((a, b), (ty, descending, nulls_first)) in a.iter().zip(b).zip(&self.0) {
             let (order, is_reversed) = match (a.is_null(), b.is_null()) {
                 (false, false) => (ty.compare(a, b), descending),
                 (a, b) => (a.cmp(&b), nulls_first),
@@ -48,122 +38,92 @@ impl Keys {
     }
 
     /// Sorts positions in `values`, which are these keys' values.
-    fn sort(&self, positions: &mut [usize], values: &RowList, frame: &Frame<'_>) -> Step<()> {
-        frame.spend(positions.len() * self.exprs.len())?;
-        positions.sort_by(|a, b| self.compare(values.row(*a), values.row(*b)));
+    pub(super) fn sort(
+        &self,
+        positions: &mut [usize],
+        values: &RowList,
+        frame: &mut Frame<'_>,
+    ) -> Step<()> {
+        if !self.0.is_empty() {
+            frame.spend(positions.len())?;
+            positions.sort_by(|a, b| self.compare(values.row(*a), values.row(*b)));
+        }
         Ok(())
     }
 
-    /// Keeps the first position of each distinct value. The positions must ascend.
-    fn dedup(&self, positions: &mut Vec<usize>, values: &RowList, frame: &Frame<'_>) -> Step<()> {
-        self.sort(positions, values, frame)?;
+    /// Returns the first position of each distinct value, in ascending order.
+    pub(super) fn distinct(&self, values: &RowList, frame: &mut Frame<'_>) -> Step<Vec<usize>> {
+        let mut positions: Vec<usize> = (0..values.len()).collect();
+        self.sort(&mut positions, values, frame)?;
         positions.dedup_by(|a, b| self.compare(values.row(*a), values.row(*b)).is_eq());
         positions.sort_unstable();
-        Ok(())
-    }
-
-    /// Returns the first `limit` rows in the order of the keys.
-    pub(super) async fn sorted(
-        &self,
-        rows: RowList,
-        limit: usize,
-        frame: &mut Frame<'_>,
-    ) -> Step<RowList> {
-        let values = frame.project(&self.exprs, &rows).await?;
-        let mut positions: Vec<usize> = (0..rows.len()).collect();
-        self.sort(&mut positions, &values, frame)?;
-        positions.truncate(limit);
-        Ok(rows.pick(&positions))
-    }
-
-    /// Returns the first row of each key.
-    pub(super) async fn distinct(&self, rows: RowList, frame: &mut Frame<'_>) -> Step<RowList> {
-        let values = frame.project(&self.exprs, &rows).await?;
-        let mut positions: Vec<usize> = (0..rows.len()).collect();
-        self.dedup(&mut positions, &values, frame)?;
-        Ok(rows.pick(&positions))
+        Ok(positions)
     }
 }
 
-/// A call of a built-in aggregate, without ORDER BY.
-pub(super) struct Call {
-    pub(super) make: fn() -> Box<dyn Accumulator>,
-    pub(super) is_strict: bool,
-    pub(super) args: Keys,
-    pub(super) is_distinct: bool,
-    pub(super) filter: Option<Expr>,
-}
-
-impl Call {
-    /// Aggregates the rows at ascending `positions`.
-    async fn over(
-        &self,
-        rows: &RowList,
-        positions: &[usize],
-        frame: &mut Frame<'_>,
-    ) -> Step<Datum> {
-        let mut args = RowList::with_capacity(self.args.exprs.len(), positions.len());
-        for at in positions {
-            frame.step(1).await?;
-            if let Some(filter) = &self.filter
-                && !frame.holds(filter, rows.row(*at))?
-            {
-                continue;
-            }
-            let values = args.begin_row();
-            for expr in &self.args.exprs {
-                values.push(frame.value(expr, rows.row(*at))?);
-            }
-        }
-        if self.is_distinct {
-            let mut positions: Vec<usize> = (0..args.len()).collect();
-            self.args.dedup(&mut positions, &args, frame)?;
-            args = args.pick(&positions);
-        }
-        let (eval, mut state) = (&frame.context()?.eval, (self.make)());
-        let mut charged = 0;
-        for args in args.iter().filter(|args| !self.is_strict || !args.iter().any(Datum::is_null)) {
-            state.add(eval, args).map_err(Stop::of_call)?;
-            // One large parameter can be collected once for every row.
-            let held = state.held().max(charged);
-            frame.charge(held - charged)?;
-            charged = held;
-        }
-        let value = state.finish(eval).map_err(Stop::of_call)?;
-        frame.charge(size_of::<Datum>() + heap_bytes(&value))?;
-        Ok(value)
-    }
-}
-
-/// GROUP BY without grouping sets.
-pub(super) struct Aggregate {
-    pub(super) keys: Keys,
-    pub(super) calls: Vec<Call>,
-}
-
-impl Aggregate {
+impl Frame<'_> {
     /// Returns the groups in the order of their first rows.
-    pub(super) async fn run(&self, rows: &RowList, frame: &mut Frame<'_>) -> Step<RowList> {
-        let values = frame.project(&self.keys.exprs, rows).await?;
+    pub(super) fn aggregate(&mut self, node: &node::Aggregate) -> Step<RowList> {
+        let rows = self.collect(&node.input, Demand::All)?;
         let mut positions: Vec<usize> = (0..rows.len()).collect();
-        let mut groups: Vec<&[usize]> = Vec::new();
-        if self.keys.exprs.is_empty() {
+        let (mut groups, mut values) = (Vec::<&[usize]>::new(), None);
+        if node.keys.is_empty() {
             groups.push(&positions);
         } else {
-            self.keys.sort(&mut positions, &values, frame)?;
+            let keys = Keys::grouping(node.keys.iter().map(Expr::ty));
+            let values = &*values.insert(self.project(node.keys.iter(), &rows)?);
+            keys.sort(&mut positions, values, self)?;
             let is_same =
-                |a: &usize, b: &usize| self.keys.compare(values.row(*a), values.row(*b)).is_eq();
+                |a: &usize, b: &usize| keys.compare(values.row(*a), values.row(*b)).is_eq();
             groups.extend(positions.chunk_by(is_same));
             groups.sort_unstable_by_key(|group| group[0]);
         }
-        let mut out = RowList::with_capacity(values.width() + self.calls.len(), groups.len());
-        for group in groups {
-            let row = out.begin_row();
-            row.extend_from_slice(group.first().map_or(&[], |at| values.row(*at)));
-            for call in &self.calls {
-                row.push(call.over(rows, group, frame).await?);
+        let mut out = RowList::with_capacity(node.keys.len() + node.aggregates.len(), groups.len());
+        self.each(groups.len(), |at, frame| {
+            let (row, group) = (out.begin_row(), groups[at]);
+            if let Some(values) = &values {
+                row.extend_from_slice(values.row(group[0]));
+            }
+            frame.each(node.aggregates.len(), |at, frame| {
+                frame.call(&node.aggregates[at], &rows, group).map(|value| row.push(value))
+            })
+        })?;
+        Ok(out)
+    }
+
+    /// Aggregates the rows at the ascending positions of `group`.
+    fn call(&mut self, call: &AggregateCall, rows: &RowList, group: &[usize]) -> Step<Datum> {
+        let bytes_left = self.bytes_left;
+        let mut args = RowList::with_capacity(call.args.len(), group.len());
+        let mut keys = RowList::with_capacity(call.order.len(), group.len());
+        self.each(group.len(), |at, frame| {
+            let row = rows.row(group[at]);
+            if call.filter.as_ref().map_or(Ok(true), |filter| frame.holds(filter, row))? {
+                frame.push(call.args.iter(), row, &mut args)?;
+                frame.push(call.order.iter().map(|key| &key.expr), row, &mut keys)?;
+            }
+            Ok(())
+        })?;
+        if call.distinct || !call.order.is_empty() {
+            let mut positions = match call.distinct {
+                true => Keys::grouping(call.args.iter().map(Expr::ty)).distinct(&args, self)?,
+                false => (0..args.len()).collect(),
+            };
+            Keys::ordering(&call.order).sort(&mut positions, &keys, self)?;
+            args = args.pick(&positions);
+        }
+        let (eval, mut state) = (&self.context()?.eval, constructor(&call.function)?());
+        for args in args.iter().filter(|it| !call.function.strict || !it.iter().any(Datum::is_null))
+        {
+            state.add(eval, args).map_err(Stop::of_call)?;
+            // One large parameter can be collected once for every row.
+            if state.held() > self.bytes_left {
+                return Err(Stop::Many);
             }
         }
-        Ok(out)
+        let value = state.finish(eval).map_err(Stop::of_call)?;
+        self.bytes_left = bytes_left;
+        self.charge(size_of::<Datum>() + heap_bytes(&value))?;
+        Ok(value)
     }
 }

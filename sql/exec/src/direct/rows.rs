@@ -1,10 +1,9 @@
 //! A few rows in one allocation.
 
-use std::ops::Range;
-
 use sql_values::types::Datum;
 
 /// Rows of equal width.
+#[derive(Clone, Default)]
 pub struct RowList {
     values: Vec<Datum>,
     width: usize,
@@ -38,11 +37,7 @@ impl RowList {
 
     /// Iterates over the rows.
     pub fn iter(&self) -> impl Iterator<Item = &[Datum]> {
-        self.slice(0..self.len)
-    }
-
-    pub(super) fn slice(&self, rows: Range<usize>) -> impl Iterator<Item = &[Datum]> {
-        rows.map(|at| self.row(at))
+        (0..self.len).map(|at| self.row(at))
     }
 
     /// Begins a row, whose values the caller must append.

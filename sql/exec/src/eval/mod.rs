@@ -34,6 +34,7 @@ use crate::context::ExecContext;
 use crate::lookup_cache::{LookupCache, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult};
 pub(crate) use call::output;
+pub(crate) use subquery::{result_of_rows, unconditional_subqueries};
 
 /// The reason that evaluation stopped without a value.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sql_catalog::function::EvalContext;
 use sql_plan::{Expr, Node, SubqueryKind};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -16,7 +17,8 @@ use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Array, Datum, SqlType};
 
 use super::{Evaluator, Stop, Value, request};
-use crate::context::{ExecContext, Run};
+use crate::batch::Batch;
+use crate::context::{AHEAD_ROWS, ExecContext, Run};
 use crate::lookup_cache::hash_alike;
 use crate::result_cache::{ResultCache, SubqueryResult, address, identity};
 use crate::row_set::RowSet;
@@ -171,18 +173,8 @@ impl Run<'_> {
     }
 
     async fn answer(&mut self, kind: &SubqueryKind, plan: &Node) -> SqlResult<SubqueryResult> {
-        let is_hashable = |input: &Expr| {
-            matches!(plan.types()[..], [ty]
-                if ty.base() == input.ty().base() && ty != SqlType::Record || hash_alike(ty, input.ty()))
-        };
-        match kind {
-            SubqueryKind::Hashed { correlated, .. } => {
-                return self.hash_rows(plan, *correlated).await;
-            }
-            SubqueryKind::In { input, .. } if is_hashable(input) => {
-                return self.hash_rows(plan, 0).await;
-            }
-            _ => {}
+        if let Some(correlated) = hashed_by(kind, plan) {
+            return self.hash_rows(plan, correlated).await;
         }
         let mut op = (self.shared.open)(plan);
         let mut held = self.shared.pool.reserve();
@@ -203,10 +195,7 @@ impl Run<'_> {
                 SubqueryKind::Scalar | SubqueryKind::Shared(_)
                     if values.len() + batch.len() > 1 =>
                 {
-                    return Err(SqlError::new(
-                        SqlState::CARDINALITY_VIOLATION,
-                        "more than one row returned by a subquery used as an expression",
-                    ));
+                    return Err(too_many_rows());
                 }
                 _ => {}
             }
@@ -216,32 +205,135 @@ impl Run<'_> {
                 values.push(value);
             }
         }
-        Ok(match kind {
-            SubqueryKind::Any => SubqueryResult::Value(any),
-            SubqueryKind::Exists => SubqueryResult::Value(Datum::Bool(false)),
-            SubqueryKind::Scalar | SubqueryKind::Shared(_) => {
-                SubqueryResult::Value(values.pop().unwrap_or(Datum::Null))
-            }
-            SubqueryKind::Array => {
-                self.ctx.eval.reserve_elements(values.len())?;
-                let ty = plan.types().first().copied().unwrap_or(SqlType::Unknown);
-                let array = match ty.adds_dimension() {
-                    true => Array::nested(&values)?,
-                    false => values.into(),
-                };
-                SubqueryResult::Value(Datum::Array(array))
-            }
-            // Only the equality function reports records with different fields, so it compares few.
-            SubqueryKind::In { input, .. }
-                if values.len() >= MANY_RECORDS
-                    && input.ty() == SqlType::Record
-                    && plan.types() == [SqlType::Record] =>
-            {
-                let mut rows = RowSet::new(plan.types(), 0, &self.shared.pool);
-                values.into_iter().try_for_each(|value| rows.add(vec![value], &self.ctx.eval))?;
-                SubqueryResult::Set(Arc::new(rows))
-            }
-            SubqueryKind::In { .. } | SubqueryKind::Hashed { .. } => SubqueryResult::List(values),
-        })
+        match kind {
+            SubqueryKind::Any => Ok(SubqueryResult::Value(any)),
+            _ => result_of_values(kind, plan, values, &self.ctx.eval),
+        }
     }
+
+    /// Runs the subqueries that `exprs` will need for the rows of a batch from `first` on, so that
+    /// their reads share requests.
+    pub(crate) async fn run_ahead(
+        &mut self,
+        exprs: &[&Expr],
+        batch: &Batch,
+        first: usize,
+    ) -> SqlResult<()> {
+        let Some(programs) = self.batched_subprograms() else { return Ok(()) };
+        let mut reads = |part: &Expr| matches!(part, Expr::Subquery { plan, .. } if programs.reads_for_each_row(plan));
+        let (mut runs, scratch) = (Vec::new(), self.shared.pool.scratch());
+        for expr in exprs.iter().filter(|expr| expr.any(&mut reads) && !expr.is_volatile()) {
+            for at in first..batch.len().min(first + AHEAD_ROWS) {
+                let row = batch.row(at)?;
+                let value = self.try_eval(expr, &row, &BTreeMap::new(), &mut BTreeMap::new());
+                self.shared.pool.set_scratch(scratch);
+                let Err(Stop::Subquery(needed)) = value else { continue };
+                for subquery in unconditional_subqueries(expr, needed) {
+                    if let Expr::Subquery { plan, .. } = subquery
+                        && programs.reads_for_each_row(plan)
+                    {
+                        runs.push((&**plan, row.clone()));
+                    }
+                }
+            }
+        }
+        programs.run_ahead(runs, self).await
+    }
+}
+
+/// Returns the subquery `needed`, and the others that every evaluation of `expr` runs.
+pub(crate) fn unconditional_subqueries<'e>(expr: &'e Expr, needed: &'e Expr) -> Vec<&'e Expr> {
+    let (mut found, mut pending, mut next) = (vec![needed], Vec::new(), Some(expr));
+    while let Some(part) = next {
+        match part {
+            Expr::Subquery { .. } if !std::ptr::eq(part, needed) => found.push(part),
+            Expr::Call { args, .. } | Expr::Row(args, _) | Expr::Array(args, _) => {
+                pending.extend(args)
+            }
+            Expr::Coalesce(args, _) | Expr::And(args) | Expr::Or(args) => {
+                pending.extend(args.first())
+            }
+            Expr::Cast { input, .. } | Expr::Not(input) | Expr::IsNull(input) => {
+                pending.push(&**input)
+            }
+            _ => {}
+        }
+        next = pending.pop();
+    }
+    found
+}
+
+fn too_many_rows() -> SqlError {
+    let text = "more than one row returned by a subquery used as an expression";
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, text)
+}
+
+/// If a subquery's rows go into a hash table, returns the number of its correlated columns.
+fn hashed_by(kind: &SubqueryKind, plan: &Node) -> Option<usize> {
+    let is_hashable = |input: &Expr| {
+        matches!(plan.types()[..], [ty]
+            if ty.base() == input.ty().base() && ty != SqlType::Record || hash_alike(ty, input.ty()))
+    };
+    match kind {
+        SubqueryKind::Hashed { correlated, .. } => Some(*correlated),
+        SubqueryKind::In { input, .. } if is_hashable(input) => Some(0),
+        _ => None,
+    }
+}
+
+/// Returns the result of a subquery whose rows a program has computed.
+pub(crate) fn result_of_rows(
+    kind: &SubqueryKind,
+    plan: &Node,
+    rows: &mut dyn Iterator<Item = &[Datum]>,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<SubqueryResult> {
+    if let Some(correlated) = hashed_by(kind, plan) {
+        let mut set = RowSet::new(plan.types(), correlated, ctx.memory);
+        for row in rows {
+            set.add(row.to_vec(), ctx)?;
+        }
+        return Ok(SubqueryResult::Set(Arc::new(set)));
+    }
+    let values: Vec<_> = rows.map(|row| row.first().cloned().unwrap_or(Datum::Null)).collect();
+    match kind {
+        SubqueryKind::Exists => Ok(SubqueryResult::Value(Datum::Bool(!values.is_empty()))),
+        SubqueryKind::Scalar if values.len() > 1 => Err(too_many_rows()),
+        _ => result_of_values(kind, plan, values, ctx),
+    }
+}
+
+/// Returns the result of a subquery that no row has decided early.
+fn result_of_values(
+    kind: &SubqueryKind,
+    plan: &Node,
+    mut values: Vec<Datum>,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<SubqueryResult> {
+    Ok(match kind {
+        SubqueryKind::Any | SubqueryKind::Exists => SubqueryResult::Value(Datum::Bool(false)),
+        SubqueryKind::Scalar | SubqueryKind::Shared(_) => {
+            SubqueryResult::Value(values.pop().unwrap_or(Datum::Null))
+        }
+        SubqueryKind::Array => {
+            ctx.reserve_elements(values.len())?;
+            let ty = plan.types().first().copied().unwrap_or(SqlType::Unknown);
+            let array = match ty.adds_dimension() {
+                true => Array::nested(&values)?,
+                false => values.into(),
+            };
+            SubqueryResult::Value(Datum::Array(array))
+        }
+        // Only the equality function reports records with different fields, so it compares few.
+        SubqueryKind::In { input, .. }
+            if values.len() >= MANY_RECORDS
+                && input.ty() == SqlType::Record
+                && plan.types() == [SqlType::Record] =>
+        {
+            let mut rows = RowSet::new(plan.types(), 0, ctx.memory);
+            values.into_iter().try_for_each(|value| rows.add(vec![value], ctx))?;
+            SubqueryResult::Set(Arc::new(rows))
+        }
+        SubqueryKind::In { .. } | SubqueryKind::Hashed { .. } => SubqueryResult::List(values),
+    })
 }

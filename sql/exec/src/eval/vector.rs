@@ -32,7 +32,7 @@ use self::kernel::VectorKernel;
 use super::Evaluator;
 use crate::batch::column::{self, ColumnBuilder};
 use crate::batch::{Batch, FULL_BYTES, arrow_bug};
-use crate::context::Run;
+use crate::context::{AHEAD_ROWS, Run};
 use crate::result_cache::{ResultCache, identity};
 
 /// Rows that a kernel processes per work unit.
@@ -59,6 +59,9 @@ impl Run<'_> {
         let mut made = ColumnMemory::new(&pool);
         let mut builder = ColumnBuilder::new(expr.ty());
         for at in 0..batch.len() {
+            if at.is_multiple_of(AHEAD_ROWS) && self.shared.subprograms.is_some() {
+                Box::pin(self.run_ahead(&[expr], batch, at)).await?;
+            }
             let value = self.eval(expr, &batch.row(at)?).await?;
             made.keep(&value)?;
             builder.push(&value)?;

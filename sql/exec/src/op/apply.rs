@@ -5,10 +5,10 @@ use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
+use super::Op;
 use super::input::Input;
-use super::{Op, prefetch};
 use crate::batch::{Batch, BatchBuilder};
-use crate::context::Run;
+use crate::context::{AHEAD_ROWS, Run};
 use crate::direct;
 
 /// The outer rows of the first batch. The number doubles, so that a LIMIT above wastes little work.
@@ -32,7 +32,7 @@ enum Inner {
 
 impl Inner {
     fn open(node: &Node, run: &Run<'_>) -> Self {
-        if !run.shared.in_batches && direct::is_chain(node) {
+        if !run.shared.in_batches && direct::has_one_row(node) {
             Inner::Direct
         } else {
             Inner::Operators(Op::open(node))
@@ -44,7 +44,10 @@ impl Inner {
             Inner::Direct => {
                 *self = Inner::Ended;
                 run.step().await?;
-                Ok(direct::chain(node, run).await?.map(|row| vec![row]))
+                match run.compiled_rows(node).await? {
+                    None => Ok(direct::one_row(node, run).await?.map(|row| vec![row])),
+                    rows => Ok(rows),
+                }
             }
             Inner::Operators(op) => match op.next(node, run).await? {
                 Some(batch) => Ok(Some(batch.rows()?)),
@@ -100,13 +103,15 @@ impl Apply {
                 let Some(row) = self.input.next(input, run).await? else {
                     break;
                 };
-                let most = enough.saturating_sub(self.outer_rows).min(prefetch::GROUP_ROWS);
+                let most = enough.saturating_sub(self.outer_rows).min(AHEAD_ROWS);
                 if self.outer_rows >= self.prefetched
-                    && let Some(scan) = prefetch::scan_of(inner, run)
-                    && let Some(outer) = self.input.upcoming(most.max(FIRST_ROWS))
+                    && let Some(programs) = run.batched_subprograms()
+                    && programs.reads_for_each_row(inner)
+                    && let Some(outer) = self.input.upcoming(most.max(2 * FIRST_ROWS))
                 {
                     self.prefetched = self.outer_rows + outer.len();
-                    Box::pin(prefetch::load(scan, &outer, run)).await?;
+                    let runs = outer.rows()?.into_iter().map(|row| (&**inner, row)).collect();
+                    programs.run_ahead(runs, run).await?;
                 }
                 self.outer_rows += 1;
                 let rows = Vec::new().into_iter();

@@ -35,15 +35,17 @@ impl CteScan {
 /// Appends the next rows of a WITH query that runs on demand.
 pub(crate) async fn advance(index: usize, run: &mut Run<'_>) -> SqlResult<()> {
     let Some(mut cte) = run.shared.lazy_ctes.remove(&index) else { return Ok(()) };
-    if let Some(mut op) = cte.op.take()
-        && let Some(batch) = op.next(&cte.node, run).await?
-    {
-        run.shared.ctes[index].push(batch)?;
-        run.shared.ctes[index].flush()?;
-        cte.op = Some(op);
+    if let Some(mut op) = cte.op.take() {
+        let batch = op.next(&cte.node, run).await;
+        let rows = &mut run.shared.ctes[index];
+        if let Some(batch) = batch.transpose() {
+            cte.failure = batch.and_then(|it| rows.push(it)).and_then(|()| rows.flush()).err();
+            cte.op = cte.failure.is_none().then_some(op);
+        }
     }
+    let failure = cte.failure.clone();
     run.shared.lazy_ctes.insert(index, cte);
-    Ok(())
+    failure.map_or(Ok(()), Err)
 }
 
 /// Completes the WITH queries that write on demand, whose readers may have stopped early.

@@ -47,6 +47,13 @@ impl Input {
         }
     }
 
+    /// Returns whether a row remains, without consuming it.
+    pub(super) async fn has_row(&mut self, node: &Node, run: &mut Run<'_>) -> SqlResult<bool> {
+        (self.batch, self.at) = (self.next_batch(node, false, run).await?, 0);
+        self.ended = self.batch.is_none();
+        Ok(!self.ended)
+    }
+
     /// Returns up to `most` buffered rows, from the one that [`Input::next`] has just returned.
     pub(super) fn upcoming(&self, most: usize) -> Option<Batch> {
         self.batch.as_ref()?.slice(self.at.checked_sub(1)?, most)
@@ -64,6 +71,9 @@ impl Input {
         singly: bool,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
+        if self.ended {
+            return Ok(None);
+        }
         if !singly {
             return match self.batch.take().and_then(|batch| batch.slice(self.at, usize::MAX)) {
                 None => self.op.next(node, run).await,

@@ -16,6 +16,9 @@
 //! - J4. A join that drops unmatched probe rows offers its integer keys to the probe input's scan.
 //! - J5. An anti join over a SKIP LOCKED scan reads its build input only when a probe row has a key.
 //!   A queue consumer wants few rows, and most jobs belong to no group that could block them.
+//! - J6. Without a probe row, the build input has no side effects and raises no error about its
+//!   data. The exception is a cross join, which applications use to take a lock or change a setting
+//!   before a table is read.
 
 mod partitioned;
 mod probe;
@@ -25,7 +28,7 @@ mod spooled;
 mod table;
 
 use arrow_array::Array;
-use sql_plan::{JoinKind, Node, WaitPolicy, node};
+use sql_plan::{Effects, JoinKind, Node, WaitPolicy, node};
 use sql_values::error::SqlResult;
 
 use self::probe::Probe;
@@ -37,6 +40,7 @@ use super::input::streaming_threshold;
 use super::{Input, Op};
 use crate::batch::{Batch, FULL_BYTES};
 use crate::context::Run;
+use crate::lineage::locks_rows;
 use crate::pushdown::JoinFilter;
 
 /// A join that is being run.
@@ -106,7 +110,7 @@ impl Join {
                     }
                     self.state = State::Start;
                 }
-                State::Start => self.state = Box::pin(self.build(sides, run)).await?,
+                State::Start => self.state = Box::pin(self.start(sides, run)).await?,
                 State::Probing(table, current) => {
                     if let Some(probe) = current
                         && let Some(batch) = probe.next(table, sides, run).await?
@@ -139,11 +143,43 @@ impl Join {
         }
     }
 
+    /// Builds the table, unless that would have effects that no probe row needs (J6).
+    async fn start(&mut self, sides: &Sides<'_>, run: &mut Run<'_>) -> SqlResult<State> {
+        let probes_first = run.shared.pace.reads_singly(sides.build)
+            && is_only_for_probes(sides)
+            // Any other call may take a lock, which must precede those of the probe rows.
+            && (sides.build.effects() == Effects::Sequence || !sides.probe.contains(&may_lock));
+        if probes_first && !self.input.has_row(sides.probe, run).await? {
+            return Ok(State::Ended);
+        }
+        self.build(sides, run).await
+    }
+
+    /// Returns the build input's next rows. The probe input cannot always run first, because it
+    /// uses their keys (J4), so it is asked after an error whether any row needed them (J6).
+    async fn build_batch(
+        &mut self,
+        input: &mut Op,
+        sides: &Sides<'_>,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        let batch = input.next(sides.build, run).await;
+        if let Err(error) = &batch
+            && ["21", "22", "P0"].iter().any(|class| error.state.as_str().starts_with(class))
+            && is_only_for_probes(sides)
+            && !run.shared.pace.reads_singly(sides.build)
+            && !self.input.has_row(sides.probe, run).await?
+        {
+            return Ok(None);
+        }
+        batch
+    }
+
     async fn build(&mut self, sides: &Sides<'_>, run: &mut Run<'_>) -> SqlResult<State> {
         let pool = run.ctx.eval.memory;
         let mut input = Op::open(sides.build);
         let mut builder = TableBuilder::new(&sides.build.types(), sides, pool)?;
-        while let Some(batch) = input.next(sides.build, run).await? {
+        while let Some(batch) = self.build_batch(&mut input, sides, run).await? {
             builder.push(batch, sides, run).await?;
             if !pool.should_spill(builder.bytes()) {
                 continue;
@@ -173,6 +209,17 @@ impl Join {
             false => State::Probing(Box::new(table), None),
         })
     }
+}
+
+fn may_lock(node: &Node) -> bool {
+    locks_rows(node) || matches!(node, Node::Scan(scan) if scan.is_locking())
+}
+
+/// True if the build input has no purpose without a probe row.
+fn is_only_for_probes(sides: &Sides<'_>) -> bool {
+    let is_cross =
+        sides.node.kind == JoinKind::Inner && !sides.has_keys() && sides.condition.is_none();
+    sides.build_alone != Alone::Unmatched && !is_cross && !sides.build.contains(&may_lock)
 }
 
 /// The whole build input of a join that spills.

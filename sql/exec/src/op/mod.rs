@@ -31,7 +31,6 @@ mod lookup_join;
 mod materialize;
 mod merge_join;
 mod parts;
-mod prefetch;
 mod project;
 mod pushed_joins;
 mod recheck;
@@ -135,6 +134,8 @@ operators! {
 pub(crate) struct Op {
     operator: Operator,
     is_started: bool,
+    /// A program has returned all its rows.
+    is_computed: bool,
 }
 
 /// True if the node reads no more rows than it needs for those that its consumer wants.
@@ -170,7 +171,11 @@ impl Subplan for Op {
 impl Op {
     /// Creates the initial state for a node.
     pub(crate) fn open(node: &Node) -> Op {
-        Op { operator: grow_stack(|| Operator::open_here(node)), is_started: false }
+        Op {
+            operator: grow_stack(|| Operator::open_here(node)),
+            is_started: false,
+            is_computed: false,
+        }
     }
 
     /// Like [`Op::open`], for a consumer that uses the rows only to evaluate `exprs`.
@@ -252,12 +257,23 @@ impl Op {
     ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
         GrowStack::new(async move {
             run.step().await?;
+            let is_first = !std::mem::replace(&mut self.is_started, true);
             if let Some(row) = run.shared.kept_row(node) {
                 let mut builder = BatchBuilder::new(&node.types(), &run.shared.pool);
-                if !std::mem::replace(&mut self.is_started, true) {
+                if is_first {
                     builder.push(row)?;
                 }
                 return Ok(builder.finish());
+            }
+            if self.is_computed {
+                return Ok(None);
+            }
+            if is_first && let Some(rows) = run.compiled_rows(node).await? {
+                self.is_computed = true;
+                let mut batch =
+                    BatchBuilder::with_capacity(&node.types(), rows.len(), &run.shared.pool);
+                rows.iter().try_for_each(|row| batch.push(row))?;
+                return Ok(batch.finish());
             }
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
@@ -269,7 +285,6 @@ impl Op {
             let batch = self.operator.next_here(node, run).await;
             run.shared.demand = demand;
             if measurement.is_some() {
-                let is_first = !std::mem::replace(&mut self.is_started, true);
                 let rows = batch.iter().flatten().map(Batch::len).sum();
                 run.end_measuring(measurement, node, is_first.into(), rows);
             }

@@ -13,7 +13,7 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::batch::column::ColumnBuilder;
 use crate::batch::{Batch, FULL_BYTES, MAX_ROWS};
-use crate::context::Run;
+use crate::context::{AHEAD_ROWS, Run};
 
 /// The factor by which a retried part shrinks.
 const SHRINK: usize = 8;
@@ -138,8 +138,11 @@ async fn rows_of<'e>(
     let exprs: Vec<&Expr> = exprs.collect();
     let types: Vec<SqlType> = exprs.iter().map(|expr| expr.ty()).collect();
     let mut columns: Vec<_> = types.iter().map(|ty| ColumnBuilder::new(*ty)).collect();
-    let (mut count, mut bytes) = (0, 0);
+    let (mut count, mut bytes) = (0_usize, 0);
     while count < batch.len() && bytes <= FULL_BYTES {
+        if count.is_multiple_of(AHEAD_ROWS) && run.shared.subprograms.is_some() {
+            Box::pin(run.run_ahead(&exprs, batch, count)).await?;
+        }
         let row = batch.row(count)?;
         for (expr, column) in exprs.iter().zip(&mut columns) {
             let before = run.shared.pool.scratch();

@@ -3,8 +3,8 @@
 use sql_plan::node;
 use sql_values::error::SqlResult;
 
+use super::Op;
 use super::parts::Parts;
-use super::{Op, prefetch};
 use crate::batch::Batch;
 use crate::context::Run;
 
@@ -40,19 +40,6 @@ impl Project {
             };
             let pool = run.shared.pool.clone();
             let scratch = pool.scratch();
-            let mut group = None;
-            for expr in exprs {
-                if let Some(scan) = prefetch::scan_of_expr(expr, run) {
-                    let end = (*done + 1).next_multiple_of(prefetch::GROUP_ROWS);
-                    group = batch.slice(0, end);
-                    if done.is_multiple_of(prefetch::GROUP_ROWS)
-                        && let Some(outer) = batch.slice(*done, prefetch::GROUP_ROWS)
-                    {
-                        Box::pin(prefetch::load(scan, &outer, run)).await?;
-                    }
-                }
-            }
-            let batch = group.as_ref().unwrap_or(batch);
             let Some(part) = self.parts.next(batch, *done, exprs.iter(), run).await? else {
                 self.rest = None;
                 continue;

@@ -153,7 +153,7 @@ impl Scan {
                         (keys, self._held) = (points, Some(held));
                     }
                 }
-                let prefetched = super::prefetch::rows(node, &keys, run);
+                let prefetched = prefetched_rows(node, &keys, run);
                 if prefetched.is_some() {
                     keys.clear();
                 }
@@ -161,7 +161,16 @@ impl Scan {
                 let mut queue = None;
                 let may_push_down = table.holds_rows(index) || node.is_index_only();
                 let few = if may_push_down { MAX_SEPARATE_SPANS } else { 1 };
-                if keys.len() > few && keys.iter().all(is_span) && node.allows_batched_lookups() {
+                // A write locks rows and not their entries, as when a cascade finds many keys.
+                let reads_pointers = !may_push_down
+                    && how.of_entries(table, index) == ReadMode::Plain
+                    && !reverse
+                    && limit.is_none()
+                    && run.shared.demand == u64::MAX;
+                if keys.len() > few
+                    && keys.iter().all(is_span)
+                    && (reads_pointers || node.allows_batched_lookups())
+                {
                     queue.insert(LookupQueue::new(true)).extend(0, std::mem::take(&mut keys));
                 }
                 // A merge cannot be pushed down. A limit, however, selects rows by their order.
@@ -287,6 +296,13 @@ impl Scan {
         }
         Ok(None)
     }
+}
+
+/// Returns the input of [`EntryDecoder::batch`] for a scan's keys, if an Append has read it.
+fn prefetched_rows(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<Rows> {
+    let [keys] = keys else { return None };
+    let prefetched = run.shared.prefetched.get(&crate::lineage::address(scan))?;
+    keys.span().and_then(|span| prefetched.rows.get(&(span.start, span.end)).cloned())
 }
 
 /// True for a primary key range with both bounds, if the column types keep a long page small.

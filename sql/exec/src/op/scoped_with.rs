@@ -1,13 +1,15 @@
-//! Runs a WITH query into a work table, and then the query that reads it.
+//! Runs a query with a correlated WITH query, whose first reader fills its work table.
 
 use std::sync::Arc;
 
-use sql_plan::node;
+use sql_plan::{Node, node};
 use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
 
 use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
+use crate::result_cache::address;
 use crate::spill::Spool;
 
 /// The state of a running [`node::ScopedWith`].
@@ -28,19 +30,43 @@ impl ScopedWith {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if self.rows.is_none() {
-            let types = node.query.types();
-            let mut rows = Spool::new(&types, &run.shared.pool);
-            let mut query = Op::open(&node.query);
-            while let Some(batch) = query.next(&node.query, run).await? {
-                rows.push(batch.with_types(&types)?)?;
+            let shared = &mut *run.shared;
+            let query = shared.copies.entry(address(&node.query)).or_insert_with(|| {
+                let copy = Arc::new(grow_stack(|| (*node.query).clone()));
+                shared.profile.iter_mut().for_each(|it| it.note_copy(&copy, &node.query));
+                copy
+            });
+            shared.unstarted.insert(node.number, (Arc::clone(query), run.outer.len()));
+            // Rechecks know a locking scan by the address of the original.
+            if node.query.contains(&crate::lineage::locks_rows) {
+                self.rows = Some(all_rows(&node.query, run).await?);
             }
-            rows.flush()?;
-            self.rows = Some(Arc::new(rows));
         }
         // Set on every call, because copies of this plan share the number and may be interleaved.
         run.shared.rounds.extend(self.rows.clone().map(|rows| (node.number, rows)));
         let batch = self.body.next(&node.body, run).await;
-        run.shared.rounds.remove(&node.number);
+        self.rows = run.shared.rounds.remove(&node.number);
         batch
     }
+}
+
+/// Runs the WITH query of a work table that has no rows yet.
+pub(super) async fn fill(number: usize, run: &mut Run<'_>) -> SqlResult<()> {
+    let Some((query, depth)) = run.shared.unstarted.get(&number).cloned() else { return Ok(()) };
+    // The reader may be in a subquery, whose outer rows the WITH query does not see.
+    let inner = run.outer.split_off(depth.min(run.outer.len()));
+    let rows = all_rows(&query, run).await;
+    run.outer.extend(inner);
+    run.shared.rounds.insert(number, rows?);
+    Ok(())
+}
+
+async fn all_rows(query: &Node, run: &mut Run<'_>) -> SqlResult<Arc<Spool>> {
+    let (types, mut op) = (query.types(), Op::open(query));
+    let mut rows = Spool::new(&types, &run.shared.pool);
+    while let Some(batch) = op.next(query, run).await? {
+        rows.push(batch.with_types(&types)?)?;
+    }
+    rows.flush()?;
+    Ok(Arc::new(rows))
 }

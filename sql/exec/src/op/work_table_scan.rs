@@ -27,6 +27,9 @@ impl WorkTableScan {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if self.rows.is_none() {
+            if !run.shared.rounds.contains_key(&node.number) {
+                Box::pin(super::scoped_with::fill(node.number, run)).await?;
+            }
             self.rows = run.shared.rounds.get(&node.number).map(Arc::clone);
         }
         let rows = self.rows.as_ref();

@@ -144,7 +144,7 @@ impl Entries {
         let scan = node.scan(input).ok_or_else(|| SqlError::internal("entries without a scan"))?;
         let rows = EntryDecoder::new(scan).fetch(scan, rows, ReadMode::Plain, run).await?;
         let rows = BTreeMap::from([((span.start, span.end), rows)]);
-        run.shared.prefetched.insert(address(scan), Prefetched { rows, held });
+        run.shared.prefetched.insert(address(scan), Prefetched { rows, _held: held });
         let batch = op.next(&node.inputs[input], run).await;
         run.shared.prefetched.remove(&address(scan));
         batch

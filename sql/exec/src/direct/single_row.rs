@@ -1,4 +1,4 @@
-//! Runs a plan of at most one row (D3).
+//! Runs the steps of a program that lock, write or call functions, once and for one row (D3).
 
 use sql_plan::{Effects, Node, node};
 use sql_rows::Row;
@@ -7,75 +7,35 @@ use sql_values::error::{SqlError, SqlResult};
 use crate::context::{ExecContext, Run};
 use crate::lookup_cache::LookupCache;
 use crate::read;
-use crate::read::{PointScan, point_row};
+use crate::read::{ResolvedScan, point_row};
 use crate::write::{WriteResult, input_of};
 
-/// Maximum chain length. Longer chains are rare and run in batches.
-const MAX_STEPS: usize = 8;
-
-/// True iff a plan can be run by [`rows`].
-pub(super) fn is_direct(root: &Node) -> bool {
-    match root {
-        Node::Insert(node::Insert { input, .. })
-        | Node::Update(node::Update { input, .. })
-        | Node::Delete(node::Delete { input, .. }) => is_chain(input),
-        node => is_chain(node),
-    }
-}
-
-/// True iff a plan can be run by [`chain`].
-pub(crate) fn is_chain(node: &Node) -> bool {
-    let mut node = node;
-    for _ in 0..MAX_STEPS {
-        match node {
-            Node::Filter(node::Filter { input, .. })
-            | Node::Project(node::Project { input, .. }) => node = input,
-            Node::Values(node::Values { rows, .. }) => return rows.len() == 1,
-            // One partition at most has the row.
-            Node::Append(append) => {
-                return append.is_single() && append.inputs.iter().all(is_chain);
-            }
-            Node::Scan(node::Scan { table, index, spans, limit, .. }) => {
-                let [span] = spans.as_slice() else {
-                    return false;
-                };
-                let is_point = table
-                    .index(*index)
-                    .is_some_and(|index| index.unique && span.is_point(index.key.len()));
-                return is_point && *limit != Some(0);
-            }
-            _ => return false,
-        }
-    }
-    false
-}
-
 /// Resolves the scan of a direct plan, unless it has none or chooses among partitions.
-pub(super) fn resolve_scan(root: &Node) -> Option<PointScan> {
+pub(super) fn resolve_scan(root: &Node) -> Option<ResolvedScan> {
     let mut node = if root.is_modification() { input_of(root).ok()? } else { root };
     while let Node::Filter(node::Filter { input, .. })
     | Node::Project(node::Project { input, .. }) = node
     {
         node = input;
     }
-    if let Node::Scan(scan) = node { PointScan::new(scan) } else { None }
+    if let Node::Scan(scan) = node { ResolvedScan::new(scan) } else { None }
 }
 
 /// Runs a direct plan, with the result of [`resolve_scan`]. Returns its rows and, for a write, the
 /// number of rows affected.
 pub(crate) async fn rows(
-    (root, scan): (&Node, Option<&PointScan>),
+    (root, scan): (&Node, Option<&ResolvedScan>),
     run: &mut Run<'_>,
 ) -> SqlResult<(Vec<Row>, Option<u64>)> {
     if !root.is_modification() {
-        return Ok((chain_under(None, (root, scan), run).await?.into_iter().collect(), None));
+        return Ok((row_under(None, (root, scan), run).await?.into_iter().collect(), None));
     }
     let input = input_of(root)?;
     let measurement = run.begin_measuring();
     let mut written = WriteResult::new(run);
     run.begin_write(root).await?;
     let update = matches!(root, Node::Update(node::Update { returning: None, .. })).then_some(root);
-    if let Some(row) = chain_under(update, (input, scan), run).await? {
+    if let Some(row) = row_under(update, (input, scan), run).await? {
         written.write_all(root, vec![row], run).await.map_err(|(_, error)| error)?;
     }
     run.end_write(root).await?;
@@ -108,7 +68,7 @@ pub(crate) async fn write_each(
             Node::Values(node::Values { rows, .. }) if rows.len() == 1 => {
                 one.eval_all(&rows[0], &[]).await.map(Some)
             }
-            _ => chain(input, &mut one).await,
+            _ => one_row(input, &mut one).await,
         };
         match row {
             Ok(Some(row)) if singly => {
@@ -137,18 +97,18 @@ pub(crate) async fn write_each(
     }
 }
 
-/// Runs a chain and returns its row, if any.
-pub(crate) fn chain(
+/// Runs a plan of one row, and returns that row if it exists.
+pub(crate) fn one_row(
     node: &Node,
     run: &mut Run<'_>,
 ) -> impl Future<Output = SqlResult<Option<Row>>> {
-    chain_under(None, (node, None), run)
+    row_under(None, (node, None), run)
 }
 
-/// Like [`chain`]. See [`point_row`] for `update`.
-async fn chain_under(
+/// Like [`one_row`]. See [`point_row`] for `update`.
+async fn row_under(
     update: Option<&Node>,
-    (node, resolved): (&Node, Option<&PointScan>),
+    (node, resolved): (&Node, Option<&ResolvedScan>),
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
     let mut steps = Vec::new();
@@ -164,14 +124,14 @@ async fn chain_under(
             Node::Append(append) => match read::inputs(append, run).await?.as_slice() {
                 [at] => &append.inputs[*at],
                 [] => break None,
-                _ => return Err(SqlError::internal("a chain over several tables")),
+                _ => return Err(SqlError::internal("a single-row plan over several tables")),
             },
             Node::Values(node::Values { rows, .. }) => match rows.as_slice() {
                 [exprs] => break Some(run.eval_all(exprs, &[]).await?),
-                _ => return Err(SqlError::internal("a chain over several rows")),
+                _ => return Err(SqlError::internal("a single-row plan over several rows")),
             },
             Node::Scan(scan) => break point_row((scan, resolved), update, run).await?,
-            _ => return Err(SqlError::internal("a chain over many rows")),
+            _ => return Err(SqlError::internal("a single-row plan over many rows")),
         };
         steps.push((source, measurement));
         (source, measurement) = (input, run.begin_measuring());

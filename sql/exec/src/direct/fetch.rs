@@ -1,0 +1,61 @@
+//! The reads that a program cannot make at once (D5).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_rows::{OrSql, of_table};
+use sql_values::error::SqlResult;
+use txn::db::{PageRead, SpanPage, Txn};
+
+/// The most reads of one round. A later pass asks for the others again.
+const MAX_READS: usize = 2_048;
+/// Each round repeats the work of all earlier ones.
+const MAX_ROUNDS: usize = 48;
+/// No round follows once the results have this size, half that of a scan's page.
+const MAX_BYTES: usize = 2 << 20;
+/// The approximate size of a result without its rows.
+const ENTRY_BYTES: usize = 256;
+
+/// The reads that passes have asked for, and the results so far.
+#[derive(Default)]
+pub(super) struct Fetches {
+    wanted: BTreeSet<PageRead>,
+    /// The tables of `wanted`.
+    tables: Vec<Arc<TableDescriptor>>,
+    pub(super) found: BTreeMap<PageRead, SpanPage>,
+    bytes: usize,
+    rounds: usize,
+}
+
+impl Fetches {
+    pub(super) fn want(&mut self, read: PageRead, table: &Arc<TableDescriptor>) {
+        if self.tables.iter().all(|known| known.id != table.id) {
+            self.tables.push(Arc::clone(table));
+        }
+        if self.wanted.len() < MAX_READS {
+            self.wanted.insert(read);
+        }
+    }
+
+    /// Makes the wanted reads together. Returns false if the program must give up instead.
+    pub(super) async fn round(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+        self.rounds += 1;
+        if self.rounds > MAX_ROUNDS || self.bytes > MAX_BYTES {
+            return Ok(false);
+        }
+        let reads: Vec<_> = std::mem::take(&mut self.wanted).into_iter().collect();
+        let pages = txn.read_pages(&reads).await.or_sql();
+        let pages = pages.map_err(|error| match &self.tables[..] {
+            [table] => of_table(error, &table.name),
+            _ => error,
+        })?;
+        self.tables.clear();
+        for (read, page) in reads.into_iter().zip(pages) {
+            let Some(page) = page else { continue };
+            self.bytes += ENTRY_BYTES + page.0.bytes();
+            self.found.insert(read, page);
+        }
+        Ok(true)
+    }
+}
