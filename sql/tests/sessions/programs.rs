@@ -1,6 +1,7 @@
 //! Prepared statements run as compiled programs, and repeat their checks when anything has changed.
 
 mod permits;
+mod subqueries;
 
 use std::sync::Arc;
 use std::time::Duration;
