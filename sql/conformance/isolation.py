@@ -53,6 +53,8 @@ def run(tester, connection, spec):
     anew = "DROP SCHEMA public CASCADE; CREATE SCHEMA public"
     subprocess.run(["psql", "-qX", "-d", connection, "-c", anew], stderr=subprocess.DEVNULL, check=True)
     environment = {**os.environ, "PGISOLATIONTIMEOUT": str(STEP_SECONDS), "PGTZ": "America/Los_Angeles", "PGDATESTYLE": "Postgres, MDY"}
+    # A teardown would wait forever for a block that PostgreSQL fails, and that the permutation therefore leaves open.
+    environment["PGOPTIONS"] = environment.get("PGOPTIONS", "") + " -c lock_timeout=20s"
     with open(spec, "rb") as file:
         try:
             done = subprocess.run([tester, connection], stdin=file, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=environment,

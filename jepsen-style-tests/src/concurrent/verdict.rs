@@ -131,6 +131,16 @@ impl Judge<'_> {
                 used.insert(Allowance::SerialOrder);
                 break Verdict::Alike(used);
             }
+            // The session has gone on while PostgreSQL's still waits. The early step itself stays,
+            // so the next run still has to justify it.
+            let follows = |next: &usize| self.steps[*next].session == self.steps[at].session;
+            let is_query = |next: &usize| {
+                self.steps[*next].verb() != "BEGIN" && !self.steps[*next].ends_block()
+            };
+            let mut sent_early = (at + 1..other.ended.min(self.steps.len())).filter(follows);
+            if needs_no_wait && let Some(next) = sent_early.rfind(is_query) {
+                break Verdict::Undefined(next);
+            }
             break Verdict::Differs(describe(at, own, other));
         };
         Ok((verdict, theirs))

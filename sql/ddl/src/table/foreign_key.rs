@@ -284,6 +284,19 @@ pub(super) async fn begin_change_of_target(
     table
 }
 
+/// Keeps writers from a referenced table and its partitions.
+pub(super) async fn exclude_writers(
+    cx: &mut StatementContext<'_>,
+    target: TableId,
+) -> SqlResult<()> {
+    if begin_change_of_target(cx, target).await?.is_partitioned() {
+        for part in Catalog::of(cx).tables_below(target).await? {
+            begin_change_of_target(cx, part).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Adds the back-reference to the referenced table.
 pub(crate) async fn enter_reference(
     cx: &mut StatementContext<'_>,

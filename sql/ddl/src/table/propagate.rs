@@ -198,6 +198,10 @@ async fn propagate_foreign_keys(
         Catalog::of(cx).update(&below, table)?;
         if part.validated {
             let now = cx.begin_change(id).await?;
+            // A removal of a key would not see the partition's rows, and so fail this commit.
+            if !cx.query(&format!("select from only {} limit 1", quoted(&now))).await?.is_empty() {
+                Box::pin(foreign_key::exclude_writers(cx, part.target)).await?;
+            }
             foreign_key::check_foreign_key(cx, &now, &part).await?;
         }
     }
