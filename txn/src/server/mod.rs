@@ -6,7 +6,7 @@
 //! A batch passes through these steps:
 //!
 //! 1. Validate it and declare its spans ([`plan`]).
-//! 2. Acquire latches and check that this replica may serve it (`begin`).
+//! 2. Acquire latches and check that this replica may serve it (`begin`, [`view`]).
 //! 3. Evaluate it on a snapshot ([`batch`] runs each [`command`] on one [`evaluation`]). On a
 //!    conflict, release the latches, [`wait`] and retry.
 //! 4. Add its reads to the timestamp cache.
@@ -28,7 +28,7 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most point reads bypass these steps ([`fast_read`], [`fast_lock`], [`sole_get`]). Follower reads
+//! Most point reads bypass these steps ([`fast_read`], [`latched_read`], [`sole_get`]). Follower reads
 //! skip most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
@@ -40,21 +40,21 @@
 mod backpressure;
 mod batch;
 mod bounded_scan;
+mod checked_commit;
 mod chunk_reader;
 mod column_cache;
 mod command;
 mod deferred;
 mod drain;
 mod evaluation;
-mod fast_lock;
 mod fast_read;
-mod fast_scan;
 mod finished;
 mod follower_read;
 mod garbage;
 mod handoff;
 mod intents;
 mod joint;
+mod latched_read;
 mod lost_locks;
 mod markers;
 mod newest;
@@ -79,7 +79,9 @@ mod roll_back;
 mod scan_load;
 mod sole_get;
 mod spilled;
+mod stock;
 mod summary;
+mod view;
 mod wait;
 mod watch;
 
@@ -165,6 +167,8 @@ struct ServerState {
     /// Latches on history spans under garbage collection.
     collections: Latches,
     locks: LockTable,
+    /// See [`ServerState::is_storing_locks`].
+    stores_locks_until: Mutex<Duration>,
     waits: Waits,
     ended: EndedTxns,
     watchers: Watchers,
@@ -185,11 +189,12 @@ struct ServerState {
     last_run: backpressure::LastRun,
     recent: RecentWrites,
     markers: Markers,
+    stocks: stock::Stocks,
     quarantine: Quarantine,
     receipts: Receipts,
     finished: FinishedTxns,
     deferred: DeferredCleanup,
-    unread: UnloadedRanges,
+    unloaded: UnloadedRanges,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
 }
@@ -244,6 +249,7 @@ impl Server {
             routing,
             collections: Latches::default(),
             locks: LockTable::new(memory.lock_keys),
+            stores_locks_until: Mutex::default(),
             waits: Waits::default(),
             ended: EndedTxns::default(),
             watchers: Watchers::default(),
@@ -261,11 +267,12 @@ impl Server {
             last_run: backpressure::LastRun::default(),
             recent,
             markers: Markers::new(),
+            stocks: stock::Stocks::default(),
             quarantine: Quarantine::default(),
             receipts: Receipts::default(),
             finished: FinishedTxns::default(),
             deferred: DeferredCleanup::new(memory.cleanup_delay),
-            unread: UnloadedRanges::default(),
+            unloaded: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))
     }
@@ -329,6 +336,12 @@ impl RangeService<BatchProtocol> for Server {
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             let response = match deferred::concerns(&request) {
                 true => Box::pin(inner.run_or_defer(range, &request)).await?,
+                false
+                    if !request.checks.is_empty()
+                        && let Some(txn) = &request.txn =>
+                {
+                    Box::pin(inner.run_checked(range, &request, txn)).await?
+                }
                 false => inner.run(range, &request).await?,
             };
             scan_load::note(&*inner.ranges, range, &response);
@@ -358,8 +371,14 @@ impl RangeObserver for Server {
             }
             let records = inner.record_latches.acquire(whole((records.start, records.end))).await;
             let with_history = inner.env.version.is_active(Gate::StoredLocks);
-            let (summary, is_whole) =
-                summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks, with_history);
+            let (summary, is_whole) = summary::of_range(
+                &range,
+                &inner.reads,
+                &inner.markers,
+                &inner.stocks,
+                &inner.locks,
+                with_history,
+            );
             LeaseTransferState { summary, is_whole, held: Box::new((latches, records)) }
         }
         .boxed()
@@ -391,11 +410,20 @@ impl RangeObserver for Server {
             RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
                 let began = lease.start_ts();
+                if !inner.env.mutation(Mutant::StockSurvivesLease) {
+                    inner.stocks.clear(start, end);
+                }
                 inner.markers.end_exemptions(start, end);
                 let (mut locks, mut history) = (Vec::new(), None);
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
-                        match summary::learn(summary, descriptor, &inner.reads, &inner.markers) {
+                        match summary::learn(
+                            summary,
+                            descriptor,
+                            &inner.reads,
+                            &inner.markers,
+                            &inner.stocks,
+                        ) {
                             Ok(handed_over) => (locks, history) = handed_over,
                             Err(error) => inner.ranges.damaged(&error),
                         }
@@ -420,9 +448,10 @@ impl RangeObserver for Server {
                 }
                 // A lease that expired before the previous one served no read within this offset.
                 let first_grant = previous_start.saturating_sub(inner.env.clock.max_offset());
+                let history = history.filter(|_| !inner.env.mutation(Mutant::GrantsStayBehind));
                 let history = history.unwrap_or_else(|| GrantHistory::after_failover(first_grant));
                 inner.locks.begin_tenure(start, end, history);
-                inner.unread.began(descriptor);
+                inner.unloaded.began(descriptor);
                 inner.intents.forget(descriptor.id());
                 // Commands of earlier leases can no longer apply (I1 of `server::quarantine`).
                 inner.quarantine.release_range(descriptor.id());
@@ -430,7 +459,7 @@ impl RangeObserver for Server {
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
                 inner.dead.forget(&descriptor.start, &descriptor.end);
                 inner.markers.end_exemptions(&descriptor.start, &descriptor.end);
-                inner.unread.lost(descriptor);
+                inner.unloaded.lost(descriptor);
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
                 inner.quarantine.release_range(descriptor.id());
@@ -439,12 +468,13 @@ impl RangeObserver for Server {
                 inner.watchers.wake_within(&descriptor.start, &descriptor.end);
             }
             // All other state is keyed by user key, and the lease continues.
-            RangeEvent::Split { left, right } => inner.unread.divided(left, right),
+            RangeEvent::Split { left, right } => inner.unloaded.divided(left, right),
             RangeEvent::Merged { merged, right, served_until } => {
                 let (start, end) = (&right.start, &right.end);
                 // If this node served the right range, its state is already here, keyed by user
                 // key.
                 if let Some(until) = *served_until {
+                    inner.stocks.clear(start, end);
                     inner.markers.end_exemptions(start, end);
                     if !inner.env.mutation(Mutant::MergedReadsForgotten) {
                         inner.reads.add(start, end, until, None);
@@ -455,7 +485,7 @@ impl RangeObserver for Server {
                     let first_grant = until.saturating_sub(inner.env.clock.max_offset());
                     inner.locks.begin_tenure(start, end, GrantHistory::after_failover(first_grant));
                 }
-                inner.unread.merged(merged, right, served_until.is_some());
+                inner.unloaded.merged(merged, right, served_until.is_some());
                 inner.intents.forget(merged.id());
                 inner.intents.forget(right.id());
                 inner.quarantine.release_range(right.id());
@@ -656,8 +686,7 @@ impl ServerState {
                     // Another delivery of this commit may still be waiting. It must not succeed
                     // after the gateway has reported this failure (I3).
                     if plan.one_phase && given_up {
-                        return Box::pin(self.give_up(range, request, txn, plan, attempt, error))
-                            .await;
+                        return Box::pin(self.give_up(range, request, txn, plan, error)).await;
                     }
                     return Ok(Err(error));
                 }
@@ -706,11 +735,7 @@ impl ServerState {
             Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
         };
         self.env.preemption().await;
-        // Until they are loaded, a request could ignore a lock that the previous leaseholder
-        // granted (L1 of `server::replicated`).
-        if self.unread.has(&eval.descriptor) {
-            return Ok(Err(Stop::UnreadLocks));
-        }
+        let Some(eval) = self.admit(eval) else { return Ok(Err(Stop::UnreadLocks)) };
         let times = (now, attempt.read_ts, attempt.write_ts);
         let place = attempt.place.as_ref();
         let others = (&attempt.alive, &attempt.owners);
@@ -762,7 +787,7 @@ impl ServerState {
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
         let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);
-        let proposal = self.ranges.propose(eval, batch, batch_ts, callbacks);
+        let proposal = self.ranges.propose(eval.into_eval(), batch, batch_ts, callbacks);
         Ok(Ok((responses, Some(carried.answer_after(proposal)))))
     }
 
@@ -806,7 +831,6 @@ impl ServerState {
         request: &BatchRequest,
         txn: &TxnMeta,
         plan: &Plan,
-        attempt: &mut Attempt,
         error: BatchError,
     ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
         // A delivery that is committing holds this latch, so its marker is visible below.
@@ -823,10 +847,7 @@ impl ServerState {
         };
         let _eval = self.ranges.begin(range, &access)?;
         match self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
-            Creation::Committed(ts) => {
-                (attempt.read_ts, attempt.write_ts) = (ts, ts);
-                return Ok(Ok(committed_answers(request, ts)));
-            }
+            Creation::Committed(ts) => return Ok(Ok(committed_answers(request, ts))),
             Creation::Refused => {}
             Creation::Allowed => {
                 self.markers.refuse(&txn.anchor, &txn.id, access.ts);
