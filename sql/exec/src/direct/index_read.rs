@@ -196,6 +196,10 @@ impl<'p> IndexRead<'p> {
                 layout.decode(key, value, &mut out[start..])
             }
         };
+        // The operators load the large values that are stored beside a row.
+        if decoded.is_err() && row::is_partial(value) {
+            return Err(Stop::Many);
+        }
         decoded.map_err(|error| of_table(error, &self.scan.table.name).into())
     }
 
@@ -308,7 +312,8 @@ impl<'p> IndexRead<'p> {
         }
         let most = if is_whole && self.scan.spans.is_empty() { MAX_TABLE_ROWS } else { MAX_ROWS };
         let step = if self.resolved.has_pointers { MAX_ROWS + 1 } else { self.step() };
-        let (mut page, mut read) = (expected.clamp(FIRST_PAGE, step), 0);
+        let first = expected.clamp(FIRST_PAGE, step).min(expected.max(1).saturating_mul(4));
+        let (mut page, mut read) = (frame.txn.page_rows(first), 0);
         let (mut waits, mut more) = (Waits::reading(is_whole), true);
         while more && left > 0 && !keys.is_empty() {
             // A later pass finds a page by its size, which a blocked page must not change.
@@ -325,7 +330,11 @@ impl<'p> IndexRead<'p> {
                 return Err(Stop::Many);
             }
             let is_same_span = keys.len() == before;
-            page = if is_whole && !is_same_span { step } else { (2 * page).min(MAX_ROWS + 1) };
+            page = if is_whole && !is_same_span {
+                step
+            } else {
+                (2 * page).clamp(FIRST_PAGE, MAX_ROWS + 1)
+            };
             let Some(mut rows) = waits.pass(self.fetch(&entries, frame))? else { continue };
             rows.truncate(left);
             left -= rows.len();
