@@ -108,7 +108,7 @@ fn supports(node: &Node) -> bool {
         Node::Values(_) | Node::Filter(_) | Node::Project(_) | Node::Materialize(_) => true,
         Node::Scan(scan) => !scan.is_locking() && scan.search.is_none(),
         Node::Limit(limit) => limit.ties.is_empty(),
-        Node::Sort(sort) => sort.is_whole() && can_sort(&sort.keys),
+        Node::Sort(sort) => can_sort(&sort.keys),
         Node::Distinct(distinct) if distinct.on.is_empty() => can_dedup(),
         Node::Distinct(distinct) => can_group(&distinct.on),
         Node::Append(append) => append.choice.is_none(),

@@ -44,7 +44,7 @@ struct Part {
 fn first_input(node: &Node, demand: Demand) -> Option<(&Node, Demand)> {
     match node {
         Node::Project(node::Project { input, .. }) => Some((input, demand)),
-        Node::Sort(sort) if sort.is_whole() => Some((&sort.input, Demand::All)),
+        Node::Sort(sort) => Some((&sort.input, Demand::All)),
         Node::Aggregate(node::Aggregate { input, .. }) => Some((input, Demand::All)),
         Node::Limit(limit) if matches!(*limit.input, Node::Sort(_)) => {
             first_input(&limit.input, demand)
@@ -89,7 +89,7 @@ impl Parts {
                     self.add(&apply.inner, inner_demand(apply));
                 }
             }
-            Node::Sort(sort) if sort.is_whole() && sort.input.contains(&is_recursion) => {
+            Node::Sort(sort) if sort.input.contains(&is_recursion) => {
                 self.add(&sort.input, Demand::All);
             }
             _ => {}

@@ -189,6 +189,7 @@ impl Scan {
                     ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
                     // One request serves a typical page of results.
                     ReadMode::Plain if filter.is_none() && limit.is_some() => 2 * FIRST_PAGE,
+                    ReadMode::Plain if left < 4 => 4 * left.max(1) as usize,
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
                 // Secondary entries are small, so one request can read all that the limit needs.

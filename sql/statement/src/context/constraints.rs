@@ -486,8 +486,8 @@ impl StatementContext<'_> {
         Err(SqlError { object: Some(Box::new(object)), ..error })
     }
 
-    /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
-    /// row is updated twice.
+    /// Runs ON UPDATE CASCADE. One statement for all keys saves round trips, and updates no row twice
+    /// if a new key equals another old key.
     async fn follow(&mut self, link: &Link, old: &[&Key], new: &[&Key]) -> SqlResult<()> {
         let (table, types) = (own(&link.referring.table), link.referred.types());
         let width = types.len();
@@ -499,7 +499,8 @@ impl StatementContext<'_> {
         }
         // Unnesting an array of composites would expand their fields.
         let is_plain = |ty: &SqlType| !matches!(ty.underlying(), SqlType::Composite(_));
-        if meets
+        let is_list = width == 1 && old.len() > 1;
+        if (meets || is_list)
             && types.iter().all(is_plain)
             && let Some((new_types, new_values)) = arrays(&types, new)
             && let Some((old_types, old_values)) = arrays(&types, old)
@@ -510,7 +511,10 @@ impl StatementContext<'_> {
             let set = link.referring.set(|at| format!("k.n{}", at + 1));
             let equal =
                 |(at, (name, _)): (usize, (&str, _))| format!("c.{} = k.o{}", quote(name), at + 1);
-            let equal: Vec<String> = link.referring.all().enumerate().map(equal).collect();
+            let mut equal: Vec<String> = link.referring.all().enumerate().map(equal).collect();
+            // Whatever the join method, only the referring rows are then read and locked.
+            let listed = link.referring.all().filter(|_| is_list);
+            equal.extend(listed.map(|(name, _)| format!("c.{} = any($2)", quote(name))));
             let text = format!(
                 "update {table} as c set {set} from unnest({}) as k({}, {}) where {}",
                 numbered("$", 2 * width),
