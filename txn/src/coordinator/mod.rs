@@ -113,7 +113,7 @@ pub use flush::Suspended;
 pub use isolation::Isolation;
 pub use loan_terms::LoanTerms;
 pub use locks::Released;
-use read::SpanPage;
+pub use read::{PageRead, SpanPage};
 pub use read_log::ReadLog;
 pub use row_lock::RowLock;
 pub use scan_stream::ScanStream;
