@@ -50,7 +50,12 @@ impl Sessions {
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
-        Sessions { _host: sql::session::Host::start(&engine), engine, admission: Mutex::default(), faults: None }
+        Sessions {
+            _host: sql::session::Host::start(&engine),
+            engine,
+            admission: Mutex::default(),
+            faults: None,
+        }
     }
 
     /// Returns the state that the sessions share.

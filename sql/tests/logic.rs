@@ -17,7 +17,7 @@
 //! objects, in psql's format.
 //!
 //! NULL is written `NULL` and the empty string `(empty)`. `testdata/record.py` records a script's
-//! results from PostgreSQL.
+//! results from PostgreSQL. With `LOGIC_REMOTE=1`, statements run as calls to their leaseholder.
 
 #![allow(clippy::disallowed_methods, reason = "reads the scripts from the tree")]
 
@@ -33,7 +33,7 @@ use futures::future::BoxFuture;
 use sql::error::{ErrorObject, SqlError, SqlResult};
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::plan::OutputColumn;
-use sql::session::{Notice, ResultSink, Session, SqlEngine};
+use sql::session::{Host, Notice, ResultSink, Session, SqlEngine};
 use sql::types::{Datum, TextFormat};
 use txn::Env;
 use txn::db::{Config, Db};
@@ -116,6 +116,8 @@ struct Runner {
     engine: Arc<SqlEngine>,
     sessions: BTreeMap<String, Session>,
     current: String,
+    /// If set, every statement that can is sent to it as a call.
+    host: Option<Arc<Host>>,
 }
 
 impl Runner {
@@ -132,14 +134,22 @@ impl Runner {
         let mut config = Config::default();
         config.memory.chunk_rows = 9;
         let db = Db::new(env.clone(), cluster.clone(), config);
+        let is_remote = std::env::var_os("LOGIC_REMOTE").is_some();
+        let db = if is_remote { db.beside(cluster.server().local_server()) } else { db };
         let engine = SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES));
-        Runner { engine, sessions: BTreeMap::new(), current: "main".into() }
+        Runner {
+            host: is_remote.then(|| Host::start(&engine)),
+            engine,
+            sessions: BTreeMap::new(),
+            current: "main".into(),
+        }
     }
 
     async fn run(&mut self, text: &str) -> Result<Output, (Output, SqlError)> {
         let engine = &self.engine;
         let session = self.sessions.entry(self.current.clone()).or_insert_with(|| {
-            Session::new(engine.clone(), "postgres", "postgres", &[]).expect("opens")
+            let setting = self.host.as_ref().map(|_| ("remote_execution".into(), "always".into()));
+            Session::new(engine.clone(), "postgres", "postgres", setting.as_slice()).expect("opens")
         });
         let mut output = Output { format: Some(session.text_format()), ..Output::default() };
         let mut step = session.simple_query(text, &mut output).await;

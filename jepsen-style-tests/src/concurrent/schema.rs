@@ -19,11 +19,13 @@ pub(super) const ROWS: u64 = 3;
 const ACTIONS: [&str; 7] =
     ["CASCADE", "CASCADE", "CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
 /// Session settings that select other code paths.
-const SETTINGS: [&str; 4] = [
+const SETTINGS: [&str; 6] = [
     "debug_force_spill = on",
     "synchronous_locks = on",
     "debug_plan_without = direct_operators",
     "scan_pushdown = always",
+    "remote_execution = always",
+    "remote_execution = off",
 ];
 
 /// What the generator of statements knows about a table.

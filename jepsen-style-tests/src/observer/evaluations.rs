@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kv::ids::NodeId;
 use kv::keys::successor;
 use txn::api::{
-    LockMode, PushTxn, Put, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
+    LockMode, PushTxn, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
 };
 use txn::observer::{Evaluated, Outcome, TxnEvent};
 use txn::rows::Rows;
@@ -242,20 +242,6 @@ fn answered(
                 }
             }
         }
-        RequestKind::ModifyRow(call) if response.record.is_some() => {
-            let put = Put { key: call.key.clone(), ..Put::default() };
-            let commit = Batch { is_one_phase: true, ..*batch };
-            answered(model, &commit, &RequestKind::Put(put), response)?;
-            releases(model, id, &[], true);
-            model.reach(batch.node, Path::RowCallCommitted);
-            let mut prefixes = model.counted_prefixes.iter();
-            if let Some(&(_, path)) = prefixes.find(|(prefix, _)| call.key.starts_with(prefix)) {
-                model.reach(batch.node, path);
-            }
-        }
-        RequestKind::ModifyRow(call) if !response.skipped => {
-            note_read(model, id, ts, (&call.key, &successor(&call.key)));
-        }
         RequestKind::Stage(_) => model.txn(id).ignored = batch.txn.ignored.clone(),
         RequestKind::EndTxn(end) => {
             if end.commit {
@@ -264,6 +250,13 @@ fn answered(
             releases(model, id, &end.resolve, end.commit);
             if end.one_phase {
                 model.reach(batch.node, Path::OnePhaseEvaluated);
+            }
+            if end.receipt.is_some() {
+                model.reach(batch.node, Path::CallCommitted);
+                let mut prefixes = model.counted_prefixes.iter();
+                if let Some(&(_, path)) = prefixes.find(|it| batch.txn.anchor.starts_with(&it.0)) {
+                    model.reach(batch.node, path);
+                }
             }
         }
         RequestKind::Recover(it) => releases(model, txn_id(&it.txn_id), &it.resolve, it.committed),

@@ -121,8 +121,8 @@ impl Observer {
         self.model().reach(node, path);
     }
 
-    /// Counts the committed row calls on keys with this prefix as `path`.
-    pub(crate) fn count_row_calls(&self, prefix: Vec<u8>, path: Path) {
+    /// Counts the committed statement calls on keys with this prefix as `path`.
+    pub(crate) fn count_calls(&self, prefix: Vec<u8>, path: Path) {
         self.model().counted_prefixes.push((prefix, path));
     }
 

@@ -241,6 +241,10 @@ fn resolved(model: &mut Model, key: &[u8], version: Option<Version>) -> Check {
 }
 
 fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<TxnRecord>) -> Check {
+    // A receipt belongs to a gateway's slot, which many transactions use in turn.
+    if record.as_ref().is_some_and(|record| record.output.is_some()) {
+        return Ok(());
+    }
     let txn = model.txn(id);
     let old = txn.record.take().map(|old| (old.status(), old.commit_ts));
     let Some(record) = record else {

@@ -20,7 +20,9 @@ use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, KEYSPACE_END};
 use kv::service::HealthMonitor;
 use kv_sim::disk::SyncLatency;
+use prost::Message;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use txn::api::TxnRecord;
 
 use self::counts::Counters;
 pub use self::counts::{Counts, Report};
@@ -353,7 +355,12 @@ impl Bench {
         let span = engine_span(space, &[DATA_PREFIX], KEYSPACE_END);
         self.cluster.ids().into_iter().filter_map(|id| self.cluster.engine(id)).any(|engine| {
             let snapshot = engine.snapshot();
-            snapshot.scan(span.clone()).next().is_some()
+            // Receipts stay, so that later calls can overwrite them.
+            let is_receipt = |value: &[u8]| {
+                space == Space::RangeLocal
+                    && TxnRecord::decode(value).is_ok_and(|it| it.output.is_some())
+            };
+            snapshot.scan(span.clone()).flatten().any(|(_, value)| !is_receipt(&value))
         })
     }
 

@@ -79,7 +79,7 @@ pub enum Parts {
     Drills,
     /// Only the drill for scan pushdown and the column cache.
     ScanDrill,
-    /// Only the drills for row calls, deferred cleanup and lock handoff.
+    /// Only the drills for statement calls, deferred cleanup and lock handoff.
     CommitDrills,
     /// Only the drill for hot rows, on a cluster whose transactions commit in one phase.
     HotRows,
@@ -486,7 +486,7 @@ async fn run_workloads(
         violations.push(format!("a healthy cluster took no first rows: {error}"));
         Vec::new()
     });
-    // Row calls need the newest version.
+    // Statement calls need the newest version.
     let mut tally = None;
     if through == ClientInterface::Sql && !cluster.mixes_binaries.get() {
         match tokio::time::timeout(MAX_LOAD, Tally::load(&cluster)).await {

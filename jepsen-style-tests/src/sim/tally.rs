@@ -1,6 +1,6 @@
 //! Single-row statements that race for the same rows, and that each leave a mark of their own.
 //!
-//! The clients start together at each tick, so that their row calls meet. Every statement has a
+//! The clients start together at each tick, so that their statement calls meet. Every statement has a
 //! *token*. An UPDATE adds one to the token's digit in a row, and an INSERT stores the token.
 //!
 //! - T1. An acknowledged statement has left exactly one mark, a failed one none, and one with an
@@ -44,11 +44,11 @@ const TABLES: [&str; 5] = [
     "CREATE TABLE IF NOT EXISTS score_new PARTITION OF score FOR VALUES FROM (1000) TO (MAXVALUE)",
 ];
 
-/// The tables whose row calls count as paths of their own.
+/// The tables whose statement calls count as paths of their own.
 const COUNTED: [(&str, Path); 3] = [
-    ("stub", Path::RowCallOnSerialKey),
-    ("score_old", Path::RowCallUpdatedPartition),
-    ("score_new", Path::RowCallFilledPartition),
+    ("stub", Path::CallOnSerialKey),
+    ("score_old", Path::CallUpdatedPartition),
+    ("score_new", Path::CallFilledPartition),
 ];
 
 /// The statement of a tick.
@@ -57,7 +57,7 @@ enum Kind {
     Update,
     Upsert,
     UpdateThroughParent,
-    /// Not a row call. It reads the row before it locks it, and must notice a change in between.
+    /// It reads the row before it locks it, and must notice a change in between.
     JoinedUpdate,
     InsertSerial,
     InsertThroughParent,
@@ -116,7 +116,7 @@ impl Tally {
             };
             let table = DatabaseId::FIRST.place(TableId(oid.ok_or("a table has no id")?));
             if let Some(observer) = &*cluster.observer.borrow() {
-                observer.count_row_calls(index_prefix(table, FIRST_INDEX), path);
+                observer.count_calls(index_prefix(table, FIRST_INDEX), path);
             }
         }
         Ok(Tally { cluster: cluster.clone(), outcomes: Rc::default() })
@@ -225,7 +225,8 @@ async fn mark(link: &mut Link, token: u64) -> Result<(), AttemptError> {
             return link.run_block(&text).await;
         }
         Kind::InsertSerial => {
-            link.run("SET sequence_node_cache = 5", &[]).await?;
+            // Only the gateway draws from its node's block.
+            link.run(&format!("SET sequence_node_cache = {}", token % 2 * 5), &[]).await?;
             let text = "INSERT INTO stub (token) VALUES ($1)";
             return link.run(text, &[Param::key(token)]).await.map(drop);
         }

@@ -183,9 +183,7 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
         assert_eq!(violations(seed, None), "", "seed {seed}");
     }
     for (mutant, rule) in [
-        (Mutant::RowCallReadsSnapshot, "I1 of command::modify_row"),
-        (Mutant::RowCallReadForgotten, "I1 of command::put"),
-        (Mutant::RowCallSentAgain, "M3 of coordinator::commit"),
+        (Mutant::CallSentAgain, "K2 of coordinator::call"),
         (Mutant::HandoffReadsStale, "H2 of server::handoff"),
         (Mutant::HandoffDropsWrite, "C1 of coordinator::cleanup"),
     ] {

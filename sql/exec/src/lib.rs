@@ -71,7 +71,6 @@ mod write;
 
 mod direct;
 mod op;
-mod row_call;
 
 #[cfg(test)]
 mod tests;
@@ -96,7 +95,6 @@ pub use moves::MAX_WATCHED_ATTEMPTS;
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
-pub use row_call::DeferredRow;
 pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
@@ -156,6 +154,18 @@ pub async fn run_load(
 /// Returns whether a plan is certain to process at most one row.
 pub fn is_single_row(plan: &Plan) -> bool {
     Program::of(plan).is_single_row
+}
+
+/// Returns whether the plan updates one row by its key, returns nothing, and has no effect but
+/// that write. Running it again then repeats nothing that a client can see.
+pub fn is_pure_update(plan: &Plan) -> bool {
+    let Node::Update(update) = &plan.root else { return false };
+    update.returning.is_none()
+        && update.leaves.is_none()
+        && update.table.triggers.is_empty()
+        && plan.ctes.is_empty()
+        && Program::of(plan).is_single_read
+        && Program::of(plan).is_pure
 }
 
 /// Runs a statement to completion for EXPLAIN ANALYZE, and passes its rows to `consume`.

@@ -119,7 +119,8 @@ impl Recorder {
             !matches!(default, IsolationLevel::Serializable | IsolationLevel::RepeatableRead);
     }
 
-    fn counts_round_trips(&self) -> bool {
+    /// True for a client's session on a node that has peers.
+    pub fn counts_round_trips(&self) -> bool {
         self.pid != 0 && (self.has_peers || self.monitor.env.regions.are_several())
     }
 
@@ -251,13 +252,6 @@ impl Recorder {
         running.outcome = None;
         running.entry.iter().for_each(|entry| entry.count_retry());
         self.count_conflict(error.retry_reason(), true);
-    }
-
-    /// Notes that the running statement starts again in a new transaction, without a conflict.
-    pub fn restart_statement(&mut self) {
-        if let Some(running) = &mut self.running {
-            running.outcome = None;
-        }
     }
 
     /// Counts the last failure as a retry, because the client will not see it.

@@ -25,7 +25,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
     let (mut timing, mut summary, mut buffers, mut format) =
         (true, None, true, ExplainFormat::Text);
     let (mut settings, mut memory, mut wal, mut is_generic) = (false, false, false, false);
-    let mut serialize = None;
+    let (mut serialize, mut network) = (None, false);
     let has_list = matches!(cursor.peek(), Some(Token::LParen))
         && cursor.tokens.get(cursor.index + 1).is_none_or(|next| next.token != Token::LParen)
         && !["select", "with", "values", "table"].iter().any(|word| cursor.is_at(1, word));
@@ -50,6 +50,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
                 "format" => format = format_named(&value)?,
                 "settings" => settings = boolean(&name, &value)?,
                 "memory" => memory = boolean(&name, &value)?,
+                "network" => network = boolean(&name, &value)?,
                 "serialize" => serialize = serialization_named(&value)?,
                 // Every plan with parameters is generic.
                 "generic_plan" => is_generic = boolean(&name, &value)?,
@@ -87,6 +88,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
         buffers,
         settings,
         memory,
+        network,
         serialize: serialize.filter(|_| analyze),
         format,
     })

@@ -337,6 +337,8 @@ pub struct ExplainOptions {
     pub settings: bool,
     /// Show the size of the plan.
     pub memory: bool,
+    /// Show the node that runs the statement, and with ANALYZE the round trips between nodes.
+    pub network: bool,
     /// With `analyze`, convert the rows to this format, and show their size.
     pub serialize: Option<ExplainSerialize>,
     /// The layout.

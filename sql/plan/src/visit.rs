@@ -98,6 +98,11 @@ impl Expr {
         })
     }
 
+    /// Returns whether the expression can be evaluated at once, and again without any effect.
+    pub fn is_pure(&self) -> bool {
+        !self.waits() && !self.is_volatile()
+    }
+
     /// Returns whether a call outside subquery plans needs the executor, such as `nextval` or a
     /// user-defined function.
     pub fn asks_sequence(&self) -> bool {

@@ -163,7 +163,7 @@ impl Presences {
         presences
     }
 
-fn unwritten(&self, database: Database) -> Arc<Presence> {
+    fn unwritten(&self, database: Database) -> Arc<Presence> {
         let owner = self.leases.env().rng.next_u64();
         Arc::new(Presence {
             claim: self.leases.claims.claim(
@@ -177,7 +177,8 @@ fn unwritten(&self, database: Database) -> Arc<Presence> {
             woken: Notify::new(),
             decoded: DescriptorCache::default(),
             roles: Mutex::default(),
-        })}
+        })
+    }
 
     /// Returns a presence without a row. The session's own node has one, and bounds the commit (P2).
     pub fn guest(&self, database: Database) -> Arc<Presence> {
@@ -196,7 +197,7 @@ fn unwritten(&self, database: Database) -> Arc<Presence> {
             known.idle_ticks.store(0, Ordering::Relaxed);
             return Ok(known);
         }
-let presence = self.unwritten(database);
+        let presence = self.unwritten(database);
         if !self.poll(&presence, TxnOptions::default()).await.or_sql()? {
             return Err(databases::unknown(&presence.database.name));
         }

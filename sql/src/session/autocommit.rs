@@ -6,6 +6,7 @@ use std::pin::pin;
 use sql_exec::sink::ResultSink;
 use sql_plan::Plan;
 use sql_statement::context::autocommit;
+use sql_statement::context::remote::is_elsewhere;
 use sql_values::error::SqlResult;
 
 use super::Session;
@@ -22,6 +23,12 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Option<u64>> {
         let Some((plan, permit)) = prepared.permitted_plan() else { return Ok(None) };
+        if self.may_call()
+            && let Some(portal) = self.portals.get("")
+            && is_elsewhere(&session_context!(self), &plan, &portal.params)
+        {
+            return Ok(None);
+        }
         self.recorder.note_plan(&plan);
         let limit = self.start_timer();
         let sent = {

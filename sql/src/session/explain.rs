@@ -3,6 +3,8 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{ExplainOptions, Statement};
 use sql_statement::context::explain::explain;
+use sql_statement::context::remote::{Request, choose_site};
+use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::portal::{current_of, listing};
@@ -16,6 +18,7 @@ pub(super) async fn run(
     mode: Mode<'_>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
+    let whole_text = text;
     let call = match statement {
         Statement::Execute { name, arguments } => {
             Some(session.prepared_call(name, arguments).await?)
@@ -31,8 +34,9 @@ pub(super) async fn run(
     let Some(Statement::Query(query)) = statement else {
         return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
     };
+    let is_plain = call.as_ref().is_none_or(|(_, arguments)| !arguments.may_have_written());
     session.ensure_open();
-    session.set_alone(mode.last && call.is_none());
+    session.set_alone(mode.last && (call.is_none() || options.network && is_plain));
     let started = session.engine.env.clock.monotonic();
     let plan = session.statement_context()?.plan(query, text, types).await?;
     let planning_time = session.engine.env.clock.monotonic().saturating_sub(started);
@@ -52,24 +56,45 @@ pub(super) async fn run(
         listing::capture(session, &plan);
     }
     let arguments = call.as_ref().map(|(_, arguments)| arguments);
-    let explained = explain(
-        &mut session.statement_context()?,
-        &plan,
-        params,
-        arguments,
-        options,
-        planning_time,
-    )
-    .await?;
+    let column = sql_statement::explain::column(options);
+    let mut site = Err("the cluster has one node");
+    let mut remote_rows = Collected::default();
+    if options.network && session.may_call() {
+        let request =
+            session.request((query, text, &plan), Mode { types, params, last: false }, sink);
+        let request = Request { explain: Some((whole_text, &column)), ..request };
+        site = match is_plain {
+            true => choose_site(&mut session.statement_context()?, &request).map(|site| site.node),
+            false => Err("an argument writes"),
+        };
+        if options.analyze && site.is_ok() {
+            site = session.call(request, &mut remote_rows).await?.and(site);
+        }
+    }
+    let cx = &mut session.statement_context()?;
+    let explained = if options.analyze && site.is_ok() {
+        arguments.iter().for_each(|arguments| arguments.end(cx));
+        None
+    } else {
+        Some(explain(cx, &plan, params, arguments, options, planning_time).await?)
+    };
     // Other databases keep the output that existing programs parse.
     let has_regions = session.engine.regions().is_some();
-    if options.analyze && mode.last && has_regions {
+    if options.analyze && mode.last && (has_regions || options.network) {
         // The implicit commit is often a write's only round trip, so it precedes the count.
         session.apply_call_effects(sink)?;
         session.finish_implicit(sink).await?;
     }
-    let rows =
-        explained.rows(&plan, options, has_regions.then(|| session.recorder.round_trips().regions));
-    sink.columns(&[sql_statement::explain::column(options)])?;
+    let trips = session.recorder.round_trips();
+    let mut rows = match explained {
+        Some(explained) => explained.rows(&plan, options, has_regions.then_some(trips.regions)),
+        None => remote_rows.0.into_iter().flatten().collect(),
+    };
+    if options.network {
+        let place = site
+            .map_or_else(|reason| format!("gateway ({reason})"), |node| format!("node {}", node.0));
+        sql_statement::explain::add_network(&mut rows, options, &place, trips.nodes);
+    }
+    sink.columns(&[column])?;
     rows.into_iter().try_for_each(|row| sink.row(&[row]))
 }

@@ -12,7 +12,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::buffer::Buffer;
 use super::portal::{Description, Portal, Prepared, parameters};
-use super::reply::{statement_timeout, unknown_cursor, unknown_statement};
+use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::RowBuffer;
 use super::{Mode, ResultSink, Session, Step, TxnStatus, admission, as_of, procedure};
@@ -386,10 +386,6 @@ impl Session {
         let tag = match done {
             _ if kind == Some(QueryKind::Call) => "CALL".into(),
             Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
-            // A row call has committed, which closes the portal.
-            None if kind == Some(QueryKind::Insert) => sql_exec::counted_tag("INSERT 0 ", given),
-            None if kind == Some(QueryKind::Update) => sql_exec::counted_tag("UPDATE ", given),
-            None if kind == Some(QueryKind::Delete) => sql_exec::counted_tag("DELETE ", given),
             _ => sql_exec::counted_tag("SELECT ", given),
         };
         if last || as_of::is_single_statement(self) {
@@ -414,7 +410,7 @@ impl Session {
         let run = Box::pin(self.take_rows(name, max, sink));
         let taken = clock.timeout(limit, run).await;
         self.interrupt.set_timeout(None);
-        taken.unwrap_or_else(|| Err(statement_timeout()))
+        taken.unwrap_or_else(|| Err(self.timed_out()))
     }
 
     /// Forgets a statement, if there is one of this name.

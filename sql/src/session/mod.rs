@@ -45,12 +45,12 @@ mod notify;
 mod payer;
 mod portal;
 mod procedure;
+mod remote;
 mod replication;
 mod reply;
 mod retry;
 mod root_password;
 mod row_buffer;
-mod row_call;
 mod simple;
 pub mod spans;
 mod statement;
@@ -70,6 +70,7 @@ use sql_statement::boxed::pin_in_place;
 use sql_statement::context::SessionResources;
 use sql_statement::context::authority::LoginIdentity;
 use sql_statement::context::autocommit::BlankState;
+use sql_statement::context::remote::CallHistory;
 use sql_statement::context::tolerance::tolerate;
 use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
@@ -104,6 +105,7 @@ pub use sql_monitoring::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
 pub use sql_statement::context::authority::{Login, login};
+pub use sql_statement::context::remote::Host;
 pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;
 pub use sql_statement::notify::Notification;
@@ -198,6 +200,7 @@ pub struct Session {
     /// Owns the types that the transaction and the cursors use.
     types: Holder,
     retry: RetryState,
+    calls: CallHistory,
     horizon: horizon::HorizonChoice,
     /// Set for a client of a node that allows fault injection.
     faults: Option<Box<faults::SessionFaults>>,
@@ -257,6 +260,7 @@ impl Session {
             copy: None,
             types: Holder::default(),
             retry: RetryState::default(),
+            calls: CallHistory::default(),
             horizon: horizon::HorizonChoice::default(),
             faults: None,
             running: RunningStatement { started, ..RunningStatement::default() },
@@ -452,9 +456,12 @@ impl Session {
                 self.interrupt.set_timeout(None);
                 Ok(Step::Done)
             }
-            None if self.is_committing() => Err(unknown_outcome()),
-            None => Err(reply::statement_timeout()),
+            None => Err(self.timed_out()),
         }
+    }
+
+    fn timed_out(&self) -> SqlError {
+        if self.is_committing() { unknown_outcome() } else { reply::statement_timeout() }
     }
 
     /// Returns whether a test has enabled this deliberate bug. Always false in production.

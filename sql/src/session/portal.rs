@@ -35,7 +35,7 @@ use sql_values::types::{Datum, SqlType};
 use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::{MAX_KEPT_BYTES, RowBuffer, Scroll};
-use super::{ResultSink, Session, as_of, control};
+use super::{Mode, ResultSink, Session, as_of, control};
 
 /// Maximum portals per session.
 const MAX_PORTALS: usize = 1_000;
@@ -692,14 +692,19 @@ impl Session {
         let wants_permit = std::mem::take(&mut self.running.wants_permit);
         let (plan, positioned) = self.plan_for(prepared, query, params).await?;
         let params = positioned.as_deref().unwrap_or(params);
-        if self.may_call_row(&plan, sink)
-            && let Some(count) = Box::pin(self.call_row(&plan, params, sink)).await?
-        {
-            return Ok(count);
+        self.spare_lock(&plan, sink);
+        let mut called = None;
+        if self.may_call() {
+            let mode = Mode { types: &prepared.types, params, last: wants_permit };
+            let request = self.request((query, prepared.text(), &plan), mode, sink);
+            called = self.call(request, sink).await?.ok();
         }
-        let count = self.statement_context()?.run(&plan, params, sink).await?;
+        let count = match called {
+            Some(count) => count,
+            None => self.statement_context()?.run(&plan, params, sink).await?,
+        };
         self.apply_loads(false).await?;
-        if wants_permit && !plan.writes {
+        if wants_permit && !plan.writes && called.is_none() {
             self.issue_permit(prepared, &plan).await?;
         }
         if let Some(portal) = self.portals.get_mut(name) {

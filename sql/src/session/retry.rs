@@ -60,8 +60,6 @@ pub(super) struct RetryState {
     pub(super) was_alone: bool,
     /// A copy of the running portal's parameters, which an attempt consumes.
     pub(super) portal_params: Option<Vec<Datum>>,
-    /// The last attempt was a row call without effect, and the next must not be one.
-    pub(super) is_call_declined: bool,
     /// The open transaction has run SET.
     has_set: bool,
     /// A SET preceded the running statement in its transaction (R4).
@@ -140,17 +138,13 @@ impl Attempts {
             self.limit = self.limit.max(MAX_CHANGE_ATTEMPTS);
         }
         self.failed += 1;
-        // A row call is no attempt of the ordinary path (R2 of `session::row_call`).
-        let is_declined = session.retry.is_call_declined && self.failed == 1;
         let restarts = session.may_succeed_on_retry(error)
             && has_input
             && self.slot_changes == session.slots.changes()
             && self.failed < self.limit
             && (sink.can_discard() || session.mutation(Mutant::RowsSentAgain))
-            && Box::pin(session.restart(self.failed - u32::from(is_declined))).await?;
-        if restarts && is_declined {
-            session.recorder.restart_statement();
-        } else if restarts {
+            && Box::pin(session.restart(self.failed)).await?;
+        if restarts {
             session.recorder.retry_statement(error);
         }
         Ok(restarts)

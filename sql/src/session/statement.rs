@@ -143,6 +143,9 @@ impl Session {
             self.read_ahead_except(portal).await?;
         }
         self.running.changes_schema = false;
+        if self.may_call() {
+            self.resources.forget_drawn_values();
+        }
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.catalog.begin_statement();
         match portal {
@@ -423,10 +426,13 @@ impl Session {
         }
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
-        if self.may_call_row(&plan, sink)
-            && let Some(affected) = Box::pin(self.call_row(&plan, params, sink)).await?
-        {
-            return Ok(sql_exec::tag(&plan, affected));
+        self.spare_lock(&plan, sink);
+        if self.may_call() {
+            let request =
+                self.request((query, text, &plan), Mode { types, params, last: false }, sink);
+            if let Ok(affected) = self.call(request, sink).await? {
+                return Ok(sql_exec::tag(&plan, affected));
+            }
         }
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
@@ -456,8 +462,8 @@ impl Session {
         // CALL takes no snapshot of its own.
         if !arguments.may_have_written() || query.kind == QueryKind::Call {
             arguments.end(&mut self.statement_context()?);
-            // A row call needs to know that the statement is the whole transaction.
-            let last = last && sql_exec::DeferredRow::may_fit(&plan);
+            // A leaseholder commits only a statement that is the whole transaction.
+            let last = last && plan.writes && query.kind != QueryKind::Call;
             let mode = Mode { types: &prepared.types, params: &arguments.values, last };
             return self.run_query(query, prepared.text(), mode, sink).await;
         }

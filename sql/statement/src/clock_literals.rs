@@ -56,8 +56,8 @@ impl FirstRuns {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
- self.runs().is_empty()
-}
+        self.runs().is_empty()
+    }
 
     /// Returns the key by which the other methods know a statement.
     pub(crate) fn key(statement: impl Hash) -> u64 {

@@ -79,7 +79,6 @@ async fn both_features_need_regions_and_a_finalized_upgrade() {
 
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_write_is_checked() {
-    // With a single index, an insert could otherwise be a row call.
     let (mut s, _) = users(", primary key (id)").await;
     for level in LEVELS {
         ok(&mut s, &format!("set default_transaction_isolation = '{level}'")).await;

@@ -45,7 +45,7 @@ async fn another_node_obeys_each_change_at_once() {
     ];
     for (change, of_bare, of_keyed) in steps {
         ok(&mut one, change).await;
-        // The repeats use a cached plan and a row call.
+        // The repeats use a cached plan.
         for _ in 0..3 {
             assert_eq!(outcome(&mut two, "delete from bare", 5_000).await, of_bare, "{change}");
             let update = "update t set v = v + 1 where k = 1";

@@ -108,7 +108,7 @@ impl Interrupt {
         Interrupt(Arc::new(Inner {
             reason: AtomicU8::new(0),
             committing: AtomicBool::new(false),
-answers_cancel: AtomicBool::new(false),
+            answers_cancel: AtomicBool::new(false),
             work: AtomicU32::new(0),
             cache_work: AtomicU32::new(0),
             past: AtomicU64::new(0),
@@ -289,7 +289,7 @@ pub struct Commits(Interrupt);
 
 impl Drop for Commits {
     fn drop(&mut self) {
-self.0.0.answers_cancel.store(false, Ordering::Relaxed);
+        self.0.0.answers_cancel.store(false, Ordering::Relaxed);
         self.0.0.committing.store(false, Ordering::Relaxed);
     }
 }

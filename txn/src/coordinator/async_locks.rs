@@ -50,8 +50,8 @@ use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
 use super::{Isolation, Txn};
 use crate::api::{
-    BatchRequest, HeldLock, LentGrant, LockMode, LockStrength, Put, Refresh, RequestKind, Span, TxnMeta,
-    WaitPolicy,
+    BatchRequest, HeldLock, LentGrant, LockMode, LockStrength, Put, Refresh, RequestKind, Span,
+    TxnMeta, WaitPolicy,
 };
 use crate::sync::{Mutex, MutexGuard};
 

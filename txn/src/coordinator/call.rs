@@ -118,8 +118,8 @@ impl Txn {
         };
         let mut txn = self.export(0);
         let free_slots = || sender.free_slots.lock().expect("lock poisoned");
-// An anchor in another range than the writes would rule out a one-phase commit.
-let may_commit = may_commit && self.has_only_read() && home.end <= range.end;
+        // An anchor in another range than the writes would rule out a one-phase commit.
+        let may_commit = may_commit && self.has_only_read() && home.end <= range.end;
         let receipt = may_commit.then(|| {
             (txn.meta.anchor, txn.meta.min_ts) = (home.start, sender.env.clock.now().raw());
             let slot = free_slots().pop().unwrap_or_else(|| new_id(&sender.env));

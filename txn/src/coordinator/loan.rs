@@ -120,7 +120,7 @@ impl Txn {
         self.state.import(&loan);
         self.certainty.import(&loan);
         self.locks.import(&mut loan);
-self.locks.early = None;
+        self.locks.early = None;
         self.state.reads = set_of(loan.reads);
         self.validated_reads = set_of(loan.validated_reads);
         self.snapshots.unprotected = set_of(loan.unprotected_reads);

@@ -55,7 +55,8 @@ impl LoanTerms {
                 RequestKind::Get(get) => get.mode.as_ref().is_none_or(|mode| !mode.replicated),
                 RequestKind::Scan(scan) => scan.mode.as_ref().is_none_or(|mode| !mode.replicated),
                 RequestKind::Refresh(_)
-                | RequestKind::Draw(_) | RequestKind::ProcessScan(_)
+                | RequestKind::Draw(_)
+                | RequestKind::ProcessScan(_)
                 | RequestKind::CheckVersion(_)
                 | RequestKind::ReportWait(_)
                 | RequestKind::Heartbeat(_)

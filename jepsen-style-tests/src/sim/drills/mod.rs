@@ -4,6 +4,7 @@
 //! drill starts one operation and strikes when the observer sees it reach a chosen step. The
 //! observer judges safety. After each drill the faults are healed and the cluster must recover.
 
+mod calls;
 mod contention;
 mod fault_free;
 pub mod fixture;
@@ -11,7 +12,6 @@ mod hot_rows;
 mod late_record;
 mod leases;
 mod lost_locks;
-mod row_calls;
 mod runs;
 mod scans;
 mod stalled_write;
@@ -43,7 +43,7 @@ enum Drill {
     Calm,
     Upgrade(upgrade::Race),
     Scans,
-    RowCalls,
+    Calls,
     Contention,
     HotRows(&'static [hot_rows::Fate]),
     LostLocks,
@@ -57,7 +57,7 @@ pub(super) enum Selection {
     All,
     /// Those for scan pushdown and the column cache.
     Scans,
-    /// Those for row calls, deferred cleanup, lock handoff and sorted runs.
+    /// Those for statement calls, deferred cleanup, lock handoff and sorted runs.
     Commits,
     /// The one for hot rows, with every fate of their commits.
     HotRows,
@@ -91,12 +91,12 @@ pub(super) async fn run(
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
     // These need the newest version.
     let fate = &hot_rows::FATES[(fixture.cluster.seed / 2) as usize % hot_rows::FATES.len()];
-    drills.extend([Scans, RowCalls, Contention, LostLocks, HotRows(std::slice::from_ref(fate))]);
+    drills.extend([Scans, Calls, Contention, LostLocks, HotRows(std::slice::from_ref(fate))]);
     drills.extend([Runs, LateRecord]);
     match selection {
         Selection::All => {}
         Selection::Scans => drills = vec![Scans],
-        Selection::Commits => drills = vec![RowCalls, Contention, Runs, LateRecord],
+        Selection::Commits => drills = vec![Calls, Contention, Runs, LateRecord],
         Selection::HotRows => drills = vec![HotRows(&hot_rows::FATES)],
         Selection::Locks => drills = vec![LostLocks],
     }
@@ -127,9 +127,7 @@ pub(super) async fn run(
                 LateRecord => {
                     Box::pin(late_record::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
                 }
-                RowCalls => {
-                    Box::pin(row_calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?
-                }
+                Calls => Box::pin(calls::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
                 HotRows(fates) => {
                     let drill = Box::pin(hot_rows::run(&fixture, fates));
                     drill.await.map_err(|why| format!("{why:#}"))?

@@ -65,8 +65,6 @@ pub(crate) struct Program {
     pub(crate) is_pure: bool,
     /// It assigns to a column that FOR KEY SHARE protects, or may delete under a weaker lock.
     pub(crate) assigns_keys: bool,
-    /// Whether it may run as a row call. Only a cluster asks.
-    pub(crate) fits_row_call: OnceLock<bool>,
     /// The scan of that plan.
     pub(crate) scan: Option<ResolvedScan>,
     pub(crate) pace: BatchPolicy,
@@ -99,7 +97,6 @@ impl Program {
                 is_single_read: is_single_row && !plan.root.contains(&reads_more),
                 is_pure: is_single_row && plan.root.effects() == Effects::None,
                 assigns_keys: plan.ctes.iter().chain([&plan.root]).any(crate::write::assigns_keys),
-                fits_row_call: OnceLock::new(),
                 pace: BatchPolicy::of(plan),
                 reference_tables: ReferenceTables::of(plan),
                 query,

@@ -1,4 +1,4 @@
-//! Runs filters, projections, joins, partial aggregates and single-row writes where the rows are stored
+//! Runs filters, projections, joins and partial aggregates where the rows are stored
 //! ([`txn::processor`], `docs/internals/pushdown.md`).
 //!
 //! - D1. A program needs no catalog or session. It has only built-in types, immutable built-in
@@ -21,9 +21,6 @@ mod partial;
 mod processor;
 mod program;
 mod reduction;
-mod row_leaf;
-mod row_program;
-mod row_statement;
 mod scan;
 mod searches;
 mod splice;
@@ -36,11 +33,6 @@ pub(crate) use join_filter::JoinFilter;
 pub(crate) use nearest::Nearest;
 pub use processor::scan_processor;
 pub(crate) use reduction::Reduction;
-pub(crate) use row_leaf::{changed_leaves, on_leaf};
-pub(crate) use row_program::updated_row;
-pub(crate) use row_statement::{
-    Returning, RowStatement, insert_program, inserts_nextval, is_pure, single_insert, takes_insert,
-};
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;
 pub(crate) use stages::WireStage;

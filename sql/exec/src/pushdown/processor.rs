@@ -9,7 +9,7 @@ use sql_catalog::function::Registry;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
-use txn::processor::{Column, RowChange, Run, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
+use txn::processor::{Column, Run, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
 use super::aggregation::Aggregation;
@@ -21,7 +21,6 @@ use super::packed::Packed;
 use super::partial::{PartialGroups, test};
 use super::program::{STAGED_VERSION, VERSION, WireProgram};
 use super::reduction::{Reducer, Reduction};
-use super::row_program;
 use super::searches;
 use super::splice::splice;
 use super::stages::{Stage, StageTask};
@@ -81,10 +80,6 @@ impl ScanProcessor for Processor {
         };
         let values = splice(input.ty, base.and_then(unpack), patches, runs)?;
         Some(column(values, if input.is_search() { Packed::plain } else { Packed::new }))
-    }
-
-    fn modify(&self, program: &Bytes, value: Option<&Bytes>) -> Option<RowChange> {
-        row_program::modify(program, value, self.0)
     }
 }
 

@@ -19,7 +19,6 @@ use txn::db::{LockStrength, RowLock, TentativeLocks, TxnError, WaitPolicy};
 use txn::mvcc::Order;
 
 use crate::context::Run;
-use crate::pushdown::is_pure;
 use crate::spans::{self, Keys};
 use crate::store;
 
@@ -97,7 +96,7 @@ fn key_assignments<'s>(
 ) -> Option<Vec<&'s (usize, Expr)>> {
     let keys: Vec<usize> = store::key_columns(table).collect();
     let set: Vec<&(usize, Expr)> = set.iter().filter(|it| keys.contains(&it.0)).collect();
-    let is_predictable = set.iter().all(|it| is_pure(&it.1))
+    let is_predictable = set.iter().all(|it| it.1.is_pure())
         && keys.iter().all(|at| table.columns[*at].generated.is_none());
     is_predictable.then_some(set)
 }
@@ -132,7 +131,8 @@ impl Run<'_> {
     /// Predicts whether an update assigns its rows' keys the values that they have.
     async fn will_keep_keys(&mut self, update: &node::Update) -> SqlResult<bool> {
         let (table, Node::Scan(scan)) = (&*update.table, &*update.input) else { return Ok(false) };
-        let is_predictable = scan.spans.iter().all(|span| span.exprs().into_iter().all(is_pure));
+        let is_predictable =
+            scan.spans.iter().all(|span| span.exprs().into_iter().all(sql_plan::Expr::is_pure));
         let index = table.index(scan.index).filter(|it| is_predictable && it.is_ordered());
         let (Some(index), Some(set)) = (index, key_assignments(table, &update.assignments)) else {
             return Ok(false);
@@ -153,7 +153,7 @@ impl Run<'_> {
                 return Ok(false);
             }
         }
-        let filter = scan.filter.as_ref().filter(|it| is_pure(it));
+        let filter = scan.filter.as_ref().filter(|it| it.is_pure());
         for (_, stored) in self.peek_rows(table, index, &keys).await? {
             let Ok(old) = self.decode(table, Some(&scan.columns), &stored).await else {
                 return Ok(false);

@@ -64,7 +64,6 @@ use merge::merge_row;
 use policy::Policies;
 use prefetch::prefetch_rows;
 use row_versions::RowVersions;
-pub(crate) use xmin::of as xmin_of;
 
 /// A write's row count and RETURNING rows.
 pub(crate) struct WriteResult {

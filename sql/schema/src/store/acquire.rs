@@ -298,10 +298,10 @@ impl TxnCatalog {
         // Skip the lease: no change can invalidate a read-only snapshot, and a dump would have to
         // renew one lease per table.
         let keeps_snapshot = self.statement.is_read_only && !is_free;
-if keeps_snapshot && txn.is_borrowed() {
-self.leases.want(self.place(id));
-txn.require_gateway(txn::api::Decline::Schema).or_sql()?;
-}
+        if keeps_snapshot && txn.is_borrowed() {
+            self.leases.want(self.place(id));
+            txn.require_gateway(txn::api::Decline::Schema).or_sql()?;
+        }
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
             schema_lock::pass(&self.leases, id, Level::Structure, self.wait_options(txn)).await?;
             self.leases.want(self.place(id));
@@ -423,7 +423,9 @@ txn.require_gateway(txn::api::Decline::Schema).or_sql()?;
         id: TableId,
         level: Level,
     ) -> SqlResult<(Option<Lease>, bool)> {
-if txn.is_borrowed() { return Ok((self.lease_without_wait(txn, id, level).await?, false)); }
+        if txn.is_borrowed() {
+            return Ok((self.lease_without_wait(txn, id, level).await?, false));
+        }
         let mut needs_lease = txn.isolation() == Isolation::ReadCommitted;
         let (mut lease, mut has_waited) = (self.cached_lease(id, level), false);
         for _ in 0..if needs_lease { LEASE_ATTEMPTS } else { 1 } {

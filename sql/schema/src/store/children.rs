@@ -76,11 +76,7 @@ impl TxnCatalog {
 
     /// Fails with 40001 if one of a plan's tables has other children in the snapshot (G1, G2).
     #[txn::boxed]
-    pub async fn check_children(
-        &self,
-        txn: &mut Txn,
-        tables: &[(TableId, u64)],
-    ) -> SqlResult<()> {
+    pub async fn check_children(&self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };

@@ -37,7 +37,12 @@ impl TxnCatalog {
 
     /// Takes a lease for a borrowed transaction. It must not wait for a change, which may be waiting
     /// for the gateway's leases.
-    pub(super) async fn lease_without_wait(&self, txn: &Txn, id: TableId, level: Level) -> SqlResult<Option<Lease>> {
+    pub(super) async fn lease_without_wait(
+        &self,
+        txn: &Txn,
+        id: TableId,
+        level: Level,
+    ) -> SqlResult<Option<Lease>> {
         if self.leases.env().regions.are_several() {
             self.keep_warm(id);
         } else if self.cached_lease(id, level).is_none() {
@@ -57,7 +62,11 @@ impl TxnCatalog {
             // Without a lease, nothing shows that the table was only read.
             let is_held = |level: &Level| used.lease.is_none() || used.is_leased_at(*level);
             let level = [Level::Writes, Level::RowLocks].into_iter().find(is_held);
-            TableUse { id: *id, version: used.table.version, level: level.unwrap_or(Level::Structure) }
+            TableUse {
+                id: *id,
+                version: used.table.version,
+                level: level.unwrap_or(Level::Structure),
+            }
         })
     }
 
@@ -66,7 +75,9 @@ impl TxnCatalog {
     pub async fn take_over(&mut self, txn: &mut Txn, table: TableUse) -> SqlResult<bool> {
         let (TableUse { id, version, level }, read_ts) = (table, txn.read_ts());
         let is_held = |used: &Used| used.table.version == version && used.is_leased_at(level);
-        let is_read = |used: &Used| used.table.version == version && level == Level::Structure && !used.is_browsed;
+        let is_read = |used: &Used| {
+            used.table.version == version && level == Level::Structure && !used.is_browsed
+        };
         if !self.used.get(&id).is_some_and(|used| is_held(used) || is_read(used)) {
             match level {
                 Level::Writes => self.descriptor_for_writes(txn, id).await?,

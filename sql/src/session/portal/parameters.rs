@@ -7,17 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::system;
 use sql_parse::{Parsed, Statement};
 use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
+use sql_statement::context::prepared::type_with_oid;
 use sql_statement::sinks::Collected;
 use sql_system::settings::ParsedSettings;
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::recode;
-use sql_values::types::{Datum, Form, SqlType, TextFormat, UserType, checked_text};
+use sql_values::types::{Datum, Form, SqlType, TextFormat, checked_text};
 
 use super::{LiteralContext, Prepared};
 use crate::session::{Session, as_of};
@@ -176,26 +176,6 @@ async fn look_up(session: &mut Session, parsed: &Parsed, oid: u32) -> SqlResult<
     session.running.started = session.engine.now();
     as_of::find_time(session, parsed).await?;
     session.read_catalog_ahead(&oid, |cx, oid| Box::pin(type_with_oid(cx, *oid))).await
-}
-
-pub(super) async fn type_with_oid(
-    cx: &mut StatementContext<'_>,
-    oid: u32,
-) -> SqlResult<Option<SqlType>> {
-    let open = &mut *cx.open;
-    if let Some((table, is_array)) = system::table_of_row_type(oid) {
-        let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;
-        let row = table.map(|table| system::type_of_rows(&table)).transpose()?;
-        return Ok(row.and_then(|row| if is_array { row.array() } else { Some(row) }));
-    }
-    // An array type has no descriptor. Its OID follows that of its element type.
-    for id in [oid, oid - 1] {
-        if let Some(found) = open.catalog.descriptor_by_id(&mut open.txn, TableId(id)).await? {
-            let ty = found.user_type().map(UserType::ty);
-            return Ok(ty.and_then(|ty| if id == oid { Some(ty) } else { ty.array() }));
-        }
-    }
-    Ok(None)
 }
 
 /// Reserves memory for the decoded values. They count against the node's limit and not against

@@ -11,7 +11,7 @@ use sql_parse::{Parsed, Prepare, Query, Statement};
 use sql_plan::Plan;
 use sql_statement::clock_literals;
 use sql_statement::context::StatementContext;
-use sql_statement::context::prepared::{PreparedStatement, SessionStatements};
+use sql_statement::context::prepared::{PreparedStatement, SessionStatements, type_with_oid};
 use sql_system::session_objects::PreparedInfo;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
@@ -185,7 +185,7 @@ impl SessionStatements for Statements {
             }
             let mut changed = Vec::new();
             for ty in prepared.user_types() {
-                let current = parameters::type_with_oid(cx, ty.oid()).await?;
+                let current = type_with_oid(cx, ty.oid()).await?;
                 changed.extend(current.filter(|current| current.is_other_version_of(ty)));
             }
             if !changed.is_empty() {

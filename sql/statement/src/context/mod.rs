@@ -153,7 +153,7 @@ impl SessionResources {
             first_runs: FirstRuns::default(),
             checks: epoch::PassedChecks::default(),
             functions: Functions::new(memory),
-guest: None,
+            guest: None,
         }
     }
 
@@ -165,6 +165,11 @@ guest: None,
     /// Notes a use of the connection or of its node, which a guest must leave to its gateway.
     fn require_gateway(&self) {
         self.guest.iter().for_each(|guest| guest.terms.decline(txn::api::Decline::Session));
+    }
+
+    /// Skips the values of sequences that a declined call has left, and its statement did not use.
+    pub fn forget_drawn_values(&self) {
+        self.sequences.take_drawn();
     }
 }
 

@@ -139,7 +139,9 @@ pub(crate) async fn run(
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
     check_allowed(cx, statement)?;
-if !matches!(statement.statement, Statement::Query(_)) { cx.open.txn.require_gateway(txn::api::Decline::Session).map_err(sql_rows::from_txn)?; }
+    if !matches!(statement.statement, Statement::Query(_)) {
+        cx.open.txn.require_gateway(txn::api::Decline::Session).map_err(sql_rows::from_txn)?;
+    }
     let query = match &statement.statement {
         Statement::Query(query) => query,
         Statement::Explain { .. } => {

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use sql_catalog::system::PREPARED;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::system::{self, PREPARED};
 use sql_parse::{CreateTableAs, Ddl, Expression, Parsed, Prepare, Query, QueryKind, Statement};
 use sql_plan::{Effects, Expr, Plan};
 use sql_planner::bind::{self, Environment};
@@ -228,4 +229,22 @@ pub(super) fn show(cx: &mut StatementContext<'_>, plan: &Plan) {
     let statements = if is_restricted { Vec::new() } else { cx.session.statements.list() };
     let cursors = cx.open.shown.as_ref().map(|shown| shown.cursors.clone()).unwrap_or_default();
     cx.open.shown = Some(Arc::new(SessionObjects { statements, cursors }));
+}
+
+/// Looks up a user-defined type.
+pub async fn type_with_oid(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<Option<SqlType>> {
+    let open = &mut *cx.open;
+    if let Some((table, is_array)) = system::table_of_row_type(oid) {
+        let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;
+        let row = table.map(|table| system::type_of_rows(&table)).transpose()?;
+        return Ok(row.and_then(|row| if is_array { row.array() } else { Some(row) }));
+    }
+    // An array type has no descriptor. Its OID follows that of its element type.
+    for id in [oid, oid - 1] {
+        if let Some(found) = open.catalog.descriptor_by_id(&mut open.txn, TableId(id)).await? {
+            let ty = found.user_type().map(UserType::ty);
+            return Ok(ty.and_then(|ty| if id == oid { Some(ty) } else { ty.array() }));
+        }
+    }
+    Ok(None)
 }

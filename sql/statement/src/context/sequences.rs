@@ -117,12 +117,15 @@ impl SessionSequences {
     }
 
     /// Records the values that the session has drawn on another node.
-    pub(crate) fn note_values(&self, values: impl IntoIterator<Item = (TableId, i64)>) -> SqlResult<()> {
+    pub(crate) fn note_values(
+        &self,
+        values: impl IntoIterator<Item = (TableId, i64)>,
+    ) -> SqlResult<()> {
         values.into_iter().try_for_each(|(id, value)| self.took(id, value, None))
     }
 
     /// Removes the values that the statement has drawn at its leaseholder.
-    pub fn take_drawn(&self) -> VecDeque<(TableId, i64)> {
+    pub(crate) fn take_drawn(&self) -> VecDeque<(TableId, i64)> {
         std::mem::take(&mut self.known().drawn)
     }
 
@@ -410,7 +413,8 @@ impl<'a> StatementSequences<'a> {
         let announced = self.count_call(id);
         if txn.is_borrowed() {
             // A session's values would no longer ascend if they came from the caches of two nodes.
-            let is_cached = |it: Known| it.definition.cache > 1 || self.node_block_size(id, it).is_some();
+            let is_cached =
+                |it: Known| it.definition.cache > 1 || self.node_block_size(id, it).is_some();
             if request.known.is_none_or(is_cached) {
                 txn.require_gateway(Decline::Session).or_sql()?;
             }
@@ -678,12 +682,12 @@ impl Sequences for StatementSequences<'_> {
             }
             let value = match request {
                 SequenceRequest::Next(id) => {
-let value = self.next(txn, TableId(id)).await?;
-if txn.is_borrowed() {
-self.session.known().drawn.push_back((TableId(id), value));
-}
-value
-}
+                    let value = self.next(txn, TableId(id)).await?;
+                    if txn.is_borrowed() {
+                        self.session.known().drawn.push_back((TableId(id), value));
+                    }
+                    value
+                }
                 SequenceRequest::Current(id) => self.current(txn, TableId(id)).await?,
                 SequenceRequest::Latest => self.latest(txn).await?,
                 SequenceRequest::Set { id, value, is_called } => {

@@ -102,7 +102,9 @@ impl SessionState for SessionView<'_> {
     }
 
     fn gateway_region(&self) -> Option<String> {
-if let Some(guest) = &self.session.resources.guest { return guest.region.clone(); }
+        if let Some(guest) = &self.session.resources.guest {
+            return guest.region.clone();
+        }
         self.session.engine.env.regions.own().map(|region| region.to_string())
     }
 

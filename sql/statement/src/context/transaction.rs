@@ -277,7 +277,7 @@ impl OpenTxn {
             past: None,
             ending: false,
             committing: false,
-committed_elsewhere: None,
+            committed_elsewhere: None,
         })
     }
 
@@ -438,11 +438,11 @@ committed_elsewhere: None,
         self.txn.protect_locks(true);
         self.call_state.lock().large_objects.begin_statement();
         self.call_state.lock().cursors.is_unrepeatable = false;
-self.mark_statement()
-}
+        self.mark_statement()
+    }
 
-/// Sets the point from which a READ COMMITTED statement can run again.
-pub(super) fn mark_statement(&mut self) -> SqlResult<()> {
+    /// Sets the point from which a READ COMMITTED statement can run again.
+    pub(super) fn mark_statement(&mut self) -> SqlResult<()> {
         self.mark =
             Some((self.txn.savepoint().or_sql()?, self.notes.len(), self.catalog.role_changes()));
         Ok(())
@@ -496,10 +496,10 @@ pub(super) fn mark_statement(&mut self) -> SqlResult<()> {
     #[txn::boxed]
     pub async fn commit(&mut self) -> SqlResult<Timestamp> {
         self.ending = true;
-if let Some(ts) = self.committed_elsewhere {
-self.catalog.commit_settled(Some(ts));
-return Ok(ts);
-}
+        if let Some(ts) = self.committed_elsewhere {
+            self.catalog.commit_settled(Some(ts));
+            return Ok(ts);
+        }
         self.catalog.bind_commit(&mut self.txn).await?;
         self.committing = true;
         let mut result = self.txn.commit().await;

@@ -17,7 +17,7 @@ use sql_parse::{ExplainFormat, ExplainOptions, ExplainSerialize};
 use sql_plan::{OutputColumn, Plan};
 use sql_planner::Estimates;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, TextFormat};
 
 /// Returns the result column of EXPLAIN.
 pub fn column(options: &ExplainOptions) -> OutputColumn {
@@ -65,4 +65,20 @@ pub(crate) fn render(
             _ => text::lines(&root, summary, options).into_iter().map(Datum::text).collect(),
         }
     })
+}
+
+/// Appends the lines of the option NETWORK, which only the gateway knows, to any node's output.
+pub fn add_network(rows: &mut Vec<Datum>, options: &ExplainOptions, place: &str, round_trips: u64) {
+    const END: &str = "\n  }\n]";
+    let round_trips = options.analyze.then_some(round_trips);
+    if options.format != ExplainFormat::Json {
+        rows.push(Datum::text(format!("Runs On: {place}")));
+        rows.extend(round_trips.map(|count| Datum::text(format!("Round Trips: {count}"))));
+    } else if let Some(row) = rows.first_mut() {
+        let document = row.to_text(SqlType::Json, &TextFormat::default());
+        let start = document.trim_end_matches(END);
+        let count =
+            round_trips.map(|count| format!(",\n    \"Round Trips\": {count}")).unwrap_or_default();
+        *row = Datum::json(&format!("{start},\n    \"Runs On\": \"{place}\"{count}{END}"));
+    }
 }

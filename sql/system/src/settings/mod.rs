@@ -172,8 +172,6 @@ pub struct ParsedSettings {
     pub never_runs_remotely: bool,
     /// `remote_execution` is `always`.
     pub always_runs_remotely: bool,
-    /// `scan_pushdown` is `off`.
-    pub never_pushes_down: bool,
     /// `scan_pushdown` is `always`.
     pub always_pushes_down: bool,
     /// `inject_faults`, unless it is off.
@@ -509,9 +507,12 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
-never_runs_remotely: ["remote_execution", "scan_pushdown"].into_iter().any(|name| self.configured(name).is_some_and(|value| value == "off")),
-always_runs_remotely: self.configured("remote_execution").is_some_and(|value| value == "always"),
-            never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
+            never_runs_remotely: ["remote_execution", "scan_pushdown"]
+                .into_iter()
+                .any(|name| self.configured(name).is_some_and(|value| value == "off")),
+            always_runs_remotely: self
+                .configured("remote_execution")
+                .is_some_and(|value| value == "always"),
             always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             faults: self
                 .configured(faults::INJECT_FAULTS)

@@ -65,7 +65,9 @@ pub struct Request<'a> {
 
 impl Request<'_> {
     fn may_commit(&self) -> bool {
-        self.is_whole && self.plan.writes && self.timeout.is_none_or(|limit| limit >= MIN_TIMEOUT_TO_COMMIT)
+        self.is_whole
+            && self.plan.writes
+            && self.timeout.is_none_or(|limit| limit >= MIN_TIMEOUT_TO_COMMIT)
     }
 
     fn key(&self) -> u64 {
@@ -141,7 +143,10 @@ impl CallHistory {
 }
 
 /// Returns the node to which a statement should go, or the reason to run it on the gateway.
-pub fn choose_site(cx: &mut StatementContext<'_>, request: &Request<'_>) -> Result<Site, &'static str> {
+pub fn choose_site(
+    cx: &mut StatementContext<'_>,
+    request: &Request<'_>,
+) -> Result<Site, &'static str> {
     let (session, open, Request { query, params, .. }) = (&cx.session, &mut *cx.open, request);
     let (present, map) = (session.settings.present(), &query.source_map);
     if present.never_runs_remotely {
@@ -151,7 +156,8 @@ pub fn choose_site(cx: &mut StatementContext<'_>, request: &Request<'_>) -> Resu
         return Err("the cluster's upgrade is not finalized");
     }
     let demand = Demand::of(request.plan, &open.catalog);
-    let site = demand.site(session, params, &|id| open.catalog.is_glanced(id), request.may_commit())?;
+    let site =
+        demand.site(session, params, &|id| open.catalog.is_glanced(id), request.may_commit())?;
     open.txn.obstacle_to_call().map_or(Ok(()), Err)?;
     if !open.catalog.is_committed_catalog() || open.has_locked_table {
         return Err("the transaction has changed the schema or locked a table");
@@ -217,7 +223,9 @@ pub async fn send(
         session.resources.sequences.reuse(drawn);
         return Ok(Err(history.note(request, reason)));
     }
-    let is_table = |it: &UsedTable| cx.open.catalog.known_by_id(TableId(it.id)).is_none_or(|it| it.is_relation());
+    let is_table = |it: &UsedTable| {
+        cx.open.catalog.known_by_id(TableId(it.id)).is_none_or(|it| it.is_relation())
+    };
     if !output.tables.iter().any(is_table) {
         history.remember(request, NO_TABLE);
     } else if let Some(key) = key {
@@ -227,7 +235,8 @@ pub async fn send(
         // No error may claim that a committed statement has failed.
         Err(cause) if cx.open.is_committing() => {
             let text = "the statement was committed, but its result could not be returned";
-            Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, text).detail(cause.to_string()))
+            Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, text)
+                .detail(cause.to_string()))
         }
         delivered => delivered.map(|()| Ok(output.count)),
     }
@@ -283,7 +292,8 @@ async fn exchange(
     let _commits = may_commit.then(|| session.interrupt.commits_unless_cancelled());
     open.committing = may_commit;
     let is_cancelled = || session.interrupt.check().is_err();
-    let called = open.txn.call((site.home, call.encode_to_vec().into()), may_commit, &is_cancelled).await;
+    let called =
+        open.txn.call((site.home, call.encode_to_vec().into()), may_commit, &is_cancelled).await;
     if let Ok((CallOutcome::Committed(ts), _)) = &called {
         open.committed_elsewhere = Some(*ts);
     }
@@ -307,7 +317,8 @@ async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> S
     }
     cx.open.txn.accept(loan).or_sql()?;
     cx.check_leases().await?;
-    let changes = |&Written { id, growth, modified }| (TableId(id), RowChanges { growth, modified });
+    let changes =
+        |&Written { id, growth, modified }| (TableId(id), RowChanges { growth, modified });
     cx.open.catalog.statistics.count(output.written.iter().map(changes));
     for check in &output.deferred {
         defer(cx, check)?;
@@ -316,13 +327,18 @@ async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> S
 }
 
 fn defer(cx: &mut StatementContext<'_>, check: &DeferredCheck) -> SqlResult<()> {
-    let (mut held, mut changes) = (cx.session.engine.memory.statement(usize::MAX).reserve(), Vec::new());
+    let (mut held, mut changes) =
+        (cx.session.engine.memory.statement(usize::MAX).reserve(), Vec::new());
     for key in check.values.chunks(check.width.max(1) as usize) {
         let key: Box<[Datum]> = key.iter().map(|it| decode_datum(it)).collect::<SqlResult<_>>()?;
         held.grow(row_bytes(&key))?;
         changes.push(KeyChange { old: None, new: Some(key) });
     }
-    let concern = AffectedConstraint { side: Side::Referring, oid: check.constraint, table: TableId(check.table) };
+    let concern = AffectedConstraint {
+        side: Side::Referring,
+        oid: check.constraint,
+        table: TableId(check.table),
+    };
     let changes = ConstraintChanges::new(concern, changes, held);
     cx.hold_deferred(&changes)?;
     cx.open.constraints.later.push(changes.into());
@@ -342,7 +358,8 @@ async fn deliver(
     if let Some(error) = output.error.take() {
         return Err(error.into());
     }
-    let columns = request.explain.map_or(&request.plan.columns[..], |it| std::slice::from_ref(it.1));
+    let columns =
+        request.explain.map_or(&request.plan.columns[..], |it| std::slice::from_ref(it.1));
     let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
     // A slow client keeps the whole result here.
     let mut held = cx.session.engine.memory.statement(usize::MAX).reserve();

@@ -73,9 +73,14 @@ struct StandIn {
 
 impl StandIn {
     fn new(node: &Arc<SqlEngine>, encoded: &[u8]) -> Option<Box<StandIn>> {
-        let Identity { database_id, database, first_owner, role, user, region, settings } = Identity::decode(encoded).ok()?;
-        let engine = node.as_guest(Database { first_owner, ..Database::new(DatabaseId(database_id), &database) });
-        let (memory, scheduler) = (engine.memory.session(), SessionScheduler::new(&engine.admission));
+        let Identity { database_id, database, first_owner, role, user, region, settings } =
+            Identity::decode(encoded).ok()?;
+        let engine = node.as_guest(Database {
+            first_owner,
+            ..Database::new(DatabaseId(database_id), &database)
+        });
+        let (memory, scheduler) =
+            (engine.memory.session(), SessionScheduler::new(&engine.admission));
         Some(Box::new(StandIn {
             identity: Bytes::copy_from_slice(encoded),
             login: LoginIdentity::of_gateway(&user, role),
@@ -108,18 +113,28 @@ impl StandIn {
     }
 
     /// Prepares the session's state and the transaction as the gateway has them.
-    fn begin(&mut self, call: &Call, lent: StatementCall) -> SqlResult<(Box<OpenTxn>, Arc<LoanTerms>)> {
+    fn begin(
+        &mut self,
+        call: &Call,
+        lent: StatementCall,
+    ) -> SqlResult<(Box<OpenTxn>, Arc<LoanTerms>)> {
         let isolation = wire::LEVELS[call.level as usize % wire::LEVELS.len()];
         let modes = Modes { read_only: call.read_only, isolation, deferrable: call.deferrable };
         let mut open = OpenTxn::begin(&self.engine, call.explicit, modes, call.transaction_time);
-        (open.alone, open.restarts, open.statements) = (call.alone, call.restarts, usize::from(!call.is_first));
+        (open.alone, open.restarts, open.statements) =
+            (call.alone, call.restarts, usize::from(!call.is_first));
         let takes_snapshot = call.is_first || open.is_read_committed();
         let terms = open.txn.borrow_from(lent, takes_snapshot);
         if open.is_read_committed() {
             open.mark_statement()?;
         }
         let (is_first, is_read_only) = (call.is_first, call.read_only);
-        open.catalog.set_statement(store::Statement { changes_schema: false, is_first, is_read_only });
+        open.catalog.set_statement(store::Statement {
+            changes_schema: false,
+            is_first,
+            is_read_only,
+        });
+        open.txn.set_strict_commit_time(self.settings.present().strict_commit_time);
         let limit = Duration::from_millis(call.time_limit_ms);
         let lock_timeout = self.settings.present().lock_timeout.unwrap_or(Duration::MAX);
         // The first wait that ends declines the call, and the gateway waits for the rest.
@@ -127,7 +142,9 @@ impl StandIn {
         self.scheduler.begin(&self.interrupt, call.may_queue, None, Some(limit));
         self.interrupt.set_timeout(Some(limit));
         self.resources.guest = Some(Guest { terms: terms.clone(), region: self.region.clone() });
-        self.resources.sequences.note_values(call.last_values.iter().map(|it| (TableId(it.id), it.value)))?;
+        self.resources
+            .sequences
+            .note_values(call.last_values.iter().map(|it| (TableId(it.id), it.value)))?;
         Ok((open, terms))
     }
 }
@@ -141,7 +158,11 @@ impl StatementHost for Host {
 impl Host {
     /// Begins to serve the calls that reach the node of `engine`.
     pub fn start(engine: &Arc<SqlEngine>) -> Arc<Host> {
-        let host = Arc::new(Host { engine: engine.clone(), texts: ParseCache::default(), idle: Mutex::default() });
+        let host = Arc::new(Host {
+            engine: engine.clone(),
+            texts: ParseCache::default(),
+            idle: Mutex::default(),
+        });
         engine.db.set_statement_host(Arc::<Host>::downgrade(&host));
         host
     }
@@ -172,20 +193,27 @@ impl Host {
         let idle = self.take_idle(&call.identity);
         let mut stand_in = idle.or_else(|| StandIn::new(&self.engine, &call.identity))?;
         let (types, role) = (Holder::default(), stand_in.login.role());
-        let scope = types.scope(if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) });
+        let scope =
+            types.scope(if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) });
         let (mut open, terms) = stand_in.begin(&call, lent).ok()?;
         let (absent, mut locks) = (Absent(terms.clone(), OnceLock::new()), SchemaLocks::default());
-        let cx = &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
+        let cx =
+            &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
         let mut sink = Collector { output: Output::default(), bytes: 0, terms: &terms };
         let ran = {
             let statement = pin!(self.run_statement(cx, &call, &mut sink));
             let mut charged = pin!(scope.charge(statement));
             // A function may handle the error of a declined request, and would then go on in vain.
-            let until_declined = std::future::poll_fn(|context| match charged.poll_unpin(context) {
-                Poll::Pending if terms.declined().is_some() => Poll::Ready(Ok(0)),
-                polled => polled,
-            });
-            self.engine.env.clock.timeout(Duration::from_millis(call.time_limit_ms), until_declined).await
+            let until_declined =
+                std::future::poll_fn(|context| match charged.poll_unpin(context) {
+                    Poll::Pending if terms.declined().is_some() => Poll::Ready(Ok(0)),
+                    polled => polled,
+                });
+            self.engine
+                .env
+                .clock
+                .timeout(Duration::from_millis(call.time_limit_ms), until_declined)
+                .await
         };
         stand_in.scheduler.end();
         let mut output = sink.output;
@@ -199,7 +227,8 @@ impl Host {
         output.drawn = drawn.map(|(id, value)| SequenceValue { id: id.0, value }).collect();
         let encoded = Bytes::from(output.encode_to_vec());
         let mut committed = None;
-        if output.error.is_none() && terms.may_commit() && open.txn.take_over_commit(&encoded).await {
+        if output.error.is_none() && terms.may_commit() && open.txn.take_over_commit(&encoded).await
+        {
             committed = open.commit().await.ok();
         }
         let reply = open.txn.hand_back(encoded, committed).await;
@@ -219,7 +248,11 @@ impl Host {
     }
 
     /// Returns `None` unless this node binds the statement as the gateway has.
-    async fn plan(&self, cx: &mut StatementContext<'_>, call: &Call) -> Option<(Arc<Plan>, Vec<Datum>)> {
+    async fn plan(
+        &self,
+        cx: &mut StatementContext<'_>,
+        call: &Call,
+    ) -> Option<(Arc<Plan>, Vec<Datum>)> {
         let cold = call.warm_tables.iter().filter(|id| !cx.open.catalog.keep_warm(TableId(**id)));
         (cold.count() == 0).then_some(())?;
         let parsed = self.parse(&call.text, call.has_template).ok()?;
@@ -239,15 +272,23 @@ impl Host {
         let params = wire::decode_values(&call.params, &types).ok()?;
         cx.defer_leaves();
         let mut plan = cx.plan(query, &parsed.text, &types).await.ok()?;
-        if crate::context::footprint::has_leaves(&plan) && !cx.acquire_leaves(&plan, &params).await.ok()? {
+        if crate::context::footprint::has_leaves(&plan)
+            && !cx.acquire_leaves(&plan, &params).await.ok()?
+        {
             plan = cx.plan(query, &parsed.text, &types).await.ok()?;
         }
         cx.defers_leaves = false;
-        let agrees = wire::fingerprint(&plan) == call.fingerprint && plan.parameters.len() <= params.len();
+        let agrees =
+            wire::fingerprint(&plan) == call.fingerprint && plan.parameters.len() <= params.len();
         agrees.then_some((plan, params))
     }
 
-    async fn run_statement(&self, cx: &mut StatementContext<'_>, call: &Call, sink: &mut Collector<'_>) -> SqlResult<u64> {
+    async fn run_statement(
+        &self,
+        cx: &mut StatementContext<'_>,
+        call: &Call,
+        sink: &mut Collector<'_>,
+    ) -> SqlResult<u64> {
         let clock = &self.engine.env.clock;
         let started = call.explain.is_some().then(|| clock.monotonic());
         let Some((plan, params)) = self.plan(cx, call).await else {
@@ -256,12 +297,16 @@ impl Host {
         };
         let mut count = 0;
         if let Some((text, started)) = call.explain.as_ref().zip(started) {
-            let (took, parsed) = (clock.monotonic().saturating_sub(started), self.parse(text, false)?);
+            let (took, parsed) =
+                (clock.monotonic().saturating_sub(started), self.parse(text, false)?);
             let Statement::Explain { options, .. } = &parsed.statement else {
                 return Err(SqlError::internal("a call has options that are not those of EXPLAIN"));
             };
             let explained = explain(cx, &plan, &params, None, options, took).await?;
-            explained.rows(&plan, options, None).into_iter().try_for_each(|row| sink.row(&[row]))?;
+            explained
+                .rows(&plan, options, None)
+                .into_iter()
+                .try_for_each(|row| sink.row(&[row]))?;
         } else {
             count = cx.run(&plan, &params, sink).await?;
         }
@@ -273,13 +318,19 @@ impl Host {
 }
 
 /// Adds the statement's effects to `output`, or returns why the gateway cannot take them over.
-fn conclude(cx: &StatementContext<'_>, ran: Option<SqlResult<u64>>, output: &mut Output) -> Result<(), Decline> {
+fn conclude(
+    cx: &StatementContext<'_>,
+    ran: Option<SqlResult<u64>>,
+    output: &mut Output,
+) -> Result<(), Decline> {
     let (open, resources) = (&*cx.open, cx.session.resources);
     match ran.filter(|_| cx.session.interrupt.check().is_ok()).ok_or(Decline::TooLong)? {
         Ok(count) => output.count = count,
         Err(error) if error.is_retryable() => return Err(Decline::Conflict),
         // Errors of resources, waits and the system may not recur on the gateway.
-        Err(error) if error.position.is_some() || error.state.as_str().starts_with(['5', '7', 'X']) => {
+        Err(error)
+            if error.position.is_some() || error.state.as_str().starts_with(['5', '7', 'X']) =>
+        {
             return Err(Decline::Error);
         }
         Err(error) => *output = Output { error: Some(error.into()), ..Output::default() },
@@ -297,8 +348,14 @@ fn conclude(cx: &StatementContext<'_>, ran: Option<SqlResult<u64>>, output: &mut
     let deferred = open.constraints.later.iter().map(|changes| deferred_check(changes));
     output.deferred = deferred.collect::<Option<_>>().ok_or(Decline::Session)?;
     for table in open.catalog.uses() {
-        let (is_written, has_row_locks) = (table.level == Level::Writes, table.level == Level::RowLocks);
-        output.tables.push(UsedTable { id: table.id.0, version: table.version, is_written, has_row_locks });
+        let (is_written, has_row_locks) =
+            (table.level == Level::Writes, table.level == Level::RowLocks);
+        output.tables.push(UsedTable {
+            id: table.id.0,
+            version: table.version,
+            is_written,
+            has_row_locks,
+        });
     }
     for (id, rows) in open.catalog.statistics.changes() {
         output.written.push(Written { id: id.0, growth: rows.growth, modified: rows.modified });
@@ -308,7 +365,8 @@ fn conclude(cx: &StatementContext<'_>, ran: Option<SqlResult<u64>>, output: &mut
 
 fn deferred_check(check: &ConstraintChanges) -> Option<DeferredCheck> {
     let keys = || check.changes.iter().filter_map(|change| change.new.as_deref());
-    (check.concern.side == Side::Referring && keys().flatten().all(wire::is_self_describing)).then_some(())?;
+    (check.concern.side == Side::Referring && keys().flatten().all(wire::is_self_describing))
+        .then_some(())?;
     Some(DeferredCheck {
         table: check.concern.table.0,
         constraint: check.concern.oid,
@@ -363,7 +421,12 @@ impl Absent {
 }
 
 impl DdlRunner for Absent {
-    fn run<'f>(&'f self, _: &'f mut StatementContext<'_>, _: &'f Parsed, _: (&'f [SqlType], &'f [Datum])) -> BoxFuture<'f, SqlResult<(u64, Vec<SqlError>)>> {
+    fn run<'f>(
+        &'f self,
+        _: &'f mut StatementContext<'_>,
+        _: &'f Parsed,
+        _: (&'f [SqlType], &'f [Datum]),
+    ) -> BoxFuture<'f, SqlResult<(u64, Vec<SqlError>)>> {
         Box::pin(async { self.refuse() })
     }
 
@@ -373,7 +436,11 @@ impl DdlRunner for Absent {
 }
 
 impl SessionStatements for Absent {
-    fn prepare<'f>(&'f self, _: &'f mut StatementContext<'_>, _: &'f Prepare) -> BoxFuture<'f, SqlResult<()>> {
+    fn prepare<'f>(
+        &'f self,
+        _: &'f mut StatementContext<'_>,
+        _: &'f Prepare,
+    ) -> BoxFuture<'f, SqlResult<()>> {
         Box::pin(async { self.refuse() })
     }
 
@@ -381,7 +448,11 @@ impl SessionStatements for Absent {
         self.refuse()
     }
 
-    fn find<'f>(&'f self, _: &'f mut StatementContext<'_>, _: &'f str) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
+    fn find<'f>(
+        &'f self,
+        _: &'f mut StatementContext<'_>,
+        _: &'f str,
+    ) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
         Box::pin(async { self.refuse() })
     }
 

@@ -85,7 +85,8 @@ impl Demand {
     fn new(plan: &Plan, catalog: &TxnCatalog) -> Demand {
         let runs_code = plan.tables.iter().any(|(id, _)| runs_code(catalog, *id));
         let requests = 2 * usize::from(runs_code);
-        let mut demand = Demand { runs_code, requests, fingerprint: fingerprint(plan), ..Demand::default() };
+        let mut demand =
+            Demand { runs_code, requests, fingerprint: fingerprint(plan), ..Demand::default() };
         for root in plan.ctes.iter().chain([&plan.root]) {
             demand.add(plan, root);
             match root.effects() {
@@ -97,7 +98,8 @@ impl Demand {
         if plan.tables.iter().any(|(id, _)| id.0 < FIRST_USER_OID) {
             demand.obstacle = Some("the statement reads a system table");
         } else if results.chain(&plan.parameters).any(|ty| ty.may_show_names()) {
-            demand.obstacle = Some("a parameter or column is an untyped record or an object's name");
+            demand.obstacle =
+                Some("a parameter or column is an untyped record or an object's name");
         } else if demand.accesses.is_empty() && !runs_code {
             demand.obstacle = Some(NO_TABLE);
         }
@@ -105,7 +107,8 @@ impl Demand {
         let spans = demand.accesses.iter().map(|access| access.span.clone());
         let cover = spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
         // A function may use any table of the database.
-        demand.cover = cover.unwrap_or_else(|| row::prefix_span(&row::database_prefix(catalog.database())));
+        demand.cover =
+            cover.unwrap_or_else(|| row::prefix_span(&row::database_prefix(catalog.database())));
         demand
     }
 
@@ -116,7 +119,9 @@ impl Demand {
             | Node::Update(node::Update { table, leaves, .. })
             | Node::Delete(node::Delete { table, leaves, .. })
             | Node::Merge(node::Merge { table, leaves, .. }) => match leaves {
-                Some(leaves) => leaves.all.iter().for_each(|it| self.add_write(node, table, &it.table)),
+                Some(leaves) => {
+                    leaves.all.iter().for_each(|it| self.add_write(node, table, &it.table))
+                }
                 None => self.add_write(node, table, table),
             },
             Node::Apply(_) | Node::RecursiveUnion(_) | Node::LockRows(_) => self.requests += 1,
@@ -150,7 +155,11 @@ impl Demand {
         let is_page = scan.filter.is_none() && scan.limit.is_some_and(|rows| rows <= PAGE_ROWS);
         self.accesses.push(Access {
             table: table.clone(),
-            span: if has_rows { row::index_span(table.place(), scan.index) } else { row::table_span(table.place()) },
+            span: if has_rows {
+                row::index_span(table.place(), scan.index)
+            } else {
+                row::table_span(table.place())
+            },
             key: point.filter(|_| is_primary).map(|it| it.exprs().into_iter().cloned().collect()),
             requests: if has_rows && (point.is_some() || is_page) { 1 } else { 2 },
             is_written: scan.is_locking(),
@@ -173,9 +182,11 @@ impl Demand {
         };
         if let Node::Insert(insert) = node {
             let key = match &*insert.input {
-                Node::Values(values) if values.rows.len() == 1 => {
-                    primary.key.iter().map(|(id, _)| values.rows[0].get(position(id)?).cloned()).collect()
-                }
+                Node::Values(values) if values.rows.len() == 1 => primary
+                    .key
+                    .iter()
+                    .map(|(id, _)| values.rows[0].get(position(id)?).cloned())
+                    .collect(),
                 _ => None,
             };
             // A hidden row ID is not checked for duplicates.
@@ -234,6 +245,9 @@ impl Demand {
 
 /// Returns whether a query that has run before would now go to another node.
 pub fn is_elsewhere(session: &SessionContext<'_>, plan: &Plan, params: &[Datum]) -> bool {
-    let demand = plan.compiled.demand::<Demand>();
+    let demand = plan
+        .compiled
+        .demand::<Demand>()
+        .filter(|_| !session.settings.present().never_runs_remotely);
     demand.is_some_and(|demand| demand.site(session, params, &|_| false, false).is_ok())
 }

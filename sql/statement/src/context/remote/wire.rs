@@ -8,7 +8,12 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 /// The isolation levels, by their codes.
-pub(super) const LEVELS: [IsolationLevel; 4] = [IsolationLevel::Serializable, IsolationLevel::RepeatableRead, IsolationLevel::ReadCommitted, IsolationLevel::ReadUncommitted];
+pub(super) const LEVELS: [IsolationLevel; 4] = [
+    IsolationLevel::Serializable,
+    IsolationLevel::RepeatableRead,
+    IsolationLevel::ReadCommitted,
+    IsolationLevel::ReadUncommitted,
+];
 
 /// What a host needs of a session. It rarely changes, so both sides keep it.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -185,9 +190,32 @@ pub(super) struct Report {
 
 impl From<SqlError> for Report {
     fn from(SqlError { state, message, detail, hint, object, .. }: SqlError) -> Report {
-        let ErrorObject { schema, table, column, datatype, constraint, context, routine, severity, .. } = *object.unwrap_or_default();
+        let ErrorObject {
+            schema,
+            table,
+            column,
+            datatype,
+            constraint,
+            context,
+            routine,
+            severity,
+            ..
+        } = *object.unwrap_or_default();
         let (state, severity) = (state.as_str().to_owned(), severity.map(str::to_owned));
-        Report { state, message, detail, hint, schema, table, column, datatype, constraint, context, routine, severity }
+        Report {
+            state,
+            message,
+            detail,
+            hint,
+            schema,
+            table,
+            column,
+            datatype,
+            constraint,
+            context,
+            routine,
+            severity,
+        }
     }
 }
 
@@ -196,7 +224,17 @@ impl From<Report> for SqlError {
         let Report { schema, table, column, datatype, constraint, context, routine, .. } = report;
         let mut severities = ["DEBUG", "LOG", "INFO", "NOTICE", "WARNING", "ERROR"].into_iter();
         let severity = severities.find(|it| report.severity.as_deref() == Some(it));
-        let object = ErrorObject { schema, table, column, datatype, constraint, context, routine, severity, ..ErrorObject::default() };
+        let object = ErrorObject {
+            schema,
+            table,
+            column,
+            datatype,
+            constraint,
+            context,
+            routine,
+            severity,
+            ..ErrorObject::default()
+        };
         let object = (object != ErrorObject::default()).then(|| Box::new(object));
         let plain = SqlError::new(SqlState::new(&report.state), report.message);
         SqlError { detail: report.detail, hint: report.hint, object, ..plain }
@@ -209,7 +247,14 @@ pub(super) fn encode_values(values: &[Datum]) -> SqlResult<Vec<Bytes>> {
 
 /// False if the row format leaves out something that only the value's type can restore.
 pub(super) fn is_self_describing(value: &Datum) -> bool {
-    !matches!(value, Datum::Enum(_) | Datum::Packed(sql_values::types::TypeId::Enum, _) | Datum::Array(_) | Datum::Record(_) | Datum::Range(_))
+    !matches!(
+        value,
+        Datum::Enum(_)
+            | Datum::Packed(sql_values::types::TypeId::Enum, _)
+            | Datum::Array(_)
+            | Datum::Record(_)
+            | Datum::Range(_)
+    )
 }
 
 pub(super) fn decode_values(values: &[Bytes], types: &[SqlType]) -> SqlResult<Vec<Datum>> {

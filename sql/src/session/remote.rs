@@ -1,0 +1,75 @@
+//! The session's part in running a statement at its leaseholder ([`remote`]).
+
+use sql_exec::sink::ResultSink;
+use sql_parse::Query;
+use sql_plan::Plan;
+use sql_statement::context::remote::{self, Request, Sent};
+use sql_statement::context::transaction::State;
+use sql_values::encoding::Encoding;
+use sql_values::error::SqlResult;
+
+use super::{Mode, Session};
+
+impl Session {
+    /// False if every statement runs on this node.
+    pub(super) fn may_call(&self) -> bool {
+        self.recorder.counts_round_trips() || self.settings.present().always_runs_remotely
+    }
+
+    /// True if the running statement is its whole transaction, and can simply run again.
+    fn is_repeatable(&self, is_alone: bool, sink: &dyn ResultSink) -> bool {
+        let State::Open(open) = &self.state else { return false };
+        // A job writes its fence in the same transaction.
+        (is_alone || open.alone)
+            && !self.retry.follows_set
+            && self.fence.is_none()
+            && sink.can_discard()
+    }
+
+    /// Lets an UPDATE that could run again skip its lock, which the commit then replaces.
+    pub(super) fn spare_lock(&mut self, plan: &Plan, sink: &dyn ResultSink) {
+        if sql_exec::is_pure_update(plan)
+            && self.is_repeatable(false, sink)
+            && let State::Open(open) = &mut self.state
+        {
+            open.txn.allow_unlocked_reads();
+        }
+    }
+
+    /// Describes a statement for a call. `last` marks a portal's SELECT that is its whole transaction.
+    pub(super) fn request<'a>(
+        &self,
+        (query, text, plan): (&'a Query, &'a str, &'a Plan),
+        Mode { types, params, last }: Mode<'a>,
+        sink: &dyn ResultSink,
+    ) -> Request<'a> {
+        let present = self.settings.present();
+        let is_whole = self.is_repeatable(last, sink)
+            && present.faults.is_none()
+            && !present.commit_wait
+            // A value that the client's encoding lacks must undo the statement.
+            && (plan.columns.is_empty() || present.encoding == Encoding::UTF8);
+        let has_cursors = self.portals.keys().any(|name| !name.is_empty());
+        let timeout = self.within_transaction_timeout(present.statement_timeout);
+        Request { query, text, types, plan, params, explain: None, is_whole, has_cursors, timeout }
+    }
+
+    /// Runs a statement at its leaseholder, if that saves round trips.
+    #[txn::boxed]
+    pub(super) async fn call(
+        &mut self,
+        request: Request<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<Sent> {
+        let site = match remote::choose_site(&mut self.statement_context()?, &request) {
+            Ok(site) => site,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        // The history is only a cache, so a cancelled statement may lose it.
+        let mut history = std::mem::take(&mut self.calls);
+        let sent =
+            remote::send(&mut self.statement_context()?, &mut history, &request, site, sink).await;
+        self.calls = history;
+        sent
+    }
+}

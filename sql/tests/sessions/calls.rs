@@ -1,0 +1,549 @@
+//! Statements that run at their leaseholder, in one call.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sql::session::{Host, Session, SqlEngine};
+use txn::db::{Config, Db};
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+use txn::{Env, Mutant};
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
+
+use super::{
+    Transcript, code_of, db, engine_over, first, ok, outcome, pause, rows, run, session, state,
+    text,
+};
+
+const INCREMENT: &str = "update t set v = v + 1 where k = 1 returning v";
+const LEVELS: [&str; 3] = ["serializable", "read committed", "repeatable read"];
+
+/// A leaseholder and a gateway, with a table `t` whose rows 1 to 3 have the value 0.
+struct Nodes {
+    cluster: Arc<LocalCluster>,
+    gateway: Arc<SqlEngine>,
+    holder: Arc<SqlEngine>,
+    _host: Arc<Host>,
+}
+
+impl Nodes {
+    /// Also returns two sessions of the gateway.
+    async fn start(mutant: Option<Mutant>) -> (Nodes, Session, Session) {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        let [gateway, holder] =
+            [db(&cluster), db(&cluster).beside(cluster.server().local_server())].map(|db| {
+                db.detect_single_node(|| false);
+                engine_over(db, &cluster.env)
+            });
+        let (mut client, mut other) = (session(&gateway).with_connection_id(1), session(&gateway));
+        let nodes = Nodes { _host: Host::start(&holder), cluster, gateway, holder };
+        ok(&mut client, "create table t (k int primary key, v int)").await;
+        ok(&mut client, "insert into t values (1, 0), (2, 0), (3, 0)").await;
+        for session in [&mut client, &mut other] {
+            ok(session, "set remote_execution = always").await;
+            ok(session, "update t set v = 0").await;
+        }
+        (nodes, client, other)
+    }
+
+    fn calls(&self) -> usize {
+        self.cluster.sent().iter().filter(|batch| batch.call.is_some()).count()
+    }
+
+    /// Counts the commits that the leaseholder has sent for the gateway.
+    fn commits(&self) -> usize {
+        let requests = self.cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        requests.filter(|it| matches!(&it.kind, Some(txn::api::RequestKind::EndTxn(end)) if end.receipt.is_some())).count()
+    }
+}
+
+/// Runs a statement, and returns where it has run.
+async fn place(client: &mut Session, statement: &str) -> String {
+    let lines = rows(client, &format!("explain (analyze, network) {statement}")).await;
+    lines.iter().find_map(|line| line.strip_prefix("Runs On: ")).expect("a place").to_owned()
+}
+
+fn fail(cluster: &LocalCluster, request: &str, fate: SendFault) {
+    cluster.meet(FaultTrigger { request: request.into(), fate, times: 1 });
+}
+
+/// Runs a statement through the extended protocol.
+async fn prepared(client: &mut Session, statement: &str, values: &[&str]) -> Vec<String> {
+    let (values, mut output): (Vec<_>, _) =
+        (values.iter().map(|value| text(value)).collect(), Transcript::default());
+    client.parse("", statement, &[]).await.expect("Parse succeeds");
+    client.bind("", "", &values).await.expect("Bind succeeds");
+    client.execute("", 0, true, &mut output).await.expect("Execute succeeds");
+    client.sync().await.expect("Sync succeeds");
+    output.lines
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_form_of_a_statement_is_one_call_at_each_level() {
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "prepare p (int) as update t set v = v + $1 where k = 1 returning v").await;
+    for (round, level) in (0..).zip(LEVELS) {
+        ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
+        ok(&mut client, "insert into t values (4, 7), (6, 0) on conflict do nothing").await;
+        let before = (nodes.calls(), nodes.commits());
+        let insert = "insert into t values ($1, 8) returning k";
+        assert_eq!(prepared(&mut client, insert, &["5"]).await, ["5", "INSERT 0 1"]);
+        let updated = |n: i32| [(3 * round + n).to_string(), "UPDATE 1".to_owned()];
+        assert_eq!(ok(&mut client, INCREMENT).await, updated(1));
+        assert_eq!(ok(&mut client, "execute p (1)").await, updated(2));
+        let update = "update t set v = v + $2 where k = $1 returning v";
+        assert_eq!(prepared(&mut client, update, &["1", "1"]).await, updated(3));
+        assert_eq!(prepared(&mut client, update, &["9", "1"]).await, ["UPDATE 0"]);
+        let delete = "delete from t where k = 4 returning *";
+        assert_eq!(ok(&mut client, delete).await, ["4,7", "DELETE 1"]);
+        assert_eq!(prepared(&mut client, "delete from t where k = $1", &["5"]).await, ["DELETE 1"]);
+        assert_eq!((nodes.calls() - before.0, nodes.commits() - before.1), (7, 6), "{level}");
+    }
+}
+
+/// Checks that statements have the same results on both nodes, alone and in a block, and leave the
+/// same result of `contents`. Returns their errors.
+async fn compare(tables: &str, statements: &[&str], contents: &str) -> String {
+    let mut histories = Vec::new();
+    for (mode, in_block) in [("off", false), ("always", false), ("always", true)] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        let (mut observer, mut history) = (session(&nodes.gateway), Vec::new());
+        ok(&mut observer, tables).await;
+        ok(&mut client, &format!("set remote_execution = {mode}")).await;
+        let before = nodes.calls();
+        for statement in statements {
+            ok(&mut client, if in_block { "begin" } else { "" }).await;
+            let result = run(&mut client, statement).await;
+            let ended = run(&mut client, if in_block { "commit" } else { "" }).await;
+            history.push((statement, ended.and(result), rows(&mut observer, contents).await));
+        }
+        assert_eq!(nodes.calls() - before > statements.len() / 2, mode == "always");
+        histories.push(history);
+    }
+    for called in &histories[1..] {
+        histories[0].iter().zip(called).for_each(|(ordinary, called)| assert_eq!(ordinary, called));
+    }
+    let errors = histories[0].iter().filter_map(|it| Some(code_of(it.1.as_ref().err()?.state)));
+    errors.collect::<Vec<_>>().join(" ")
+}
+
+const TABLES: &str = "create type mood as enum ('sad', 'ok');
+    create table p (id int primary key, note text);
+    create table w (a text, b numeric, n smallint not null check (n < 10), s varchar(3), m mood,
+        twice int generated always as (n * 2) stored, u text unique, p int references p, at timestamptz,
+        l int[], primary key (a, b));
+    create index on w (lower(u));
+    create table h (k bigint primary key using hash, v int);
+    create view small as select * from h where v < 5 with check option;
+    create role r; grant select, update, delete on h to r; grant select on p to r;
+    alter table h enable row level security;
+    create policy odd on h using (k % 2 = 1) with check (v < 3);
+    insert into p values (1, ''), (2, '');
+    insert into w (a, b, n, m, u, p) values ('x', 1.0, 1, 'sad', 'X', 1), ('y', 2, 2, null, 'Y', null);
+    insert into h select g, 1 from generate_series(1, 5) g";
+
+#[tokio::test(start_paused = true)]
+async fn results_errors_and_privileges_are_those_of_the_gateway() {
+    let statements = [
+        "update w set n = n + 1 where a = 'x' and b = 1.00 returning *",
+        "update w set n = n where a = 'x' and b = 1",
+        "update w set m = 'ok', s = 'ab   ', l = l || n::int where a = 'y' and b = 2 returning m, s, l",
+        "update w set n = length(s), s = a || 'z' where a = 'y' and b = 2 returning n * 7, s, 'c'",
+        "update w set at = '2024-01-01Z' where a = 'y' and b = 2 and now() is not null",
+        "update w set n = 0 where a = 'x' and b = 1 and s = 'no' returning n",
+        "update w set n = 0 where a = 'z' and b = 1 returning n",
+        "update w set n = n + 9 where a = 'x' and b = 1",
+        "update w set n = null where a = 'x' and b = 1",
+        "update w set s = a || 'long' where a = 'x' and b = 1",
+        "update w set n = 5 where a = 'x' and b = 1 returning 1 / (n - 5)",
+        "update w set n = 5 where a = 'x' and b = 1 and 1 / (n - n) = 0",
+        "update w set u = 'Y' where a = 'x' and b = 1",
+        "update w set p = 9 where a = 'x' and b = 1",
+        "update w set b = 3 where a = 'y' and b = 2",
+        "update w set n = (select count(*) from p) where a = 'x' and b = 1",
+        "update w set n = random() * 0 where a = 'x' and b = 1",
+        "update w set n = 4 where a = 'x' and b = 1 returning xmin = xmin",
+        "delete from w where a = 'y' and b = 3",
+        "update p set note = note || 'x' where id = 1 returning note",
+        "delete from p where id = 1",
+        "update small set v = v + 1 where k = 2 returning v",
+        "update small set v = v + 9 where k = 2",
+        "delete from h where k = 4 and v = 2",
+        "delete from h where k = 4 and v = 1 returning v - k, k",
+        "insert into p values (3, upper('c')) returning note || id",
+        "insert into p values (3, 'again')",
+        "insert into p values (null, '')",
+        "insert into p values (4, left(random()::text, 0))",
+        "insert into small values (6, 9)",
+        "insert into w (a, b, n) values ('z', 0, 0)",
+        "set role r",
+        "update p set note = '' where id = 1",
+        "update h set v = 0 where k = 2",
+        "update h set v = v + 1 where k = 1",
+        "update h set v = v + 1 where k = 1",
+        "delete from h where k = 2",
+        "reset role",
+        "drop view small; drop policy odd on h",
+        "alter table h add d int not null default 7, alter v type bigint",
+        "insert into h values (8, 8) returning d",
+        "update h set v = v + d + 4000000000 where k = 3 returning *",
+        "set default_transaction_read_only = on",
+        "delete from h where k = 3",
+    ];
+    let contents = "select p::text from p union all select w::text from w
+        union all select h::text from h order by 1";
+    let expected =
+        "23514 23502 22001 22012 22012 23505 23503 23503 44000 23505 23502 44000 42501 42501 25006";
+    assert_eq!(compare(TABLES, &statements, contents).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn partitions_give_the_results_of_the_gateway() {
+    let tables = "create table r (k int primary key, v int check (v < 9)) partition by range (k);
+        create table r1 partition of r for values from (0) to (10);
+        create table r2 partition of r (check (v < 5)) for values from (10) to (20);
+        create table r3 (v int constraint r_v_check check (v < 9), k int primary key);
+        alter table r attach partition r3 for values from (20) to (30);
+        create table r4 partition of r for values from (30) to (40);
+        create index on r4 (v);
+        insert into r values (0, 0)";
+    let statements = [
+        "insert into r values (1, 1) returning *",
+        "insert into r values (11, 1)",
+        "insert into r values (11, 2)",
+        "insert into r values (21, 1) returning k",
+        "insert into r values (31, 1)",
+        "insert into r values (41, 1)",
+        "update r set v = v + 1 where k = 1 returning v, k",
+        "update r set v = v + 1 where k = 1 and v = 7",
+        "update r set v = v + 5 where k = 11",
+        "update r set v = v + 1 where k = 21",
+        "update r set v = v + 1 where k = 31",
+        "update r set k = 12 where k = 1",
+        "delete from r where k = 11 returning *",
+        "delete from r where k = 31",
+    ];
+    assert_eq!(
+        compare(tables, &statements, "select tableoid::regclass, * from r order by k").await,
+        "23505 23514 23514"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_conflict_gives_the_results_of_the_gateway() {
+    let tables = "create type mood as enum ('sad', 'ok');
+        create table u (k int primary key, v int not null check (v < 9), m mood,
+            twice int generated always as (v * 2) stored);
+        create table x (k int primary key, v int unique);
+        insert into u values (0, 0); insert into x values (0, 0)";
+    let add = "on conflict (k) do update set v = u.v + excluded.v, m = excluded.m";
+    let statements: &[&str] = &[
+        &format!("insert into u values (1, 1, 'sad') {add} returning *, xmax = 0"),
+        &format!("insert into u values (1, 2, 'ok') {add} returning *, xmax = 0, v + k"),
+        &format!("insert into u values (1, 1) {add} where u.twice < excluded.twice returning v"),
+        &format!("insert into u values (1, 4) {add} where u.twice < excluded.twice"),
+        &format!("insert into u values (1, 2) {add}"),
+        &format!("insert into u values (1, 9) {add}"),
+        "insert into u values (1, 7) on conflict (k) do update set v = 7 returning v",
+        "insert into u values (1, 0) on conflict (k) do update set v = null",
+        "insert into u values (1, 0) on conflict do nothing returning k",
+        "insert into u values (2, 0) on conflict (k) do nothing returning k",
+        "insert into u values (2, 0) on conflict (k) do update set k = 3",
+        "insert into x values (1, 0) on conflict do nothing",
+    ];
+    assert_eq!(
+        compare(tables, statements, "select * from u order by k").await,
+        "23514 23514 23502"
+    );
+}
+
+const TRIGGERED: &str =
+    "create table e (id serial primary key, k int references t initially deferred);
+    create function note() returns trigger language plpgsql as $$ begin
+        raise notice 'row % of %', new.id, current_setting('app.name', true);
+        update t set v = v + 1 where k = new.k;
+        if new.k = 3 then perform set_config('app.name', 'changed', false); end if;
+        return new;
+    end $$;
+    create trigger note before insert on e for each row execute function note()";
+
+#[tokio::test(start_paused = true)]
+async fn triggers_sequences_and_deferred_checks_reach_the_session() {
+    let statements = [
+        "set app.name = 'shop'",
+        "select lastval() from t",
+        "insert into e (k) values (1), (2) returning id",
+        "select currval('e_id_seq'), lastval() from t",
+        "insert into e (k) values (9)",
+        "select lastval()",
+        // The leaseholder declines this one after it has drawn its values.
+        "insert into e (k) values (1), (3) returning id",
+        "insert into e (k) values (1) returning id",
+        "select setval('e_id_seq', 50) from t where k = 1",
+        "select currval('e_id_seq'), pg_try_advisory_lock(k) from t",
+        "select pg_advisory_unlock(1)",
+    ];
+    let contents = "select * from e join t using (k) order by id";
+    assert_eq!(compare(TRIGGERED, &statements, contents).await, "55000 23503");
+}
+
+#[tokio::test(start_paused = true)]
+async fn explain_names_the_node_or_the_reason() {
+    let (_nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, TRIGGERED).await;
+    ok(&mut client, "insert into e (k) values (1)").await;
+    let mut wrong = Vec::new();
+    for (statement, expected) in [
+        (INCREMENT, "node 1"),
+        ("select (select count(*) from e where e.k = a.k) from t a join t b using (v)", "node 1"),
+        ("insert into e (k) values (1)", "node 1"),
+        ("insert into e (k) values (3)", "state of the session"),
+        ("select from t, pg_class", "system table"),
+        ("select 1", "no table"),
+    ] {
+        let found = place(&mut client, statement).await;
+        wrong.extend((!found.contains(expected)).then_some((statement, found)));
+    }
+    assert_eq!(wrong, []);
+    let json = first(&mut client, "explain (analyze, network, format json) table t").await;
+    let field = format!("select $${json}$$::json -> 0 ->> 'Runs On'");
+    assert_eq!(first(&mut client, &field).await, "node 1");
+    assert!(!ok(&mut client, "explain analyze table t").await.concat().contains("Runs On"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_result_comes_from_the_gateway_which_remembers_that() {
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    let before = nodes.calls();
+    for _ in 0..5 {
+        let update = "update t set v = v + 1 returning repeat('x', 400000)";
+        assert_eq!(rows(&mut client, update).await.concat().len(), 1_200_000);
+    }
+    assert_eq!(nodes.calls() - before, 2);
+    assert_eq!(first(&mut client, "select sum(v) from t").await, "15");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_keeps_its_writes_and_savepoints() {
+    for (mutant, expected) in [(None, "2"), (Some(Mutant::CallMissesOwnWrites), "1")] {
+        for level in LEVELS {
+            let (_nodes, mut client, mut other) = Nodes::start(mutant).await;
+            ok(&mut client, &format!("begin isolation level {level}; {INCREMENT}; savepoint s"))
+                .await;
+            ok(&mut client, "update t set v = 50; rollback to s").await;
+            assert_eq!(outcome(&mut other, "delete from t where k = 2", 100).await, "00000");
+            assert_eq!(state(&mut other, "select from t for update nowait").await, "55P03");
+            assert_eq!(first(&mut client, INCREMENT).await, expected, "{level}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reads_of_a_call_prevent_write_skew() {
+    for (mutant, expected) in [(None, "40001"), (Some(Mutant::CallReadsForgotten), "00000")] {
+        let (_nodes, mut client, mut early) = Nodes::start(mutant).await;
+        ok(&mut early, "begin; select v from t where k = 1").await;
+        ok(&mut client, INCREMENT).await;
+        assert_eq!(ok(&mut client, "delete from t where k = 9").await, ["DELETE 0"]);
+        assert_eq!(
+            outcome(&mut early, "insert into t values (9, 0); commit", 1_000).await,
+            expected
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_survives_a_lease_change_unless_its_lock_was_taken() {
+    for (mutant, key, expected) in
+        [(None, 2, "00000"), (None, 1, "40001"), (Some(Mutant::CallGrantsForgotten), 1, "00000")]
+    {
+        let (nodes, mut client, mut other) = Nodes::start(mutant).await;
+        ok(&mut client, &format!("begin isolation level read committed; {INCREMENT}")).await;
+        nodes.cluster.change_lease(b"\x03");
+        ok(&mut other, &format!("update t set v = 10 where k = {key}")).await;
+        assert_eq!(outcome(&mut client, "commit", 10_000).await, expected, "{mutant:?}, {key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schema_change_waits_for_the_table_that_only_a_trigger_has_written() {
+    for mutant in [None, Some(Mutant::CallLeasesForgotten)] {
+        let (nodes, mut client, _) = Nodes::start(mutant).await;
+        ok(&mut client, &TRIGGERED.replace(" references t initially deferred", "")).await;
+        ok(&mut client, "insert into e (k) values (9)").await;
+        ok(&mut client, "begin; insert into e (k) values (1)").await;
+        let lock = "begin; lock table t nowait";
+        assert_eq!(run(&mut session(&nodes.holder), lock).await.is_ok(), mutant.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locked_row_is_awaited_briefly_or_long() {
+    for (wait, statement, expected) in [
+        (50, INCREMENT, "6"),
+        (8_000, INCREMENT, "6"),
+        (50, "insert into t values (2, 9) on conflict do nothing returning v", "9"),
+    ] {
+        let (_nodes, mut client, mut holder) = Nodes::start(None).await;
+        ok(&mut holder, "begin; update t set v = 5 where k = 1; delete from t where k = 2").await;
+        let commit = async {
+            pause(wait).await;
+            ok(&mut holder, "commit").await
+        };
+        assert_eq!(tokio::join!(first(&mut client, statement), commit).0, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeouts_and_deadlocks_end_a_wait() {
+    let (_nodes, mut client, mut holder) = Nodes::start(None).await;
+    ok(&mut holder, &format!("begin; {INCREMENT}")).await;
+    for (name, code) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+        for millis in [100, 5_000] {
+            ok(&mut client, &format!("set {name} = {millis}")).await;
+            assert_eq!(outcome(&mut client, INCREMENT, millis + 50).await, code, "{millis}");
+        }
+        ok(&mut client, &format!("reset {name}")).await;
+    }
+    let delete = "delete from t where k = 2";
+    ok(&mut client, &format!("begin; {delete}")).await;
+    let mut codes: [_; 2] =
+        tokio::join!(outcome(&mut client, INCREMENT, 9_000), outcome(&mut holder, delete, 9_000))
+            .into();
+    codes.sort_unstable();
+    assert_eq!(codes, ["00000", "40P01"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_call_changes_the_newest_version() {
+    let (nodes, mut slow, mut fast) = Nodes::start(None).await;
+    fail(&nodes.cluster, "call", SendFault::Late(2_000));
+    let overtake = async {
+        pause(1_000).await;
+        first(&mut fast, INCREMENT).await
+    };
+    assert_eq!(tokio::join!(first(&mut slow, INCREMENT), overtake), ("2".into(), "1".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_or_repeated_message_changes_the_row_once() {
+    use SendFault::{Cut, Lost, Silent, Unanswered, Unreachable};
+    for (begin, end) in
+        [("", ""), ("begin", "commit"), ("begin; update t set v = 0 where k = 2", "commit")]
+    {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        for (value, fate) in
+            (1..).zip([Unanswered, Lost, Unreachable, Silent, Cut(Bytes::from_static(b"\x03\xfe"))])
+        {
+            ok(&mut client, begin).await;
+            fail(&nodes.cluster, "call", fate.clone());
+            assert_eq!(first(&mut client, INCREMENT).await, value.to_string(), "{begin}: {fate:?}");
+            ok(&mut client, end).await;
+        }
+        nodes.cluster.deliver_twice();
+        ok(&mut client, begin).await;
+        assert_eq!(ok(&mut client, INCREMENT).await, ["6", "UPDATE 1"], "{begin}");
+        assert_eq!(ok(&mut client, "insert into t values (4, 1)").await, ["INSERT 0 1"]);
+        ok(&mut client, end).await;
+        assert_eq!(first(&mut client, "select sum(v) from t").await, "7");
+    }
+    let (nodes, mut client, _) = Nodes::start(Some(Mutant::CallSentAgain)).await;
+    fail(&nodes.cluster, "call", SendFault::Unanswered);
+    assert_eq!(first(&mut client, INCREMENT).await, "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leaseholder_reports_the_result_of_a_lost_call() {
+    for fate in [SendFault::Lost, SendFault::Unanswered] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        fail(&nodes.cluster, "call", fate);
+        fail(&nodes.cluster, "query", SendFault::Late(100));
+        let restart = async {
+            pause(50).await;
+            nodes.cluster.change_lease(b"\x03");
+        };
+        assert_eq!(tokio::join!(first(&mut client, INCREMENT), restart).0, "1");
+        assert_eq!(first(&mut client, "select v from t where k = 1").await, "1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
+    for millis in [100, 5_000] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        ok(&mut client, &format!("set statement_timeout = {millis}")).await;
+        let silence =
+            || ["call", "lock"].map(|request| fail(&nodes.cluster, request, SendFault::Silent));
+        silence();
+        assert_eq!(state(&mut client, INCREMENT).await, "57014");
+        silence();
+        client.parse("", INCREMENT, &[]).await.expect("Parse succeeds");
+        client.bind("", "", &[]).await.expect("Bind succeeds");
+        let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
+        assert_eq!(executed.map_err(|error| code_of(error.state)), Err("57014"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_finalized_cluster_has_calls() {
+    let (nodes, ..) = Nodes::start(None).await;
+    let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..nodes.cluster.env.clone() };
+    for version in [ClusterVersion(3), ClusterVersion::NEWEST] {
+        env.version.activate(version);
+        let db = Db::new(env.clone(), nodes.cluster.clone(), Config::default());
+        let (mut client, before) = (session(&engine_over(db, &env)), nodes.calls());
+        for statement in ["set remote_execution = always", INCREMENT, INCREMENT] {
+            ok(&mut client, statement).await;
+        }
+        assert_eq!(nodes.calls() > before, version == ClusterVersion::NEWEST);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "create role r; grant all on t to r").await;
+    fail(&nodes.cluster, "commit", SendFault::Lost);
+    let query = "set role r; update t set v = v + 1 where k = 1 returning v, current_user::text";
+    assert_eq!(ok(&mut client, query).await, ["SET", "1,r", "UPDATE 1"]);
+    assert_eq!(first(&mut client, "select current_user").await, "r");
+}
+
+/// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).
+async fn local_sessions(cluster: &Arc<LocalCluster>, level: &str) -> (Session, Session) {
+    let engine = engine_over(db(cluster).beside(cluster.server().local_server()), &cluster.env);
+    let (mut client, mut other) = (session(&engine), session(&engine));
+    ok(&mut client, "create table t (k int primary key, v int)").await;
+    ok(&mut client, "insert into t values (1, 0)").await;
+    ok(&mut client, "create function one() returns int language plpgsql as 'begin return 1; end'")
+        .await;
+    for session in [&mut client, &mut other] {
+        ok(session, &format!("set default_transaction_isolation = '{level}'")).await;
+        ok(session, "update t set v = one() - 1 where k = 1").await;
+    }
+    (client, other)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pure_local_update_takes_no_lock_and_loses_no_other() {
+    for level in ["read committed", "repeatable read"] {
+        for (statement, locks) in [
+            ("update t set v = v + 1 where k = 1", 0),
+            ("update t set v = v + 1 where k = 1 returning v", 1),
+            ("update t set v = v + one() where k = 1", 1),
+            ("begin; update t set v = v + 1 where k = 1; commit", 1),
+        ] {
+            let cluster = LocalCluster::new();
+            let (mut client, mut other) = local_sessions(&cluster, level).await;
+            fail(&cluster, "commit", SendFault::Late(50));
+            let overtake = async {
+                pause(10).await;
+                let locked = cluster.server().locked_keys().min(1);
+                ok(&mut other, "update t set v = v + 10 where k = 1").await;
+                locked
+            };
+            let (_, locked) = futures::join!(ok(&mut client, statement), overtake);
+            assert_eq!(locked, locks, "{level}: {statement}");
+            assert_eq!(first(&mut client, "select v from t").await, "11", "{level}: {statement}");
+        }
+    }
+}
