@@ -17,7 +17,7 @@
 //! objects, in psql's format.
 //!
 //! NULL is written `NULL` and the empty string `(empty)`. `testdata/record.py` records a script's
-//! results from PostgreSQL. With `LOGIC_REMOTE=1`, statements run as calls to their leaseholder.
+//! results from PostgreSQL. With `REMOTE=1`, all scripts run as calls to their leaseholder.
 
 #![allow(clippy::disallowed_methods, reason = "reads the scripts from the tree")]
 
@@ -122,10 +122,10 @@ struct Runner {
 
 impl Runner {
     fn new() -> Runner {
-        Runner::at(ClusterVersion::NEWEST)
+        Runner::at(ClusterVersion::NEWEST, false)
     }
 
-    fn at(version: ClusterVersion) -> Runner {
+    fn at(version: ClusterVersion, is_remote: bool) -> Runner {
         let cluster = LocalCluster::new();
         let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
         env.version.activate(version);
@@ -134,7 +134,6 @@ impl Runner {
         let mut config = Config::default();
         config.memory.chunk_rows = 9;
         let db = Db::new(env.clone(), cluster.clone(), config);
-        let is_remote = std::env::var_os("LOGIC_REMOTE").is_some();
         let db = if is_remote { db.beside(cluster.server().local_server()) } else { db };
         let engine = SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES));
         Runner {
@@ -172,7 +171,7 @@ impl Runner {
         if let ["version", number] = words.as_slice() {
             let version = ClusterVersion(number.parse().expect("a version"));
             if self.sessions.is_empty() {
-                *self = Runner::at(version);
+                *self = Runner::at(version, self.host.is_some());
             }
             self.engine.env.version.activate(version);
             return None;
@@ -307,7 +306,7 @@ fn records(text: &str) -> Vec<Record> {
     records
 }
 
-fn run_script(path: &Path) -> Vec<String> {
+fn run_script(path: &Path, is_remote: bool) -> Vec<String> {
     let text = std::fs::read_to_string(path).expect("a script");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -315,7 +314,7 @@ fn run_script(path: &Path) -> Vec<String> {
         .build()
         .expect("a runtime");
     runtime.block_on(async {
-        let mut runner = Runner::new();
+        let mut runner = Runner::at(ClusterVersion::NEWEST, is_remote);
         let mut failures = Vec::new();
         for record in records(&text) {
             if let Some(wrong) = runner.check(&record).await {
@@ -346,15 +345,20 @@ const BASIC: [&str; 8] =
 
 #[test]
 fn basic_scripts_give_their_recorded_results() {
-    run_scripts(|name| BASIC.contains(&name));
+    run_scripts(false, |name| BASIC.contains(&name));
 }
 
 #[test]
 fn scripts_give_their_recorded_results() {
-    run_scripts(|name| !BASIC.contains(&name));
+    run_scripts(std::env::var_os("REMOTE").is_some(), |name| !BASIC.contains(&name));
 }
 
-fn run_scripts(is_wanted: impl Fn(&str) -> bool) {
+#[test]
+fn basic_scripts_give_the_same_results_as_calls() {
+    run_scripts(true, |name| BASIC.contains(&name));
+}
+
+fn run_scripts(is_remote: bool, is_wanted: impl Fn(&str) -> bool) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");
     // `SCRIPTS` overrides the directory, and `ONLY` filters by file name.
     let folder = std::env::var("SCRIPTS").map_or(folder, std::path::PathBuf::from);
@@ -369,6 +373,6 @@ fn run_scripts(is_wanted: impl Fn(&str) -> bool) {
             && path.file_stem().is_some_and(|name| is_wanted(&name.to_string_lossy()))
     };
     let chosen = paths.iter().filter(named);
-    let failures: Vec<_> = chosen.flat_map(|path| run_script(path)).collect();
+    let failures: Vec<_> = chosen.flat_map(|path| run_script(path, is_remote)).collect();
     assert!(failures.is_empty(), "{} failures\n{}", failures.len(), failures.join("\n"));
 }
