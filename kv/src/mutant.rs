@@ -635,6 +635,9 @@ mutants! {
     NewestVersionForgotten "newest-version-forgotten" BulkLoad 20;
     /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
     SpanClearedEarly "span-cleared-early" Ingestion 10;
+    /// Logs outgrow the store's budget (breaks T7 of `store::truncation`). The harness's
+    /// `large_ranges` tests find it.
+    LogBudgetIgnored "log-budget-ignored" Nowhere 0;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
     ChunkSurvivesLease "chunk-survives-lease" Keys 10;
     /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).

@@ -34,7 +34,7 @@ pub(crate) fn apply_to_store(
                 .map(|mode| if mode == "always" { LoadSplit::Always } else { LoadSplit::Auto }),
             range_requests_max: RANGE_REQUESTS.number(values),
             snapshot_bytes_per_second: SNAPSHOT_RATE.number(values),
-            dead_after: DEAD_AFTER.duration(values),
+            dead_after: DEAD_AFTER.duration(values).or(Some(dead_after)),
             check_interval: SCRUB_PERIOD.duration(values),
         };
         let zone = ResolvedZoneConfig {

@@ -202,6 +202,7 @@ pub fn store_config(seed: u64) -> StoreConfig {
     if rng.below(2) == 0 {
         config.log_entries_max = 10 + rng.below(60);
         config.log_bytes_max = 1 << (15 + rng.below(6));
+        config.log_budget_bytes = *SeedRng::stream(seed, "log budget", 0).pick(&[0, 0, 0, 1 << 20]);
         config.snapshot_part_bytes = 1_000 << rng.below(6);
         config.snapshot_bytes_per_second = 1_000_000 << rng.below(4);
     }

@@ -64,7 +64,8 @@ pub use planner::Planner;
 use rebalance::Rebalance;
 use replicas::{RangeInputs, has_voted};
 pub use zone_config::{
-    Constraint, ConstraintGroup, ConstraintGroups, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap,
+    Constraint, ConstraintGroup, ConstraintGroups, ResolvedZoneConfig, SEGMENT_BYTES, ZoneConfig,
+    ZoneConfigMap,
 };
 
 use crate::ids::{NodeId, RangeId};

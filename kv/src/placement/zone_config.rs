@@ -160,6 +160,9 @@ impl ZoneConfig {
     }
 }
 
+/// The default size of a range, and the size of the segments of a larger one.
+pub const SEGMENT_BYTES: u64 = 128 << 20;
+
 /// A fully resolved zone configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedZoneConfig {
@@ -190,7 +193,7 @@ impl Default for ResolvedZoneConfig {
             voters: None,
             constraints: Vec::new(),
             lease_preferences: Vec::new(),
-            range_bytes_max: 128 << 20,
+            range_bytes_max: SEGMENT_BYTES,
             garbage_age: None,
             voter_constraints: Vec::new(),
             regions: None,
@@ -248,6 +251,11 @@ impl ResolvedZoneConfig {
                 && rule.constraints.is_none()
                 && rule.voter_constraints.is_none(),
         }
+    }
+
+    /// Returns the size above which a range has several segments.
+    pub fn segment_bytes(&self) -> u64 {
+        self.range_bytes_max.min(SEGMENT_BYTES)
     }
 
     /// Returns the voter count, rounded down to odd: with two voters, either failure blocks the

@@ -22,6 +22,8 @@ const HEARTBEAT_TICKS: usize = 2;
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Append messages in flight to one follower. Each may hold a command of the largest size.
 const INFLIGHT_MESSAGES_MAX: usize = 64;
+/// The same for a follower that is far behind. The consensus loop reads those from the disk.
+const CATCH_UP_MESSAGES_MAX: usize = 4;
 /// Raft's limit on uncommitted bytes. Client proposals hit a lower limit first.
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Maximum backlog of withheld committed bytes with which a replica may campaign.
@@ -481,6 +483,15 @@ impl<W> Group<W> {
             };
             (ReplicaId(*id), Follower { state, has })
         })
+    }
+
+    /// Sends few appends at a time to the followers that lack more than `lag_max` entries.
+    pub(crate) fn pace_laggards(&mut self, lag_max: u64) {
+        let (first, last) = (self.truncated_index(), self.node.raft.raft_log.committed);
+        for (_, progress) in self.node.raft.mut_prs().iter_mut() {
+            let lags = last.saturating_sub(progress.matched.max(first)) > lag_max;
+            progress.ins.set_cap(if lags { CATCH_UP_MESSAGES_MAX } else { INFLIGHT_MESSAGES_MAX });
+        }
     }
 
     /// Estimates the log size, counting only entries written since the group was opened.

@@ -40,6 +40,7 @@ mod merges;
 mod quiesce;
 mod quiesced_ranges;
 mod refill;
+mod retention;
 mod snapshots;
 mod uninitialised;
 
@@ -57,10 +58,10 @@ use crate::ids::{NodeId, RangeId, ReplicaId, StoreId};
 use crate::log::{LogBatch, LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::raft::{
-    Address, EntryCacheBytes, FollowerState, Group, GroupStorage, Peers, SnapshotGate,
-    UNCOMMITTED_BYTES_MAX, bytes_of,
+    Address, EntryCacheBytes, Group, GroupStorage, Peers, SnapshotGate, UNCOMMITTED_BYTES_MAX,
+    bytes_of,
 };
-use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES, Truncate};
+use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::lease::{Holder, Lease};
 use crate::range::rejection::Rejection;
 use crate::rpc::RaftMessage;
@@ -69,7 +70,6 @@ use crate::store::apply::{ApplyTask, Work};
 use crate::store::backpressure::{Applying, Reservation};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{LogPosition, Published, SharedRef};
-use crate::store::truncation::{self, Bounds, Length};
 
 /// Maximum undecided proposals per group.
 const PENDING_PROPOSALS_MAX: usize = 4_096;
@@ -82,8 +82,6 @@ const _: () = assert!(MAX_COMMAND_BYTES <= PENDING_BYTES_MAX);
 const CANDIDACY_TICKS: u64 = 3;
 /// Ticks between log truncation checks.
 const TRUNCATION_TICKS: u64 = 10;
-/// Ticks of silence after which log truncation treats a replica as down.
-const FOLLOWER_DOWN_TICKS: u64 = 30;
 
 /// An input to the core.
 pub enum Input {
@@ -176,6 +174,8 @@ struct Replica {
     announced_idle: Option<LogPosition>,
     /// Tick at which probing began for each follower.
     probed: BTreeMap<ReplicaId, u64>,
+    /// The last term that this replica has led, and the tick of its first truncation check.
+    leads_since: (u64, u64),
     fortifications: fortification::FortificationState,
     /// Last tick with activity other than lease maintenance.
     busy_in: u64,
@@ -217,6 +217,7 @@ impl Replica {
             closed_at: LogPosition::default(),
             announced_idle: None,
             probed: BTreeMap::new(),
+            leads_since: (0, 0),
             fortifications: fortification::FortificationState::default(),
             busy_in: 0,
             damaged_peers: BTreeSet::new(),
@@ -235,46 +236,6 @@ impl Replica {
         }
         self.state = Some(state);
         Ok(())
-    }
-
-    /// Returns the index to truncate to, if worth a command. `is_due` treats the log as old.
-    fn may_truncate(
-        &mut self,
-        config: &StoreConfig,
-        state: &Published,
-        tick: u64,
-        is_due: bool,
-    ) -> Option<u64> {
-        let bounds = Bounds::of(config);
-        let looks = (tick - self.truncated_in) / TRUNCATION_TICKS;
-        let length = Length {
-            truncated: self.group.truncated_index().max(self.truncate_to),
-            applied: state.applied_index,
-            bytes: self.group.log_bytes(),
-            range_bytes: state.size.total(),
-            looks: if is_due { bounds.looks } else { looks },
-        };
-        let mut followers = Vec::new();
-        for (id, mut follower) in self.group.followers() {
-            // A replica is silent while installing a snapshot (S8 of `store::snapshot`). The sender
-            // detects its failure.
-            if follower.state != FollowerState::TakesSnapshot
-                && tick - self.peers.last_live(id) > FOLLOWER_DOWN_TICKS
-            {
-                follower.state = FollowerState::Gone;
-            }
-            let is_probed = follower.state == FollowerState::Probed;
-            let since = *self.probed.entry(id).or_insert(tick);
-            if !is_probed {
-                self.probed.remove(&id);
-            }
-            followers.push((follower, (tick - since) / TRUNCATION_TICKS));
-        }
-        let index = truncation::cut(&bounds, &length, followers.into_iter());
-        // A replica that is behind makes the log grow without anything being applied.
-        self.has_grown = index.is_none() && length.is_beyond(&bounds);
-        self.truncated_in = if index.is_some() { tick } else { self.truncated_in };
-        index
     }
 
     /// Fills in a message's nodes and stores. Returns false if the destination is unknown.
@@ -344,6 +305,7 @@ pub struct Core {
     /// Groups whose committed entries await apply budget.
     waiting: BTreeSet<RangeId>,
     refills: refill::Refills,
+    retention: retention::Retention,
     ticks: u64,
     /// [`StoreConfig::quiesce_after`] in ticks.
     quiesce_ticks: u64,
@@ -395,6 +357,7 @@ impl Core {
             applying: Applying::default(),
             waiting: BTreeSet::new(),
             refills: refill::Refills::default(),
+            retention: retention::Retention::default(),
             ticks: 0,
             quiesce_ticks,
         }
@@ -585,6 +548,9 @@ impl Core {
         let may_campaign =
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
+        if looks_at_logs {
+            self.measure_logs();
+        }
         self.release_unsupported_followers(now);
         self.maintain_watermark(now);
         let outlook = self.outlook(now);
@@ -668,34 +634,6 @@ impl Core {
         if looks_at_log {
             self.maybe_truncate_log(range, now, &state, self.log.is_in_the_way(range));
         }
-    }
-
-    fn maybe_truncate_log(
-        &mut self,
-        range: RangeId,
-        now: Timestamp,
-        state: &Published,
-        is_due: bool,
-    ) {
-        let holder = self.holder;
-        let Some(replica) = self.replicas.get_mut(&range) else { return };
-        if still_waiting(&mut replica.truncation_in_flight) {
-            return;
-        }
-        // A truncation is an ordinary command, which applies only under the current lease.
-        let Some(lease) = state.lease.as_ref().filter(|lease| lease.is_held_by(holder)) else {
-            return;
-        };
-        let index = replica.may_truncate(&self.config, state, self.ticks, is_due);
-        let Some(index) = index else { return };
-        let command = Command {
-            lease_sequence: lease.sequence,
-            kind: Some(CommandKind::Truncate(Truncate { index })),
-            ..Command::default()
-        };
-        let (waiter, result) = Waiter::new(None);
-        replica.truncation_in_flight = Some(result);
-        self.propose(now, Proposal::of_store(range, command, waiter));
     }
 
     /// Processes notices from the apply and sync loops.

@@ -29,7 +29,6 @@ use crate::env::Env;
 use crate::ids::NodeId;
 use crate::range::descriptor::{RangeDescriptor, Replica};
 use crate::range::nodes::DiskStatus;
-use crate::store::handle::StoreHandle;
 use crate::store::shared::{Shared, SharedRef};
 
 /// Interval between disk space checks.
@@ -64,7 +63,10 @@ fn room_on(space: DiskSpace, before: DiskStatus) -> DiskStatus {
 pub(crate) async fn disk_reserve_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
     while shared.failure.get().is_none() {
         let before = shared.room();
-        if let Some(space) = engine.space()
+        let space = engine.space();
+        let spare = space.map_or(0, |space| space.free.saturating_sub(space.reserve()).max(1));
+        shared.spare_bytes.store(spare, Ordering::Relaxed);
+        if let Some(space) = space
             && let room = room_on(space, before)
             && room != before
         {
@@ -87,14 +89,12 @@ impl Shared {
     pub(crate) fn room(&self) -> DiskStatus {
         DiskStatus::try_from(self.room.load(Ordering::Relaxed)).unwrap_or_default()
     }
-}
 
-impl StoreHandle {
     /// Returns the worst disk shortage among the range's replicas, if any (O1).
-    pub(super) fn least_room(&self, range: &RangeDescriptor) -> Option<DiskShortage> {
-        let nodes = self.shared.nodes();
+    pub(super) fn least_room(&self, own: NodeId, range: &RangeDescriptor) -> Option<DiskShortage> {
+        let nodes = self.nodes();
         let room_of = |node: NodeId| match nodes.get(node) {
-            _ if node == self.env.node_id => self.shared.room(),
+            _ if node == own => self.room(),
             Some(other) if other.silent_since_ms == 0 => other.room(),
             Some(_) | None => DiskStatus::Enough,
         };

@@ -921,7 +921,7 @@ impl Ranges for StoreHandle {
     }
 
     fn shortage(&self, range: &RangeDescriptor) -> Option<DiskShortage> {
-        self.least_room(range)
+        self.shared.least_room(self.env.node_id, range)
     }
 
     fn is_split_overdue(&self, range: RangeId) -> bool {

@@ -159,10 +159,12 @@ pub struct StoreConfig {
     pub prompt_applies: usize,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,
-    /// Log length above which the leader retains no entries for unresponsive replicas.
+    /// Log length above which the leader truncates.
     pub log_entries_max: u64,
     /// Like `log_entries_max`, in bytes.
     pub log_bytes_max: u64,
+    /// What all logs together may keep beyond those limits, for replicas that are behind.
+    pub log_budget_bytes: u64,
     /// Approximate size of a snapshot part.
     pub snapshot_part_bytes: usize,
     /// How fast a snapshot is sent.
@@ -207,10 +209,11 @@ impl StoreConfig {
             sync_interval: Duration::from_millis(500),
             log_entries_max: 4_096,
             log_bytes_max: 16 << 20,
+            log_budget_bytes: 8 << 30,
             snapshot_part_bytes: crate::range::snapshot::PART_BYTES_MAX,
             snapshot_bytes_per_second: 64 << 20,
             follow_interval: Duration::from_secs(2),
-            range_bytes_max: 128 << 20,
+            range_bytes_max: crate::placement::SEGMENT_BYTES,
             range_requests_max: 2_500,
             load_split: LoadSplit::Auto,
             split_interval: Duration::from_secs(1),

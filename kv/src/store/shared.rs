@@ -119,6 +119,8 @@ pub struct Shared {
     pub(crate) applying: AtomicUsize,
     /// How much room the disk has: a [`crate::range::nodes::DiskStatus`].
     pub(super) room: AtomicI32,
+    /// The free bytes above the reserve, at least one. Zero if unknown.
+    pub(super) spare_bytes: AtomicU64,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is draining and accepts no leases.
     pub draining: AtomicBool,

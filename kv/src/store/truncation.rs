@@ -7,12 +7,14 @@
 //!   ranges take longer to send, and truncating concurrent writes would cause endless snapshots.
 //! - T3. A follower being probed blocks truncation for a limited number of checks, then counts as
 //!   down.
-//! - T4. Once the log exceeds its limits, nothing is kept for a down follower. It gets a snapshot
-//!   on return.
+//! - T4. Beyond the log's limits, entries are kept for a down follower while they are smaller than
+//!   the range, until its node counts as dead. Otherwise it gets a snapshot on return.
 //! - T5. A log within its limits is truncated only when old, and only by entries that no replica
 //!   needs.
 //! - T6. A quiesced range never checks its log. Before quiescing, the leader truncates unneeded
 //!   entries, unless they are too few to be worth a command.
+//! - T7. What all logs of a store keep beyond their limits has one budget. A full budget causes
+//!   snapshots, never a full disk ([`Pressure`]).
 
 use crate::raft::{Follower, FollowerState};
 use crate::store::StoreConfig;
@@ -34,6 +36,17 @@ pub(crate) fn is_due_before_quiescing(entries: u64, bytes: u64) -> bool {
     entries >= QUIESCED_ENTRIES || entries > 1 && bytes >= QUIESCED_BYTES
 }
 
+/// How much of the store's budget the logs use (T7).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pressure {
+    #[default]
+    Low,
+    /// Half: nothing is kept for down followers, so that running snapshots can finish.
+    High,
+    /// All: a slow follower gets no more than in a range of one segment.
+    Full,
+}
+
 /// Bounds of a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
@@ -45,17 +58,20 @@ pub(crate) struct Bounds {
     pub(crate) looks: u64,
     /// Checks after which a probed follower counts as down.
     pub(crate) probing_looks: u64,
+    /// Checks for which a down follower may return (T4).
+    pub(crate) absent_looks: u64,
 }
 
 impl Bounds {
     /// Reads the limits from the store configuration.
-    pub(crate) fn of(config: &StoreConfig) -> Bounds {
+    pub(crate) fn of(config: &StoreConfig, absent_looks: u64) -> Bounds {
         Bounds {
             entries: config.log_entries_max,
             bytes: config.log_bytes_max,
             retention_factor: RETENTION_FACTOR,
             looks: LOOKS,
             probing_looks: PROBING_LOOKS,
+            absent_looks,
         }
     }
 }
@@ -82,7 +98,7 @@ impl Length {
 }
 
 /// Returns the index to truncate to, if worthwhile. Each follower comes with the number of checks
-/// for which it has been probed.
+/// for which it has been probed or down.
 pub(crate) fn cut(
     bounds: &Bounds,
     length: &Length,
@@ -95,13 +111,17 @@ pub(crate) fn cut(
     }
     let is_within_retention =
         length.bytes < bounds.bytes.max(length.range_bytes).saturating_mul(bounds.retention_factor);
-    let needs = |(follower, probed): (Follower, u64)| match follower.state {
+    let is_awaited = |follower: Follower, absent: u64| {
+        // A new leader does not know what a down follower has, and takes it for zero.
+        let can_catch_up = follower.has == 0 || follower.has >= length.truncated;
+        can_catch_up && absent < bounds.absent_looks && length.bytes < length.range_bytes
+    };
+    let needs = |(follower, looks): (Follower, u64)| match follower.state {
         // A down follower must not make the log grow without bound (T4).
-        FollowerState::Gone if is_beyond => None,
-        FollowerState::Probed if probed >= bounds.probing_looks && is_beyond => None,
+        FollowerState::Gone if is_beyond && !is_awaited(follower, looks) => None,
+        FollowerState::Probed if looks >= bounds.probing_looks && is_beyond => None,
         // The follower's position is unknown, so any entry may be needed (T3).
         FollowerState::Probed => is_within_retention.then_some(length.truncated),
-        // Within the limits, entries are kept even for a down follower.
         FollowerState::Gone | FollowerState::Follows | FollowerState::TakesSnapshot => {
             is_within_retention.then_some(follower.has)
         }
@@ -114,8 +134,14 @@ pub(crate) fn cut(
 mod tests {
     use super::*;
 
-    const BOUNDS: Bounds =
-        Bounds { entries: 100, bytes: 1_000, retention_factor: 4, looks: 600, probing_looks: 10 };
+    const BOUNDS: Bounds = Bounds {
+        entries: 100,
+        bytes: 1_000,
+        retention_factor: 4,
+        looks: 600,
+        probing_looks: 10,
+        absent_looks: 300,
+    };
 
     fn cut_of(
         applied: u64,
@@ -136,6 +162,24 @@ mod tests {
         assert_eq!(cut_of(110, 0, 0, &[(Follows, 105, 0)]), 105, "so many entries");
         assert_eq!(cut_of(20, 1_000, 0, &[(Follows, 15, 0)]), 15, "so many bytes");
         assert_eq!(cut_of(20, 0, 600, &[(Follows, 15, 0), (Gone, 12, 0)]), 12, "so old");
+    }
+
+    #[test]
+    fn a_down_follower_keeps_a_log_that_is_cheaper_than_a_snapshot() {
+        let cut_for = |has, absent, bytes| {
+            let length =
+                Length { truncated: 10, applied: 900, bytes, range_bytes: 50_000, looks: 0 };
+            cut(
+                &BOUNDS,
+                &length,
+                [(Follower { state: FollowerState::Gone, has }, absent)].into_iter(),
+            )
+        };
+        assert_eq!(cut_for(12, 299, 49_999), Some(12));
+        assert_eq!(cut_for(0, 299, 49_999), None, "its position is unknown");
+        assert_eq!(cut_for(12, 300, 49_999), Some(900), "it is dead");
+        assert_eq!(cut_for(12, 299, 50_000), Some(900), "a snapshot is smaller");
+        assert_eq!(cut_for(9, 299, 49_999), Some(900), "it needs a snapshot anyway");
     }
 
     #[test]

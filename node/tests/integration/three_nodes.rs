@@ -191,6 +191,7 @@ async fn a_clock_that_is_ahead_for_a_while_changes_nothing() {
 async fn a_node_recovers_from_a_long_outage_by_a_snapshot() {
     let mut cluster = Cluster::start_with(StoreConfig {
         log_entries_max: 16,
+        log_budget_bytes: 0,
         snapshot_part_bytes: 64 << 10,
         ..StoreConfig::recommended()
     })
@@ -285,6 +286,7 @@ async fn timestamps_are_closed_while_statements_occupy_every_thread() {
 async fn a_lagging_node_is_not_ready_and_its_peers_may_not_stop() {
     let mut cluster = Cluster::start_with(StoreConfig {
         log_entries_max: 16,
+        log_budget_bytes: 0,
         snapshot_part_bytes: 16 << 10,
         snapshot_bytes_per_second: 16 << 10,
         ..StoreConfig::recommended()
