@@ -638,6 +638,9 @@ mutants! {
     /// Logs outgrow the store's budget (breaks T7 of `store::truncation`). The harness's
     /// `large_ranges` tests find it.
     LogBudgetIgnored "log-budget-ignored" Nowhere 0;
+    /// A snapshot arrives in keys that an installation is deleting (breaks S11 of `store::snapshot`).
+    /// The store's `snapshots` tests find it.
+    InstallationsOverlap "installations-overlap" Nowhere 0;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
     ChunkSurvivesLease "chunk-survives-lease" Keys 10;
     /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).

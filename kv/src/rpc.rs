@@ -463,6 +463,9 @@ pub struct SnapshotPart {
     /// Marks the last part, whose response reports the installation result.
     #[prost(bool, tag = "9")]
     pub is_last: bool,
+    /// Has no entries, and asks whether the installation is running. Requires `Gate::LargeRanges`.
+    #[prost(bool, tag = "10")]
+    pub is_probe: bool,
 }
 
 /// Snapshot metadata.
@@ -477,6 +480,9 @@ pub struct SnapshotHead {
     /// The term of the entry there.
     #[prost(uint64, tag = "3")]
     pub term: u64,
+    /// The size of a range of several segments, or zero. Requires `Gate::LargeRanges`.
+    #[prost(uint64, tag = "5")]
+    pub large_bytes: u64,
     /// The replica that sends it.
     #[prost(uint64, tag = "4")]
     pub from: u64,

@@ -90,6 +90,7 @@ gates! {
     Regions = 3, "regions, survival goals and voter constraints";
     ReadLeases = 3, "current reads on replicas that hold a read lease";
     StoredLocks = 4, "intents with the strength of their locks, and checks of lost locks";
+    LargeRanges = 4, "ranges that hold a whole database, their segments and streamed snapshots";
     MovedRows = 4, "locks that follow a row whose key changes";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";

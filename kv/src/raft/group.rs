@@ -491,6 +491,10 @@ impl<W> Group<W> {
         for (_, progress) in self.node.raft.mut_prs().iter_mut() {
             let lags = last.saturating_sub(progress.matched.max(first)) > lag_max;
             progress.ins.set_cap(if lags { CATCH_UP_MESSAGES_MAX } else { INFLIGHT_MESSAGES_MAX });
+            // If these were lost, raft-rs would forget only one for each heartbeat.
+            if lags && progress.ins.count() > CATCH_UP_MESSAGES_MAX {
+                progress.ins.reset();
+            }
         }
     }
 

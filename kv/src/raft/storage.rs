@@ -29,7 +29,7 @@ pub struct GroupStorage {
     is_paused: bool,
 }
 
-/// Whether Raft may ask for a snapshot: a store sends one at a time.
+/// Whether Raft may ask for a snapshot: a store sends one small one at a time.
 #[derive(Default)]
 pub struct SnapshotGate {
     is_closed: AtomicBool,

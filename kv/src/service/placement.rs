@@ -38,7 +38,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MANY: usize = 1_000;
 /// Maximum consecutive skipped rounds.
 const CALM_ROUNDS: u32 = 10;
-/// Time after which an unfinished move is replanned.
+/// Time after which an unfinished move is replanned, and as much again for each GiB of the range.
 const MOVE_MAX: Duration = Duration::from_secs(600);
 
 /// State shared between the loop and its running moves.
@@ -203,7 +203,9 @@ impl<P: Protocol> Service<P> {
         let busy = MoveGuard { moving, range };
         async move {
             tracing::info!(%range, to = ?nodes_of(&places), ?why, "replicas move");
-            let deadline = env.clock.monotonic() + MOVE_MAX;
+            let (now, directory) = (env.clock.monotonic(), self.store.shared().directory());
+            let bytes = self.node_reports.with_stats(&directory, |all| all.of(range, now).bytes);
+            let deadline = now + MOVE_MAX * (1 + (bytes >> 30) as u32);
             // Keep retrying beyond a single request (P5).
             let goes_on = || {
                 let directory = self.store.shared().directory();

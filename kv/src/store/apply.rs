@@ -2,12 +2,14 @@
 //!
 //! It also stages and installs snapshots, interleaving installation batches with entries.
 
+mod snapshots;
 mod subsumed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::{Either, select};
 use raft::eraftpb::Entry;
@@ -23,20 +25,20 @@ use crate::mutant::Mutant;
 use crate::range::command::{Command, LeaseReplaced};
 use crate::range::lease::Holder;
 use crate::range::state::RangeState;
-use crate::rpc::SnapshotHead;
-use crate::store::install_note::parts_span;
 use crate::store::proposal::{ProposalResult, Waiter};
 use crate::store::removal::PendingRemovals;
-use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
+use crate::store::shared::{Answer, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
-use crate::store::snapshot::{Stage, Staging, check};
-use crate::store::{copies, damage, merge_tombstone};
+use crate::store::snapshot::{Stage, Staging};
+use crate::store::{copies, merge_tombstone};
 use crate::version::Gate;
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
 /// Byte threshold that ends an engine batch, bounding the wait of its proposers.
 const BYTES_PER_BATCH_MAX: usize = 256 << 10;
+/// How often an idle loop checks on a paused installation or a large stream.
+const POLL: Duration = Duration::from_millis(100);
 
 /// Work from the core, executed in order.
 pub enum Work {
@@ -85,10 +87,11 @@ pub struct Applier {
     pub(crate) tasks: mpsc::Receiver<Work>,
     /// Parts of snapshots.
     pub(crate) stages: mpsc::Receiver<Stage>,
-    /// The snapshot being received.
-    pub(crate) staging: Option<Staging>,
-    /// The snapshot that is being installed, and the store's count of losses when it began.
-    pub(crate) installing: Option<(Install, Answer, u64)>,
+    /// The snapshots being received, until they are installed or discarded.
+    pub(crate) staging: BTreeMap<RangeId, Staging>,
+    /// The snapshots being installed, with the store's count of losses when each began. The last
+    /// one runs first.
+    pub(crate) installing: Vec<(Install, Answer, u64)>,
     /// Removed replicas whose data awaits deletion.
     pub(crate) remains: PendingRemovals,
     /// Subsumed ranges, whose remaining entries are skipped.
@@ -131,9 +134,12 @@ impl Applier {
     /// Runs until the store fails or the consensus loop ends.
     pub(crate) async fn run(mut self) {
         let _stop = StopOnPanic { shared: self.shared.clone(), what: "apply" };
-        let mut was_work = false;
+        let (mut was_work, mut portion_at) = (false, Duration::ZERO);
         loop {
-            let next = self.next(was_work).await;
+            let next = self.next(was_work, portion_at).await;
+            if matches!(next, Next::Portion) {
+                portion_at = self.env.clock.monotonic();
+            }
             was_work = matches!(next, Next::Work(_));
             if let Some(backlog) = self.engine.backlog() {
                 backlog.await;
@@ -156,12 +162,12 @@ impl Applier {
     }
 
     /// Picks the next action. Entries and snapshot work alternate, so that neither starves.
-    async fn next(&mut self, was_work: bool) -> Next {
+    async fn next(&mut self, was_work: bool, portion_at: Duration) -> Next {
         if was_work {
             if let Ok(stage) = self.stages.try_recv() {
                 return Next::Stage(stage);
             }
-            if self.has_batches() {
+            if self.is_portion_due(portion_at) {
                 return Next::Portion;
             }
         }
@@ -170,11 +176,22 @@ impl Applier {
                 Ok(work) => return Next::Work(work),
                 // The consensus loop has ended.
                 Err(TryRecvError::Disconnected) => return Next::Over,
-                Err(TryRecvError::Empty) if self.has_batches() => return Next::Portion,
+                Err(TryRecvError::Empty) if self.is_portion_due(portion_at) => {
+                    return self.stages.try_recv().map_or(Next::Portion, Next::Stage);
+                }
                 Err(TryRecvError::Empty) => {}
             }
             // Queuing work does not wake this loop (`store::apply_queue`).
-            match select(pin!(self.shared.apply_signal.woken()), pin!(self.stages.recv())).await {
+            let is_timed = self.has_batches() || self.staging.values().any(Staging::is_large);
+            let (clock, signal) = (&self.env.clock, &self.shared.apply_signal);
+            let woken = async move {
+                if is_timed {
+                    clock.timeout(POLL, signal.woken()).await;
+                } else {
+                    signal.woken().await;
+                }
+            };
+            match select(pin!(woken), pin!(self.stages.recv())).await {
                 Either::Left(_) => {}
                 Either::Right((Some(stage), _)) => return Next::Stage(stage),
                 // All handles were dropped.
@@ -220,10 +237,7 @@ impl Applier {
                 Ok(())
             }
             Work::Install(staged) => self.install(*staged),
-            Work::Discard(range) => {
-                self.staging = None;
-                install::wipe_all(&*self.engine, parts_span(range))
-            }
+            Work::Discard(range) => self.discard(range),
             Work::Forget(range) => install::forget(&*self.engine, range),
             Work::Remove(range) => {
                 // Unpublish the replica before deleting its data.
@@ -237,141 +251,6 @@ impl Applier {
                 merge_tombstone::forget(&*self.engine, range)
             }
         }
-    }
-
-    /// Stages a snapshot part.
-    pub fn stage(&mut self, stage: Stage) -> Result<(), EngineError> {
-        let now = self.env.clock.monotonic();
-        if stage.part.number == 0 {
-            let new = stage.part.head.as_ref().map(|head| &head.descriptor);
-            // Replicas that the snapshot proves were merged away are no obstacle
-            // (S6 of `store::snapshot`).
-            let old = new.map_or_else(Vec::new, |new| self.superseded_by(new));
-            let live = self.states.iter().filter(|(range, _)| !old.contains(range));
-            // Data that awaits deletion is an obstacle, because the deletion would also remove the
-            // snapshot's keys.
-            let states = live.map(|(_, state)| state).chain(self.remains.states());
-            let other = self.staging.as_ref();
-            let lost = self.shared.damage.lost();
-            match Staging::begin(&stage.part, self.store, other, states, &lost, now) {
-                Ok(begun) => self.staging = Some(begun),
-                Err(why) => {
-                    let _ = stage.answer.send(Err(why));
-                    return Ok(());
-                }
-            }
-        }
-        match &mut self.staging {
-            Some(staging) if staging.continues(&stage.part) => {
-                self.shared.damage.receiving.store(stage.part.range_id, Ordering::Relaxed);
-                if let Some(staged) = staging.take(&*self.engine, stage, now)? {
-                    // The core learns of the snapshot only after an engine sync, because a crash
-                    // during installation resumes from the staged parts (S3 of `store::snapshot`).
-                    self.shared.unsynced(|unsynced| unsynced.staged.push(staged));
-                    self.shared.sync_due.notify_one();
-                }
-            }
-            // The acknowledgement was lost, and the sender has repeated the part
-            // (S9 of `store::snapshot`).
-            Some(staging) if staging.has(&stage.part) => drop(stage.answer.send(Ok(()))),
-            _ => drop(stage.answer.send(Err("unexpected snapshot part".into()))),
-        }
-        Ok(())
-    }
-
-    /// Begins to install a snapshot, now that everything before it is applied.
-    fn install(&mut self, staged: Staged) -> Result<(), EngineError> {
-        let Staged { range, replica, from, mut note, answer } = staged;
-        let (descriptor, index, term) = (note.descriptor.clone(), note.index, note.term);
-        let head = SnapshotHead { descriptor, index, term, from: from.0 };
-        // A split may have been applied since it was staged.
-        let old = self.superseded_by(&head.descriptor);
-        let live = self.states.iter().filter(|(range, _)| !old.contains(range));
-        let states = live.map(|(_, state)| state).chain(self.remains.states());
-        if let Err(why) = check(&head, replica, states, &self.shared.damage.lost()) {
-            let _ = answer.send(Err(why));
-            self.staging = None;
-            install::wipe_all(&*self.engine, parts_span(range))?;
-            self.shared.notify(|notices| notices.installed.push((range, None)));
-            return Ok(());
-        }
-        // Unpublish the replica before replacing its data.
-        self.shared.hide(range);
-        if let Some(old) = self.states.remove(&range) {
-            note.old_start = old.descriptor.start;
-            note.old_end = old.descriptor.end;
-        }
-        note.superseded =
-            old.into_iter().filter_map(|old| self.unpublish_superseded(old)).collect();
-        tracing::info!(%range, index, "a snapshot is being installed");
-        let ended = note.superseded.iter().map(|old| (old.id(), old.next_id())).collect();
-        let losses = self.shared.damage.losses();
-        self.installing = Some((Install::begin(&*self.engine, note)?, answer, losses));
-        subsumed::notify_subsumed(&self.shared, ended);
-        Ok(())
-    }
-
-    /// Returns whether an installation or the deletion of a removed replica's data is unfinished.
-    pub fn has_batches(&self) -> bool {
-        self.installing.is_some() || !self.remains.is_empty()
-    }
-
-    /// Runs one batch of a removal, or else of an installation. Publishes the replica when
-    /// installed.
-    pub fn chunk(&mut self) -> Result<(), EngineError> {
-        if !self.remains.is_empty() {
-            return self.remains.chunk(&*self.engine);
-        }
-        let Some((install, ..)) = &mut self.installing else { return Ok(()) };
-        if install.chunk(&*self.engine)? {
-            return Ok(());
-        }
-        let Some((install, answer, losses)) = self.installing.take() else { return Ok(()) };
-        let range = install.note.descriptor.id();
-        let mut state = None;
-        self.engine
-            .read_through(&mut |view| RangeState::load(view, range).map(|found| state = found))?;
-        let state = state.filter(|state| state.applied.index == install.note.index);
-        let Some(state) = state else {
-            return Err(EngineError::Corrupt(format!("snapshot index mismatch for {range}")));
-        };
-        let descriptor = state.descriptor.clone();
-        if damage::replaced(&*self.engine, &self.shared, &descriptor, losses)? {
-            self.env.observe(|| Event::Refilled(range));
-        }
-        self.observer.on_event(&RangeEvent::Installed { descriptor: descriptor.clone() });
-        let own = state.lease.as_ref().filter(|lease| lease.is_held_by(self.holder));
-        if let Some(lease) = own.cloned() {
-            // A transferred lease's start comes from another node's clock.
-            let _ = self.env.clock.update(lease.start_ts());
-            let (summary, previous_start) = (None, lease.start_ts());
-            let event = RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start };
-            self.observer.on_event(&event);
-        }
-        let mut shown = None;
-        self.shared.publish(&state, |_, state| {
-            // The read summary is missing, so revoke the lease before publishing
-            // (S10 of `store::snapshot`).
-            if let Some(lease) = own {
-                state.tracker.revoke(lease.sequence);
-            }
-            shown = Some(state.clone());
-        });
-        // The snapshot may have made this node the leaseholder.
-        self.shared.report(range);
-        self.states.insert(range, state);
-        self.staging = None;
-        self.shared.installed.fetch_add(1, Ordering::Relaxed);
-        let installed = shown.map(|state| Installed { state, answer: Some(answer) });
-        if self.env.mutation(Mutant::LogResetBeforeSync) {
-            self.shared.notify(|notices| notices.installed.push((range, installed)));
-            return Ok(());
-        }
-        // The log may be reset only once the installation is durable. A crash would otherwise leave
-        // the old data without its log (S4 of `store::snapshot`).
-        self.shared.unsynced(|unsynced| unsynced.installed.push((range, installed)));
-        self.shared.sync_due.notify_one();
-        Ok(())
     }
 
     /// Applies tasks of any ranges in one engine batch and returns their effects.

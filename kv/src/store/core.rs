@@ -281,8 +281,8 @@ pub struct Core {
     leaving: members::Leaving,
     /// Non-entry work to send to the apply loop in the next turn.
     orders: Vec<Work>,
-    /// The snapshot that is being sent. Meanwhile Raft may not ask for another.
-    sending: Option<(RangeId, ReplicaId)>,
+    /// The small and the large snapshot that are being sent. Raft asks for none during the former.
+    sending: [Option<(RangeId, ReplicaId)>; 2],
     gate: Arc<SnapshotGate>,
     /// Ranges whose last snapshot failed, with the tick at which they may retry.
     paused: BTreeMap<RangeId, u64>,
@@ -344,7 +344,7 @@ impl Core {
             resets: BTreeMap::new(),
             leaving: members::Leaving::default(),
             orders: Vec::new(),
-            sending: None,
+            sending: [None; 2],
             gate: Arc::default(),
             paused: BTreeMap::new(),
             refused: Vec::new(),
@@ -712,7 +712,7 @@ impl Core {
         for (range, installed) in notices.installed {
             self.installed(range, installed);
         }
-        if let Some((range, to, has_arrived)) = notices.sent {
+        for (range, to, has_arrived) in notices.sent {
             self.snapshot_sent(range, to, has_arrived);
         }
         self.report_refused_snapshots();

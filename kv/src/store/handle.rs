@@ -2,6 +2,7 @@
 
 mod joint;
 mod quorum;
+mod snapshots;
 
 use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
@@ -11,10 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use crate::api::{
-    Access, DiskShortage, DiskStatus, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
+    Access, DiskShortage, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
     RangeSnapshot, Ranges, Urgency, WriteBatch,
 };
 use crate::apply_signal::ApplySignal;
@@ -34,9 +35,7 @@ use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 use crate::range::tracker::Slot;
-use crate::rpc::{
-    NodeReport, RaftMessage, RangeError, RangeErrorReason, RangeStatus, SnapshotPart,
-};
+use crate::rpc::{NodeReport, RaftMessage, RangeError, RangeErrorReason, RangeStatus};
 use crate::store::backpressure::QueuedBytes;
 use crate::store::core::Input;
 use crate::store::driver::{BACKGROUND_DELAY, CROWD, DriverLock};
@@ -158,30 +157,6 @@ impl StoreHandle {
     /// Runs a turn inline after queuing an input, or else wakes the consensus loop.
     pub(super) fn take_turn(&self) {
         DriverLock::offer_turn(self.driver_lock.get(), &self.shared);
-    }
-
-    /// Stages a snapshot part. For the last part, returns the result of installation.
-    pub(crate) async fn receive_snapshot_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
-        let (answer, taken) = oneshot::channel();
-        let refuse = |message: String| RangeError {
-            reason: RangeErrorReason::Unavailable as i32,
-            message,
-            ..RangeError::default()
-        };
-        if self.shared.room() == DiskStatus::Out {
-            // A full disk accepts no snapshots (O3 of `store::disk_reserve`).
-            return Err(refuse("the disk is full".into()));
-        }
-        if self.parts.try_send(Stage { part, answer }).is_err() {
-            return Err(refuse("snapshot queue is full".into()));
-        }
-        let ended = |_| Err("the store is stopping".into());
-        taken.await.unwrap_or_else(ended).map_err(refuse)
-    }
-
-    /// Counts the snapshots installed since the store was opened.
-    pub fn snapshots_installed(&self) -> u64 {
-        self.shared.installed.load(Ordering::Relaxed)
     }
 
     /// Returns the sizes of the store's queues.

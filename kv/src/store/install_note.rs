@@ -43,6 +43,9 @@ pub struct InstallNote {
     /// Merged-away ranges that the snapshot replaces.
     #[prost(message, repeated, tag = "8")]
     pub superseded: Vec<RangeDescriptor>,
+    /// If present, the parts that are installed and no longer staged. Requires `Gate::LargeRanges`.
+    #[prost(uint32, optional, tag = "9")]
+    pub moved: Option<u32>,
 }
 
 impl InstallNote {
@@ -81,7 +84,7 @@ pub(crate) fn part_key(range: RangeId, number: u32) -> Bytes {
     store_key(PART, range, &number.to_be_bytes())
 }
 
-/// Where the parts of a range are staged.
-pub(crate) fn parts_span(range: RangeId) -> Range<Bytes> {
-    store_key(PART, range, &[])..store_key(PART, RangeId(range.0 + 1), &[])
+/// Deletes staged parts by number, because a scan for them would read them.
+pub(crate) fn delete_parts(range: RangeId, numbers: Range<u32>, batch: &mut EngineBatch) {
+    numbers.for_each(|number| batch.delete(part_key(range, number)));
 }

@@ -33,7 +33,7 @@ use crate::store::repair::{repair_loop, shed_loop};
 use crate::store::scrub::Scrubber;
 use crate::store::shared::{Installed, Shared};
 use crate::store::snapshot::install::{self, Install};
-use crate::store::snapshot::{Stage, send_loop};
+use crate::store::snapshot::{Stage, WINDOW, send_loop};
 use crate::store::stall::watch_loop;
 use crate::store::store_liveness::support_loop;
 use crate::store::sync::sync_loop;
@@ -45,7 +45,7 @@ use crate::version::ClusterVersion;
 const INPUTS_MAX: usize = 16_384;
 
 /// Parts of snapshots waiting for the apply loop. Their senders wait for each.
-const STAGES_MAX: usize = 4;
+const STAGES_MAX: usize = 3 * WINDOW;
 
 /// Why a store cannot be opened. All of these need a person, or a rebuild from the store's peers.
 #[derive(Debug, thiserror::Error)]
@@ -253,8 +253,8 @@ impl Store {
             observer,
             tasks,
             stages: self.stages,
-            staging: None,
-            installing: None,
+            staging: BTreeMap::new(),
+            installing: Vec::new(),
             remains: self.remains,
             gone: BTreeSet::new(),
         };
@@ -287,8 +287,8 @@ impl Store {
             observer,
             tasks,
             stages: self.stages,
-            staging: None,
-            installing: None,
+            staging: BTreeMap::new(),
+            installing: Vec::new(),
             remains: self.remains,
             gone: BTreeSet::new(),
         };

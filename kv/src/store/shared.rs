@@ -73,8 +73,8 @@ pub struct Shared {
     /// Requests an immediate engine sync.
     pub sync_due: Notify,
     synced: Notify,
-    /// The snapshot that is to be sent next.
-    order: Mutex<Option<SnapshotRequest>>,
+    /// The small and the large snapshot that are to be sent next.
+    orders: Mutex<[Option<SnapshotRequest>; 2]>,
     ordered: Notify,
     /// Counts unpublished ranges, so that readers can detect a stale table lookup.
     hidden: AtomicU64,
@@ -310,22 +310,23 @@ impl Shared {
         std::mem::take(&mut *self.demand.lock().expect("lock poisoned"))
     }
 
-    /// Schedules an outgoing snapshot. Only one can be pending.
+    /// Schedules an outgoing snapshot. Only one of each size can be pending.
     pub(crate) fn order_snapshot(&self, order: SnapshotRequest) {
-        *self.order.lock().expect("lock poisoned") = Some(order);
-        self.ordered.notify_one();
+        let slot = usize::from(order.is_large);
+        self.orders.lock().expect("lock poisoned")[slot] = Some(order);
+        self.ordered.notify_waiters();
     }
 
     /// Takes the request for a snapshot, if there is one.
-    pub fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
-        self.order.lock().expect("lock poisoned").take()
+    pub fn take_snapshot_order(&self, is_large: bool) -> Option<SnapshotRequest> {
+        self.orders.lock().expect("lock poisoned")[usize::from(is_large)].take()
     }
 
     /// Waits for a snapshot that is to be sent.
-    pub(crate) async fn snapshot_order(&self) -> SnapshotRequest {
+    pub(crate) async fn snapshot_order(&self, is_large: bool) -> SnapshotRequest {
         loop {
             let news = self.ordered.notified();
-            if let Some(order) = self.take_snapshot_order() {
+            if let Some(order) = self.take_snapshot_order(is_large) {
                 return order;
             }
             news.await;

@@ -13,6 +13,7 @@ use crate::mutant::Mutant;
 use crate::rpc::RaftMessage;
 use crate::store::apply::Work;
 use crate::store::shared::{Installed, Published, SnapshotRequest, Staged};
+use crate::version::Gate;
 
 /// Ticks before a failed snapshot is retried. Other ranges go first, since their snapshots may
 /// unblock it.
@@ -30,10 +31,14 @@ impl Core {
         let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
         if !self.start_snapshot(range, (from, to), message.index) {
             self.refused.push((range, to));
+            // The gate stays open during a large snapshot, so Raft would ask again at each append.
+            if self.sending[1].is_some() {
+                self.pause_snapshots(range);
+            }
         }
     }
 
-    /// Schedules a snapshot at `index` or later. Returns false if another is being sent, or if it
+    /// Schedules a snapshot at `index` or later. Returns false if its slot is taken, or if it
     /// would fail at a lost span.
     pub(super) fn start_snapshot(
         &mut self,
@@ -43,20 +48,24 @@ impl Core {
     ) -> bool {
         let replica = self.replicas.get(&range).filter(|replica| !self.refills.is_damaged(replica));
         let address = replica.and_then(|replica| replica.peers.address(to));
-        let Some(address) = address.filter(|_| self.sending.is_none()) else { return false };
-        self.sending = Some((range, to));
-        self.gate.set(false);
-        self.shared.order_snapshot(SnapshotRequest { range, from, to, address, index });
+        let bytes = replica.and_then(|it| it.state.as_ref()).map_or(0, |state| state.size.total());
+        let is_large = bytes > self.shared.default_zone_config().segment_bytes()
+            && self.env.version.is_active(Gate::LargeRanges);
+        let slot = usize::from(is_large);
+        let is_free = self.sending[slot].is_none() && !self.sending.contains(&Some((range, to)));
+        let Some(address) = address.filter(|_| is_free) else { return false };
+        self.sending[slot] = Some((range, to));
+        self.gate.set(self.sending[0].is_none());
+        self.shared.order_snapshot(SnapshotRequest { range, from, to, address, index, is_large });
         true
     }
 
     /// Records the outcome of an outgoing snapshot.
     pub(super) fn snapshot_sent(&mut self, range: RangeId, to: ReplicaId, has_arrived: bool) {
-        self.sending = None;
-        self.gate.set(true);
-        if !has_arrived && let Some(replica) = self.replicas.get_mut(&range) {
-            replica.group.pause_snapshots(true);
-            self.paused.insert(range, self.ticks + PAUSE_TICKS);
+        self.sending = self.sending.map(|slot| slot.filter(|sent| *sent != (range, to)));
+        self.gate.set(self.sending[0].is_none());
+        if !has_arrived {
+            self.pause_snapshots(range);
         }
         if has_arrived
             && let Some(replica) = self.replicas.get_mut(&range)
@@ -79,6 +88,13 @@ impl Core {
         if let Some(replica) = self.replicas.get_mut(&range) {
             replica.group.snapshot_sent(to, has_arrived);
             self.active.insert(range);
+        }
+    }
+
+    fn pause_snapshots(&mut self, range: RangeId) {
+        if let Some(replica) = self.replicas.get_mut(&range) {
+            replica.group.pause_snapshots(true);
+            self.paused.insert(range, self.ticks + PAUSE_TICKS);
         }
     }
 

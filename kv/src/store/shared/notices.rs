@@ -22,7 +22,7 @@ pub struct Notices {
     pub(crate) applied: BTreeMap<RangeId, Applied>,
     /// The engine is durable through these applied indexes.
     pub durable: BTreeMap<RangeId, u64>,
-    /// Snapshots that are staged whole, durably. There is one at a time.
+    /// Snapshots that are staged whole, durably.
     pub staged: Vec<Staged>,
     /// Durably installed snapshots, or `None` for rejected ones.
     pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
@@ -34,8 +34,8 @@ pub struct Notices {
     pub(crate) skipped: Applying,
     /// Durably subsumed ranges whose logs can be deleted, with their replica ID floors.
     pub(crate) ended: Vec<(RangeId, ReplicaId)>,
-    /// The outcome of an outgoing snapshot.
-    pub sent: Option<(RangeId, ReplicaId, bool)>,
+    /// The outcomes of outgoing snapshots.
+    pub sent: Vec<(RangeId, ReplicaId, bool)>,
 }
 
 /// Changes since the last engine sync began.
@@ -132,4 +132,6 @@ pub struct SnapshotRequest {
     pub address: Address,
     /// Minimum snapshot index, so that the log can continue from it.
     pub(crate) index: u64,
+    /// It takes the slot for ranges of several segments.
+    pub(crate) is_large: bool,
 }

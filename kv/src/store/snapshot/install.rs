@@ -7,14 +7,15 @@ use bytes::Bytes;
 use crate::engine::{Engine, EngineBatch, EngineError};
 use crate::ids::RangeId;
 use crate::keys;
+use crate::range::descriptor::RangeDescriptor;
 use crate::range::snapshot::{self, keyed_spans};
-use crate::store::install_note::{InstallNote, PART, note_key, part_key, parts_span};
+use crate::store::install_note::{InstallNote, PART, delete_parts, note_key, part_key};
 use crate::store::merge_tombstone;
 
 /// Entries that are removed by one batch.
 const WIPED_MAX: usize = 1_000;
 /// Bytes of parts that the engine ingests together.
-const INGESTED_BYTES: usize = 8 << 20;
+pub(super) const INGESTED_BYTES: usize = 8 << 20;
 
 /// Deletes the installation marker after the log reset.
 pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineError> {
@@ -76,8 +77,10 @@ impl Install {
     pub(crate) fn resume(note: InstallNote) -> Install {
         let mut wipes = Vec::new();
         // Before the completion marker, a crash may have left any mix of old and new data, so start
-        // over. After it, the staged parts may already be partly deleted.
-        if !note.is_done {
+        // over. After it, the staged parts may already be partly deleted. The old data is also
+        // gone once a part has moved.
+        let moved = note.moved.unwrap_or(0);
+        if !note.is_done && moved == 0 {
             wipes = snapshot::spans(&note.descriptor);
             // The old replica may cover keys that the snapshot does not, if it missed a split.
             if !note.old_start.is_empty() {
@@ -85,8 +88,15 @@ impl Install {
             }
             wipes.extend(note.superseded.iter().flat_map(snapshot::spans));
         }
-        let next_part = if note.is_done { note.parts } else { 0 };
+        let next_part = if note.is_done { note.parts } else { moved };
         Install { note, wipes, next_part }
+    }
+
+    /// Returns true if the installation may write or delete keys of `other`.
+    pub(crate) fn touches(&self, other: &RangeDescriptor) -> bool {
+        let InstallNote { descriptor, old_start, old_end, superseded, .. } = &self.note;
+        *old_start < other.end && other.start < *old_end
+            || superseded.iter().chain([descriptor]).any(|own| own.overlaps(other))
     }
 
     /// Runs one batch. Returns false when finished.
@@ -111,7 +121,9 @@ impl Install {
             engine.apply(batch)?;
             return Ok(true);
         }
-        wipe(engine, &mut parts_span(range))
+        let mut batch = EngineBatch::default();
+        delete_parts(range, self.note.moved.unwrap_or(0)..self.note.parts, &mut batch);
+        engine.apply(batch).map(|()| false)
     }
 
     /// Reads staged parts into one batch, up to and including the first that is not full.
@@ -132,6 +144,11 @@ impl Install {
             if len < snapshot::PART_BYTES_MAX {
                 break;
             }
+        }
+        if let Some(moved) = self.note.moved {
+            delete_parts(range, moved..self.next_part, &mut batch);
+            self.note.moved = Some(self.next_part);
+            self.note.save(&mut batch);
         }
         Ok(batch)
     }

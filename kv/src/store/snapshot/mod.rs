@@ -16,7 +16,8 @@
 //!   durable, so a broken stream wastes only the transfer.
 //! - S3. Installation writes a marker, wipes the old and new spans, copies the parts and marks
 //!   completion, in separate batches. After a crash, the store either has the old replica or
-//!   resumes from the staged parts.
+//!   resumes from the staged parts. A batch that deletes the parts that it copies records that in
+//!   the marker.
 //! - S4. The log belongs to the old replica until the completion marker is durable. It is then
 //!   reset, and the marker deleted.
 //! - S5. A replica accepts a snapshot only if its last entry is beyond the commit index and absent
@@ -33,11 +34,16 @@
 //!   link failure until the receiver may have given up its staging slot.
 //! - S10. A lease that arrives in a snapshot lacks its read summary and is left to expire. Treating
 //!   all keys as read until its end would push writes into the future, hidden from later readers.
+//! - S11. Installations that run together touch no common key, and the later one removes no replica
+//!   that the earlier one may still merge with.
+//! - S12. The leader keeps the log after a snapshot for as long as the receiver answers that it is
+//!   installing (T2 of `store::truncation`).
 //!
-//! A store sends one snapshot at a time and receives one at a time. Sending is limited by
-//! [`crate::store::StoreConfig::snapshot_bytes_per_second`], with one part of about 512 KiB (or one
-//! entry) in flight. Both engine syncs are requested immediately, because other snapshots wait for
-//! them.
+//! A store has two slots for sending and two for receiving: one for ranges of several segments, which
+//! take minutes, and one for the others. Together they send at most
+//! [`crate::store::StoreConfig::snapshot_bytes_per_second`], each with up to 16 parts of about 512 KiB
+//! (or one entry) in flight. Staged parts go directly to table files. Both engine syncs are requested
+//! immediately, because other snapshots wait for them.
 //!
 //! Not supported: resuming a stream after a restart, and senders other than the leader.
 
@@ -48,4 +54,4 @@ mod stage;
 pub use send::OutgoingSnapshot;
 pub(crate) use send::send_loop;
 pub use stage::Stage;
-pub(crate) use stage::{Staging, check};
+pub(crate) use stage::{Staging, WINDOW, check};

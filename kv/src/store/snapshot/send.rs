@@ -1,7 +1,11 @@
 //! The sender's side: one view of the engine, part by part.
 
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{join, try_join_all};
 
 use crate::engine::{Engine, EngineError, EngineSnapshot};
 use crate::env::Env;
@@ -11,9 +15,14 @@ use crate::range::state::RangeState;
 use crate::rpc::{RequestBody, ResponseBody, RpcRequest, SnapshotHead, SnapshotPart};
 use crate::store::StoreConfig;
 use crate::store::shared::{SharedRef, SnapshotRequest};
-use crate::store::snapshot::stage::SILENCE_MAX;
+use crate::store::snapshot::stage::{SILENCE_MAX, WINDOW};
+use crate::version::Gate;
 
-/// Timeout per part. For the last part, it includes installation.
+/// A window holds at most the rate divided by this, so that a low rate causes no long bursts.
+const WINDOWS_PER_SECOND: u64 = 8;
+/// How often the sender asks whether an installation is still running.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// Timeout per part, and for an installation that reports no progress.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two attempts to get a part through.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -26,17 +35,32 @@ enum SnapshotSendError {
     Otherwise(String),
 }
 
-/// Sends the snapshots that the core schedules, one at a time.
+/// Sends the snapshots that the core schedules: a small and a large one at a time.
 pub(crate) async fn send_loop(
     env: Env,
     engine: Arc<dyn Engine>,
     shared: SharedRef,
     config: StoreConfig,
 ) {
+    let sender = Sender { env, engine, shared, config, paid_until: Mutex::default() };
+    join(run_slot(&sender, false), run_slot(&sender, true)).await;
+}
+
+struct Sender {
+    env: Env,
+    engine: Arc<dyn Engine>,
+    shared: SharedRef,
+    config: StoreConfig,
+    /// The monotonic time until which the parts of both slots have used up the rate.
+    paid_until: Mutex<Duration>,
+}
+
+async fn run_slot(sender: &Sender, is_large: bool) {
+    let shared = &sender.shared;
     loop {
-        let order = shared.snapshot_order().await;
+        let order = shared.snapshot_order(is_large).await;
         let (range, to) = (order.range, order.to);
-        let sent = match send(&env, &*engine, &shared, &config, &order).await {
+        let sent = match send(sender, &order).await {
             Ok(bytes) => {
                 tracing::info!(%range, replica = %to, bytes, "a snapshot was sent");
                 true
@@ -53,7 +77,7 @@ pub(crate) async fn send_loop(
                 false
             }
         };
-        shared.notify(|notices| notices.sent = Some((range, to, sent)));
+        shared.notify(|notices| notices.sent.push((range, to, sent)));
     }
 }
 
@@ -78,12 +102,13 @@ impl OutgoingSnapshot {
         let Some(RangeState { descriptor, applied, .. }) = state else { return Ok(None) };
         let parts = Parts::new(view, &descriptor, bytes_max);
         let (index, term, from) = (applied.index, applied.term, order.from.0);
+        let large_bytes = if order.is_large { applied.size.total().max(1) } else { 0 };
         let part = SnapshotPart {
             snapshot,
             range_id: order.range.0,
             replica_id: order.to.0,
             store_id: order.address.store.0,
-            head: Some(SnapshotHead { descriptor, index, term, from }),
+            head: Some(SnapshotHead { descriptor, index, term, large_bytes, from }),
             ..SnapshotPart::default()
         };
         Ok(Some(OutgoingSnapshot { part, parts }))
@@ -101,64 +126,114 @@ impl OutgoingSnapshot {
 }
 
 /// Sends one snapshot and returns its size.
-async fn send(
-    env: &Env,
-    engine: &dyn Engine,
-    shared: &SharedRef,
-    config: &StoreConfig,
-    order: &SnapshotRequest,
-) -> Result<usize, SnapshotSendError> {
+async fn send(sender: &Sender, order: &SnapshotRequest) -> Result<usize, SnapshotSendError> {
+    let Sender { env, engine, shared, config, paid_until } = sender;
     let (number, bytes_max) = (env.rng.next_u64(), config.snapshot_part_bytes);
     let sending = OutgoingSnapshot::begin(engine.snapshot(), order, number, bytes_max);
     let Some(mut sending) = sending.map_err(SnapshotSendError::Engine)? else {
         return Err(SnapshotSendError::Otherwise("the replica is not a member".into()));
     };
-    let mut bytes = 0;
+    let is_streamed = env.version.is_active(Gate::LargeRanges);
+    // The first part goes alone, because it opens the stream.
+    let (mut bytes, mut window) = (0, 1);
     loop {
-        let part = sending.next_part().map_err(SnapshotSendError::Engine)?;
-        let (len, is_last) = (part.entries.len(), part.is_last);
-        deliver(env, order, part).await.map_err(SnapshotSendError::Otherwise)?;
-        bytes += len;
-        if is_last {
-            return Ok(bytes);
-        }
         let rate = shared.overrides().snapshot_bytes_per_second;
-        let pause = len as f64 / rate.unwrap_or(config.snapshot_bytes_per_second) as f64;
-        // Keep pauses below the receiver's silence timeout.
-        env.clock.sleep(Duration::from_secs_f64(pause).min(SILENCE_MAX / 2)).await;
+        let rate = rate.unwrap_or(config.snapshot_bytes_per_second);
+        let (began, mut calls, mut len, mut last) = (env.clock.monotonic(), Vec::new(), 0, None);
+        while last.is_none() && calls.len() < window && len as u64 <= rate / WINDOWS_PER_SECOND {
+            let part = sending.next_part().map_err(SnapshotSendError::Engine)?;
+            len += part.entries.len();
+            match part.is_last {
+                true => last = Some(part),
+                false => calls.push(deliver(env, order, part)),
+            }
+            env.tasks.give_way().await;
+        }
+        try_join_all(calls).await.map_err(SnapshotSendError::Otherwise)?;
+        bytes += len;
+        if let Some(last) = last {
+            // The view pins obsolete tables, and an installation can take minutes.
+            drop(sending);
+            let installed = install(env, order, last, is_streamed).await;
+            return installed.map(|()| bytes).map_err(SnapshotSendError::Otherwise);
+        }
+        window = if is_streamed { WINDOW } else { 1 };
+        let now = env.clock.monotonic();
+        let until = {
+            let mut until = paid_until.lock().expect("lock poisoned");
+            let cost = Duration::from_secs_f64(len as f64 / rate as f64);
+            // Keep pauses below the receiver's silence timeout.
+            *until = (began.max(*until) + cost).min(now + SILENCE_MAX / 2);
+            *until
+        };
+        env.clock.sleep(until.saturating_sub(now)).await;
     }
+}
+
+/// Sends a part once. Returns the receiver's verdict, or an error if there is none.
+async fn call(
+    env: &Env,
+    order: &SnapshotRequest,
+    part: SnapshotPart,
+) -> Result<Result<(), String>, String> {
+    let request = RpcRequest { body: Some(RequestBody::Snapshot(part)) };
+    let answer = env.transport.call(order.address.node, request).await;
+    Ok(match answer.map_err(|error| error.to_string())?.body {
+        Some(ResponseBody::Refused(refusal)) => Err(refusal.message),
+        Some(_) => Ok(()),
+        None => Err("an unknown answer".into()),
+    })
 }
 
 /// Retries a part until it is accepted or refused, so that a link failure costs one part (S9).
 async fn deliver(env: &Env, order: &SnapshotRequest, part: SnapshotPart) -> Result<(), String> {
     let began = env.clock.monotonic();
     loop {
-        let request = RpcRequest { body: Some(RequestBody::Snapshot(part.clone())) };
-        let call = env.transport.call(order.address.node, request);
-        let lost = match env.clock.timeout(PART_TIMEOUT, call).await {
-            Some(Ok(answer)) => match answer.body {
-                Some(ResponseBody::Refused(refusal)) => return Err(refusal.message),
-                Some(_) => return Ok(()),
-                None => return Err("an unknown answer".into()),
-            },
-            Some(Err(error)) => error.to_string(),
+        let lost = match env.clock.timeout(PART_TIMEOUT, call(env, order, part.clone())).await {
+            Some(Ok(verdict)) => return verdict,
+            Some(Err(error)) => error,
             None => "no answer".into(),
         };
-        // Do not retry the last part: it is slow, and log replication reveals its outcome.
-        if part.is_last || env.clock.monotonic().saturating_sub(began) >= SILENCE_MAX {
+        if env.clock.monotonic().saturating_sub(began) >= SILENCE_MAX {
             return Err(lost);
         }
         env.clock.sleep(RETRY_PAUSE).await;
     }
 }
 
+/// Sends the last part once, and waits while the receiver reports that it is installing (S12).
+async fn install(
+    env: &Env,
+    order: &SnapshotRequest,
+    last: SnapshotPart,
+    can_probe: bool,
+) -> Result<(), String> {
+    let (snapshot, range_id) = (last.snapshot, last.range_id);
+    let probe = SnapshotPart { snapshot, range_id, is_probe: true, ..SnapshotPart::default() };
+    let (mut answer, mut has_arrived) = (pin!(call(env, order, last).fuse()), false);
+    let (mut reported, mut is_lost) = (env.clock.monotonic(), false);
+    loop {
+        match env.clock.timeout(PROBE_INTERVAL, &mut answer).await {
+            Some(Ok(verdict)) => return verdict,
+            // Sending a small range again is cheaper than keeping its slot.
+            Some(Err(why)) if !order.is_large => return Err(why),
+            Some(Err(_)) => is_lost = true,
+            None => {}
+        }
+        if can_probe && deliver(env, order, probe.clone()).await.is_ok() {
+            (reported, has_arrived) = (env.clock.monotonic(), true);
+        } else if is_lost || env.clock.monotonic() >= reported + PART_TIMEOUT {
+            // If the installation failed after all, the replica rejects the next append.
+            return if has_arrived { Ok(()) } else { Err("no answer".into()) };
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::sync::Mutex;
 
     use bytes::Bytes;
-    use futures::FutureExt;
     use futures::future::BoxFuture;
 
     use super::*;
@@ -238,9 +313,14 @@ mod tests {
         };
         let address = Address { node: NodeId(2), store: StoreId(1) };
         let (from, to) = (ReplicaId(1), ReplicaId(2));
-        let order = SnapshotRequest { range: RangeId(7), from, to, address, index: 9 };
+        let order =
+            SnapshotRequest { range: RangeId(7), from, to, address, index: 9, is_large: true };
         let part = SnapshotPart { is_last, ..SnapshotPart::default() };
-        let delivered = deliver(&env, &order, part).now_or_never().expect("time passes by itself");
+        let delivered = match is_last {
+            true => install(&env, &order, part, true).now_or_never(),
+            false => deliver(&env, &order, part).now_or_never(),
+        };
+        let delivered = delivered.expect("time passes by itself");
         (*link.calls.lock().unwrap(), delivered)
     }
 
@@ -251,7 +331,14 @@ mod tests {
         let (calls, delivered) = deliver_over(1..1_000, false);
         assert!(delivered.is_err());
         assert_eq!(calls as u128, 1 + SILENCE_MAX.as_millis() / RETRY_PAUSE.as_millis());
-        // The last part is not retried.
-        assert!(matches!(deliver_over([1], true), (1, Err(_))));
+    }
+
+    #[test]
+    fn the_sender_waits_for_as_long_as_the_receiver_reports_progress() {
+        assert_eq!(deliver_over([], true), (1, Ok(())));
+        assert!(deliver_over(1..1_000, true).1.is_err());
+        // The last part's answer is lost, and the installation takes ten minutes.
+        let (calls, installed) = deliver_over((122..1_000).chain([1]), true);
+        assert!(calls > 121 && installed.is_ok(), "{calls} calls");
     }
 }

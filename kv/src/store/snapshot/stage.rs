@@ -1,5 +1,6 @@
 //! Validates incoming snapshot parts and stages them apart from live data.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::engine::{Engine, EngineBatch, EngineError};
@@ -7,13 +8,16 @@ use crate::ids::{RangeId, ReplicaId, StoreId};
 use crate::range::snapshot;
 use crate::range::state::RangeState;
 use crate::rpc::{SnapshotHead, SnapshotPart};
-use crate::store::install_note::{InstallNote, part_key, parts_span};
+use crate::store::install_note::{InstallNote, delete_parts, part_key};
 use crate::store::shared::{Answer, LostSpans, Staged};
-use crate::store::snapshot::install::wipe_all;
+use crate::store::snapshot::install::INGESTED_BYTES;
 
 /// Silence after which a stream can lose the staging slot. A new stream for the same range takes it
 /// immediately.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Parts in flight.
+pub(crate) const WINDOW: usize = 16;
 
 /// An incoming part and its response channel.
 pub struct Stage {
@@ -27,35 +31,26 @@ pub struct Stage {
 pub(crate) struct Staging {
     snapshot: u64,
     range: RangeId,
-    head: SnapshotHead,
+    pub(crate) head: SnapshotHead,
     replica: ReplicaId,
+    /// The first missing part, and the later ones that have overtaken it.
     next: u32,
+    ahead: BTreeSet<u32>,
+    /// Parts that await a batch large enough to become a table file, and their bytes.
+    unwritten: (EngineBatch, usize),
     last_part_at: Duration,
     is_whole: bool,
 }
 
 impl Staging {
-    /// Admits a stream unless it is stale or overlaps a replica (S5 and S6). `other` holds the
-    /// staging slot.
-    pub(crate) fn begin<'s>(
+    /// Opens a stream if its first part is addressed to this store.
+    pub(crate) fn begin(
         part: &SnapshotPart,
         store: StoreId,
-        other: Option<&Staging>,
-        states: impl Iterator<Item = &'s RangeState>,
-        lost: &LostSpans,
         now: Duration,
     ) -> Result<Staging, String> {
         let range = RangeId(part.range_id);
         let head = part.head.clone().ok_or("missing snapshot header")?;
-        let is_taken = |other: &Staging| {
-            // A fully staged snapshot keeps the slot, because its installation still needs the
-            // parts.
-            other.is_whole
-                || other.range != range && now.saturating_sub(other.last_part_at) < SILENCE_MAX
-        };
-        if other.is_some_and(is_taken) {
-            return Err("another snapshot is being received".into());
-        }
         let member = head.descriptor.replica_on(store).map(|member| member.replica_id);
         if head.descriptor.id() != range
             || part.store_id != store.0
@@ -63,32 +58,68 @@ impl Staging {
         {
             return Err("the snapshot is not for a replica of this store".into());
         }
-        check(&head, ReplicaId(part.replica_id), states, lost)?;
         Ok(Staging {
             snapshot: part.snapshot,
             range,
             head,
             replica: ReplicaId(part.replica_id),
             next: 0,
+            ahead: BTreeSet::new(),
+            unwritten: Default::default(),
             last_part_at: now,
             is_whole: false,
         })
     }
 
-    /// Returns whether the part is the next one of this snapshot.
-    pub(crate) fn continues(&self, part: &SnapshotPart) -> bool {
-        part.snapshot == self.snapshot
-            && part.range_id == self.range.0
-            && part.number == self.next
-            && !self.is_whole
+    pub(crate) fn is_large(&self) -> bool {
+        self.head.large_bytes > 0
     }
 
-    /// Returns true for a retransmission of the last accepted part (S9).
+    /// Estimates how much of a large snapshot has arrived.
+    pub(crate) fn large_bytes_staged(&self) -> u64 {
+        self.head.large_bytes.min(u64::from(self.next) * snapshot::PART_BYTES_MAX as u64)
+    }
+
+    /// Returns true if the sender has not completed the stream, and has been silent for `time`.
+    pub(crate) fn is_silent(&self, now: Duration, time: Duration) -> bool {
+        !self.is_whole && now.saturating_sub(self.last_part_at) >= time
+    }
+
+    /// Returns true if both streams need the same slot or the same keys.
+    pub(crate) fn competes_with(&self, new: &Staging) -> bool {
+        self.is_large() == new.is_large() || self.head.descriptor.overlaps(&new.head.descriptor)
+    }
+
+    /// Returns true if a competing stream may replace this one. A fully staged snapshot stays,
+    /// because its installation still needs the parts.
+    pub(crate) fn yields_to(&self, new: &Staging, now: Duration) -> bool {
+        self.is_silent(now, if self.range == new.range { Duration::ZERO } else { SILENCE_MAX })
+    }
+
+    /// Returns whether the part is a missing one of this snapshot. The last must follow all others.
+    pub(crate) fn continues(&self, part: &SnapshotPart) -> bool {
+        let window = if part.is_last { 1 } else { WINDOW as u32 };
+        part.snapshot == self.snapshot
+            && (self.next..self.next + window).contains(&part.number)
+            && !(self.ahead.contains(&part.number) || self.is_whole || part.is_probe)
+    }
+
+    /// Returns true for a repeated part (S9), and for a probe of a running installation (S12).
     pub(crate) fn has(&self, part: &SnapshotPart) -> bool {
         part.snapshot == self.snapshot
-            && part.range_id == self.range.0
-            && part.number + 1 == self.next
-            && !self.is_whole
+            && (part.number < self.next || self.ahead.contains(&part.number))
+            && self.is_whole == part.is_probe
+    }
+
+    /// Deletes the staged parts.
+    pub(crate) fn discard(self, engine: &dyn Engine) -> Result<(), EngineError> {
+        let mut batch = EngineBatch::default();
+        delete_parts(
+            self.range,
+            0..self.ahead.last().map_or(self.next, |last| last + 1),
+            &mut batch,
+        );
+        engine.apply(batch)
     }
 
     /// Stages and acknowledges a part. The last part's response waits for installation.
@@ -106,14 +137,17 @@ impl Staging {
             let _ = answer.send(Err("corrupt snapshot part".into()));
             return Ok(None);
         }
-        // An earlier, broken stream may have left more parts than this one will overwrite.
-        if part.number == 0 {
-            wipe_all(engine, parts_span(self.range))?;
+        self.unwritten.1 += part.entries.len();
+        self.unwritten.0.put(part_key(self.range, part.number), part.entries);
+        if part.is_last || self.unwritten.1 >= INGESTED_BYTES {
+            let (mut batch, _) = std::mem::take(&mut self.unwritten);
+            batch.mark_bulk_load();
+            engine.apply(batch)?;
         }
-        let mut batch = EngineBatch::default();
-        batch.put(part_key(self.range, part.number), part.entries);
-        engine.apply(batch)?;
-        self.next += 1;
+        self.ahead.insert(part.number);
+        while self.ahead.remove(&self.next) {
+            self.next += 1;
+        }
         if !part.is_last {
             // A sender that stopped waiting starts over.
             let _ = answer.send(Ok(()));

@@ -492,7 +492,7 @@ impl World {
         }
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         for id in ids {
-            if let Some(order) = self.nodes[&id].handle.shared().take_snapshot_order() {
+            if let Some(order) = self.nodes[&id].handle.shared().take_snapshot_order(false) {
                 has_news = true;
                 self.send_snapshot(id, order)?;
             }
@@ -545,7 +545,7 @@ impl World {
         };
         self.event_log.record_line(description);
         if let Some(node) = self.nodes.get(&from) {
-            node.handle.shared().notify(|n| n.sent = Some((range, to, what.is_ok())));
+            node.handle.shared().notify(|n| n.sent.push((range, to, what.is_ok())));
         }
     }
 
