@@ -309,9 +309,10 @@ fn parse_isolation(text: &str) -> Result<&'static str, &'static str> {
 /// Range settings. Use the same values on all nodes.
 #[derive(Clone, Copy, Debug, ClapArgs)]
 pub(crate) struct RangeArgs {
-    /// Split ranges that grow beyond this size, such as 128MiB or 1GB.
-    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = parse_range_size)]
-    pub range_size_max: u64,
+    /// Split ranges that grow beyond this size, such as 128MiB or 1GB. [default: 128MiB, but 8GiB
+    /// within one database]
+    #[arg(long, value_name = "SIZE", value_parser = parse_range_size)]
+    pub range_size_max: Option<u64>,
     /// Split ranges that receive more requests per second than this, spread over several keys; 0
     /// disables this. A split helps once different nodes serve the halves, but transactions that
     /// span both need a second commit phase. [default: 2500, but only in a cluster of several nodes

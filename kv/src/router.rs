@@ -291,6 +291,12 @@ impl<P: Protocol> Router<P> {
         }
     }
 
+    /// Asks a range's leaseholder to merge it with its neighbour, unless their boundary is needed.
+    pub(crate) async fn rejoin(&self, left: &RangeDescriptor) -> Result<(), SendError> {
+        let ask = NodeRequest::Own(RequestBody::Rejoin(left.range_id));
+        self.to_lease_holder(left, &ask, false, self.deadline()).await.map(drop)
+    }
+
     /// Moves the range that starts at `start` to `places` and returns its descriptor. Idempotent.
     ///
     /// # Errors

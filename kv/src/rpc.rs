@@ -21,6 +21,7 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
 use crate::range::members::ReplicaTarget;
 use crate::range::nodes::NodeDescriptor;
+use crate::range::segments::Segments;
 use crate::version::{StoreVersions, VersionRange};
 
 /// Maximum encoded message size in real and simulated transports. Commands stay below it through
@@ -197,7 +198,7 @@ pub struct RpcRequest {
     /// The request. `None` indicates a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 42, 50, 60, 460, 461"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 34, 40, 41, 42, 50, 60, 460, 461"
     )]
     pub body: Option<RequestBody>,
 }
@@ -256,6 +257,9 @@ pub enum RequestBody {
     /// Asks this range's leaseholder to merge it with its right neighbour.
     #[prost(uint64, tag = "31")]
     Merge(u64),
+    /// Like `Merge`, unless the boundary is needed. Requires `Gate::LargeRanges`.
+    #[prost(uint64, tag = "34")]
+    Rejoin(u64),
     /// Asks a replica of this range to sync and return its durable applied index.
     #[prost(uint64, tag = "32")]
     MakeDurable(u64),
@@ -840,6 +844,21 @@ pub struct RangeStatus {
     /// The lease holder.
     #[prost(uint64, tag = "3")]
     pub lease_holder: u64,
+    /// Empty unless the range is large.
+    #[prost(message, required, tag = "4")]
+    pub segments: Segments,
+}
+
+impl RangeStatus {
+    /// Narrows the bounds and the size to the segment that holds `key`.
+    pub fn segment_at(mut self, key: &[u8]) -> RangeStatus {
+        let all = std::mem::take(&mut self.segments).within(&self.descriptor, self.bytes);
+        if let Some((span, bytes)) = all.into_iter().find(|(span, _)| key < &span.end[..]) {
+            (self.descriptor.start, self.descriptor.end, self.bytes) =
+                (span.start, span.end, bytes);
+        }
+        self
+    }
 }
 
 /// A replica that would take its range's lease.

@@ -9,6 +9,8 @@ mod merges;
 mod nodes;
 mod placement;
 mod range_stats;
+mod rejoin;
+mod sizes;
 mod splits;
 mod upgrade;
 
@@ -186,6 +188,11 @@ impl<P: Protocol> Service<P> {
             }
             Some(RequestBody::Merge(range)) => {
                 let merged = self.merge(RangeId(range)).await?;
+                Ok(ResponseBody::Descriptors(Descriptors { items: vec![merged] }))
+            }
+            Some(RequestBody::Rejoin(range)) => {
+                self.check_readable(Gate::LargeRanges)?;
+                let merged = self.rejoin(RangeId(range)).await?;
                 Ok(ResponseBody::Descriptors(Descriptors { items: vec![merged] }))
             }
             Some(RequestBody::MakeDurable(range)) => {

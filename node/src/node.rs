@@ -34,12 +34,23 @@ use crate::settings;
 pub type Router = kv::router::Router<BatchProtocol>;
 type Service = kv::service::Service<BatchProtocol>;
 
+/// A disk holds at least this many ranges of the default size, so that placement can balance it.
+const RANGES_PER_DISK: u64 = 8;
+
 /// At the level of keys every key is a row of its own, so a split may cut anywhere.
 struct EveryKey;
 
 impl SplitKeyPolicy for EveryKey {
     fn boundary(&self, key: &[u8]) -> Bytes {
         Bytes::copy_from_slice(key)
+    }
+
+    fn database(&self, key: &[u8]) -> Option<std::ops::Range<Bytes>> {
+        let database = match key.first() {
+            Some(&kv::range::bootstrap::DATA_PREFIX) => sql::catalog::descriptor::DatabaseId::FIRST,
+            _ => sql::row::table_of_key(key)?.database,
+        };
+        Some(sql::row::prefix_span(&sql::row::database_prefix(database)))
     }
 
     fn table(&self, key: &[u8]) -> Option<u64> {
@@ -163,7 +174,13 @@ impl Node {
         let (report_interval, split_config) = (config.store.report_interval, config.store.clone());
         let merge_config = config.store.clone();
         let policy = config.placement.clone().unwrap_or_default();
+        let fitting = engine.space().map_or(u64::MAX, |disk| disk.total / RANGES_PER_DISK);
         let terms = ResolvedZoneConfig {
+            segments_max: config
+                .store
+                .segments_max
+                .min(fitting / config.store.range_bytes_max)
+                .max(1),
             replicas: policy.replicas,
             range_bytes_max: config.store.range_bytes_max,
             garbage_age: Some(config.garbage.age),
@@ -217,14 +234,15 @@ impl Node {
         env.tasks.spawn("report", Box::pin(reports));
         let splits = Service::clone(&service).split_loop(env.clone(), split_config);
         env.tasks.spawn("split", Box::pin(splits));
-        let merges = Service::clone(&service).merge_loop(env.clone(), merge_config);
+        let merges = Service::clone(&service).merge_loop(env.clone(), merge_config.clone());
         env.tasks.spawn("merge", Box::pin(merges));
         let removals = Service::clone(&service).removal_loop(env.clone());
         env.tasks.spawn("removals", Box::pin(removals));
         if let Some(policy) = config.placement {
             let presence = Service::clone(&service).presence_loop(env.clone(), config.own);
             env.tasks.spawn("presence", Box::pin(presence));
-            let placement = Service::clone(&service).placement_loop(env.clone(), policy);
+            let placement =
+                Service::clone(&service).placement_loop(env.clone(), policy, merge_config);
             env.tasks.spawn("placement", Box::pin(placement));
         }
         let cancels = CancelTable::new(env.rng.clone()).of_node(env.node_id);

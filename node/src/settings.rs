@@ -40,6 +40,7 @@ pub(crate) fn apply_to_store(
         let zone = ResolvedZoneConfig {
             replicas: REPLICAS.number(values).map_or(zone.replicas, |count| count as usize),
             range_bytes_max: RANGE_SIZE.number(values).unwrap_or(zone.range_bytes_max),
+            segments_max: RANGE_SIZE.number(values).map_or(zone.segments_max, |_| 1),
             garbage_age: GC_AGE.duration(values).or(zone.garbage_age),
             ..zone.clone()
         };

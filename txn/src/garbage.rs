@@ -17,7 +17,7 @@
 //! - P2. A protection exists before the threshold can reach it: it is written at a quarter of the
 //!   GC age and read just before a threshold is raised. P1 holds even if that write fails.
 //!
-//! Cost: a range with at least an eighth of old versions is scanned at most eight times per GC age.
+//! Cost: a segment with at least an eighth of old versions is scanned at most eight times per GC age.
 //! With fewer, it is scanned once every four GC ages. The span of a range tombstone is collected in
 //! the first pass after its GC age.
 
@@ -25,10 +25,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use kv::api::{HeldRange, Ranges};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::RangeId;
+use kv::range::descriptor::RangeDescriptor;
+use kv::rpc::RangeError;
 
 use crate::db::{Db, TxnError, TxnOptions};
 use crate::mvcc::erased_spans::erased_by;
@@ -82,16 +85,29 @@ pub struct Collector {
 impl Collector {
     /// Collects for as long as the node lives.
     pub async fn run(self) {
-        let (mut protection, mut shortest) = (None, self.config.age);
+        // A pass can outlast a protection, so it must not delay the renewal (P2).
+        join(Box::pin(self.protect_loop()), Box::pin(self.collect_loop())).await;
+    }
+
+    fn shortest_age(&self) -> Duration {
+        let age = self.config.age;
+        self.ranges.zone_configs().map_or(age, |rules| rules.garbage_age_min(age))
+    }
+
+    async fn protect_loop(&self) {
+        let mut protection = None;
+        loop {
+            self.env.clock.sleep(interval(self.shortest_age())).await;
+            protection = self.protect(self.env.clock.now(), self.shortest_age(), protection).await;
+        }
+    }
+
+    async fn collect_loop(&self) {
         // Ranges without intents or records, and their applied index when checked.
         let mut clean: BTreeMap<RangeId, u64> = BTreeMap::new();
         loop {
-            self.env.clock.sleep(interval(shortest)).await;
+            self.env.clock.sleep(interval(self.shortest_age())).await;
             let (now, rules) = (self.env.clock.now(), self.ranges.zone_configs());
-            if let Some(rules) = &rules {
-                shortest = rules.garbage_age_min(self.config.age);
-            }
-            protection = self.protect(now, shortest, protection).await;
             let held = self.ranges.held();
             let mut dirty = std::mem::take(&mut clean);
             for range in &held {
@@ -109,8 +125,8 @@ impl Collector {
                 let (age, last) = (age(range), protected.map(|ts| ts.prev().unwrap_or_default()));
                 let target = now.saturating_sub(age);
                 let target = last.map_or(target, |last| last.min(target));
-                let is_whole = is_due(range, target, age);
-                (is_whole || has_erased(range, target)).then_some((target, is_whole))
+                let segment = rules.of(&range.descriptor.start).segment_bytes();
+                due_pass(range, target, age, segment).map(|pass| (target, pass))
             };
             if held.iter().any(|range| due(range, None).is_some()) {
                 // Collecting is unsafe without the protections.
@@ -120,23 +136,28 @@ impl Collector {
                     let overlapping =
                         protections.iter().filter(|it| it.overlaps(&range.descriptor));
                     let protected = overlapping.map(|it| it.ts).chain(own).min();
-                    if let Some((target, is_whole)) = due(range, protected) {
-                        self.collect(range, target, is_whole).await;
+                    if let Some((target, pass)) = due(range, protected) {
+                        self.collect(range, target, pass).await;
                     }
                 }
             }
         }
     }
 
-    async fn collect(&self, range: &HeldRange, target: Timestamp, is_whole: bool) {
+    async fn collect(&self, range: &HeldRange, target: Timestamp, pass: Pass) {
         let id = range.descriptor.id();
         if self.ranges.raise_gc_threshold(id, target).await.is_err() {
             // The lease has moved.
             return;
         }
         let mut freed = self.server.collect_erased(&range.descriptor).await;
-        if is_whole && let Ok(erased) = freed {
-            freed = self.server.collect(&range.descriptor).await.map(|bytes| erased + bytes);
+        if let Ok(erased) = freed {
+            let rest = match pass {
+                Pass::Erased => Ok(0),
+                Pass::Segments => self.collect_segments(&range.descriptor).await,
+                Pass::Whole => self.server.collect(&range.descriptor).await,
+            };
+            freed = rest.map(|bytes| erased + bytes);
         }
         match freed {
             Ok(0) => {}
@@ -144,6 +165,18 @@ impl Collector {
             // The next pass starts over.
             Err(refusal) => tracing::debug!(range = %id, why = refusal.message, "not collected"),
         }
+    }
+
+    async fn collect_segments(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
+        let (mut start, mut bytes) = (range.start.clone(), 0);
+        while start < range.end {
+            let Ok(segment) = self.db.segment(start.clone()).await else { break };
+            let part =
+                RangeDescriptor { start, end: segment.end.min(range.end.clone()), ..range.clone() };
+            bytes += self.server.collect_segment(&part, segment.bytes / 256).await?;
+            start = part.end;
+        }
+        Ok(bytes)
     }
 
     /// Cleans up abandoned transactions. Returns true if the range has no intents or records at
@@ -204,12 +237,54 @@ fn has_erased(range: &HeldRange, target: Timestamp) -> bool {
     !erased_by(entries, target.max(range.gc_threshold)).is_empty()
 }
 
-/// Returns whether a range is worth collecting up to `target`.
-fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
+/// What a pass reads of a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pass {
+    /// The spans of its range tombstones.
+    Erased,
+    /// Also its history, and the segments that had much of it.
+    Segments,
+    Whole,
+}
+
+/// Returns the pass that is worth running up to `target`. `segment` is the size of a segment.
+fn due_pass(range: &HeldRange, target: Timestamp, age: Duration, segment: u64) -> Option<Pass> {
     let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    let behind_ms = target.wall_ms().saturating_sub(range.gc_threshold.wall_ms());
+    let (from_ms, long_ms) = (range.gc_threshold.wall_ms(), age_ms.saturating_mul(4).max(1));
+    let behind_ms = target.wall_ms().saturating_sub(from_ms);
     let has_garbage = range.size.history > 0 || !range.spans.is_empty();
     let is_much = range.size.history >= range.size.data / 8;
-    let pause_ms = if is_much { age_ms / 8 } else { age_ms.saturating_mul(4) };
-    has_garbage && behind_ms > pause_ms
+    let is_much_for_one = range.size.history.unsigned_abs() >= segment / 8;
+    let pause_ms = if is_much || is_much_for_one { age_ms / 8 } else { long_ms };
+    if !has_garbage || behind_ms <= pause_ms {
+        return has_erased(range, target).then_some(Pass::Erased);
+    }
+    // The first pass in each long period finds the deleted keys that the others have left.
+    let is_first = from_ms / long_ms != target.wall_ms() / long_ms;
+    Some(if is_much || is_first { Pass::Whole } else { Pass::Segments })
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::range::size::Size;
+
+    use super::*;
+
+    #[test]
+    fn a_busy_segment_of_a_large_range_is_collected_as_soon_as_a_range_of_its_own() {
+        let at = |minutes: u64| Timestamp::ZERO.saturating_add(Duration::from_secs(60 * minutes));
+        let pass = |history, from, to| {
+            let range = HeldRange {
+                descriptor: Arc::default(),
+                gc_threshold: at(from),
+                size: Size { data: 64_000, history, intents: 0 },
+                spans: Arc::default(),
+                applied_index: 0,
+            };
+            due_pass(&range, at(to), Duration::from_secs(3_600), 1_000)
+        };
+        assert_eq!([pass(200, 10, 17), pass(200, 10, 18)], [None, Some(Pass::Segments)]);
+        assert_eq!([pass(100, 10, 250), pass(100, 10, 251)], [None, Some(Pass::Whole)]);
+        assert_eq!([pass(200, 235, 243), pass(8_000, 10, 18)], [Some(Pass::Whole); 2]);
+    }
 }

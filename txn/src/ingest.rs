@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::{Run, RunBuilder};
+use kv::placement::zone_config::SizeLimits;
 use kv::regions::trips::Background;
 use kv::version::Gate;
 use tokio::sync::oneshot;
@@ -200,7 +201,7 @@ impl Ingester {
         }
         // A run goes to one range at once, so keep it well below the range's size limit.
         if self.current.last_key().is_empty() {
-            self.limit = RUN_BYTES.min((self.range_bytes_max(key) / 4) as usize);
+            self.limit = RUN_BYTES.min((self.size_limits(key).segment / 4) as usize);
         }
         self.current.push(key, value);
         Ok(())
@@ -261,8 +262,8 @@ impl Ingester {
         self.full.extend(run.finish());
     }
 
-    fn range_bytes_max(&self, key: &[u8]) -> u64 {
-        self.sender.routing().zone_config(key).range_bytes_max
+    fn size_limits(&self, key: &[u8]) -> SizeLimits {
+        self.sender.routing().zone_config(key).size_limits(key, &self.sender.env.version)
     }
 
     /// Waits until at most `runs` are in flight.
@@ -287,7 +288,7 @@ impl Ingester {
     async fn split_ahead(&mut self, run: &Run) {
         if run.start >= self.frontier {
             let bytes = run.bytes + run.count * crate::mvcc::VERSION_HEADER_BYTES as u64;
-            let target = self.range_bytes_max(&run.start) / 4 * 3;
+            let target = self.size_limits(&run.start).range / 4 * 3;
             // Split before the data arrives: an empty range moves to another node cheaply.
             if self.since_split > 0 && self.since_split + bytes > target {
                 split_and_scatter(&self.sender, run.start.clone(), SCATTER_WAIT).await;

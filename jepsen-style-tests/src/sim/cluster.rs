@@ -605,7 +605,8 @@ fn live(
     let mut store_engine: Arc<dyn Engine> = engine.clone();
     let tap = observer
         .map(|observer| Tap::attach(&observer, &host.time, &mut env, &mut store_engine, &mut log));
-    let mut store = settings::store_config(seed);
+    let mut store =
+        growth.and_then(|it| it.store.clone()).unwrap_or_else(|| settings::store_config(seed));
     if growth.is_some_and(|growth| growth.has_slow_snapshots) {
         (store.snapshot_part_bytes, store.snapshot_bytes_per_second) = (1_000, 1_000);
     }

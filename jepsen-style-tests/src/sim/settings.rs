@@ -195,6 +195,9 @@ pub fn store_config(seed: u64) -> StoreConfig {
     // In a third of them ranges are small, and split by themselves.
     if rng.below(3) == 0 {
         config.range_bytes_max = 16_000 << rng.below(5);
+        // In half of those, a range of that size has several segments.
+        config.segments_max = *SeedRng::stream(seed, "segments", 0).pick(&[1, 4]);
+        config.range_bytes_max /= config.segments_max;
         config.split_interval = Duration::from_millis(200 + rng.below(3_000));
         config.range_requests_max = rng.below(3) * 300;
         config.load_split = kv::tuning::LoadSplit::Always;
@@ -305,6 +308,8 @@ pub struct Growth {
     pub(super) fan_out: Option<usize>,
     /// Replaces the seed's transaction limits.
     pub(crate) txn: Option<Config>,
+    /// Replaces the seed's store settings.
+    pub store: Option<StoreConfig>,
 }
 
 /// How the cluster of this seed grows.
@@ -331,12 +336,13 @@ pub fn growth_of(seed: u64) -> Growth {
         size: None,
         fan_out: None,
         txn: None,
+        store: None,
     }
 }
 
 impl Growth {
     /// Describes a cluster of `size` nodes with the default placement policy, or without moves.
-    pub(crate) fn of_size(size: u64, balances: bool) -> Growth {
+    pub fn of_size(size: u64, balances: bool) -> Growth {
         let default = Policy::default();
         Growth {
             policy: Policy { moves_max: if balances { default.moves_max } else { 0 }, ..default },
@@ -350,6 +356,7 @@ impl Growth {
             size: Some(size),
             fan_out: None,
             txn: None,
+            store: None,
         }
     }
 

@@ -175,6 +175,15 @@ impl Affinity {
         });
     }
 
+    /// Estimates the commits per second that write both ranges.
+    pub fn shared_rate(&self, one: RangeId, other: RangeId) -> u64 {
+        let seen = |own: RangeId, theirs: RangeId| {
+            let partner = self.tallies.get(&own)?.partners.iter().find(|it| it.range == theirs)?;
+            Some(partner.commits)
+        };
+        seen(one, other).max(seen(other, one)).unwrap_or(0) / ONE / DECAY_SECONDS
+    }
+
     /// Updates the bonds, and returns the groups of ranges that are still committing.
     pub fn groups(&mut self, now: Duration) -> Vec<Group> {
         self.decay(now);

@@ -39,6 +39,7 @@
 
 pub mod affinity;
 mod balance;
+pub(crate) mod boundaries;
 mod fleet;
 pub mod leases;
 pub mod load;
@@ -242,6 +243,8 @@ pub enum MoveReason {
     Table,
     /// Rebalancing to a node with fewer bytes.
     Levels,
+    /// The range is about to merge with a larger neighbour.
+    Merges,
 }
 
 /// A planned replica move.

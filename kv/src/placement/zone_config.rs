@@ -27,6 +27,8 @@ use bytes::Bytes;
 
 use super::locality::Locality;
 use super::survival::RegionConfig;
+use crate::range::bootstrap::DATA_PREFIX;
+use crate::version::{Gate, NodeVersion};
 
 /// Rules that a cluster has at most.
 pub const MAX_ZONE_CONFIGS: usize = 10_000;
@@ -163,6 +165,17 @@ impl ZoneConfig {
 /// The default size of a range, and the size of the segments of a larger one.
 pub const SEGMENT_BYTES: u64 = 128 << 20;
 
+/// The sizes that apply to one range.
+#[derive(Clone, Copy, Debug)]
+pub struct SizeLimits {
+    /// Above this, it has several segments.
+    pub segment: u64,
+    /// Above this, it is split.
+    pub range: u64,
+    /// It holds a whole database as far as possible, because nobody has set its size.
+    pub keeps_database: bool,
+}
+
 /// A fully resolved zone configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedZoneConfig {
@@ -176,6 +189,8 @@ pub struct ResolvedZoneConfig {
     pub lease_preferences: Vec<ConstraintGroup>,
     /// Bytes of versions beyond which it is split.
     pub range_bytes_max: u64,
+    /// A range within one database may be this many times larger. One if the size is explicit.
+    pub segments_max: u64,
     /// The GC TTL, or `None` for the collector's default.
     pub garbage_age: Option<Duration>,
     /// Voter placement constraints. Voters go elsewhere while no node satisfies them.
@@ -194,6 +209,7 @@ impl Default for ResolvedZoneConfig {
             constraints: Vec::new(),
             lease_preferences: Vec::new(),
             range_bytes_max: SEGMENT_BYTES,
+            segments_max: 1,
             garbage_age: None,
             voter_constraints: Vec::new(),
             regions: None,
@@ -244,6 +260,7 @@ impl ResolvedZoneConfig {
             constraints: demands(&rule.constraints, &self.constraints),
             lease_preferences: demands(&rule.lease_preferences, &self.lease_preferences),
             range_bytes_max: rule.range_bytes_max.unwrap_or(self.range_bytes_max),
+            segments_max: if rule.range_bytes_max.is_some() { 1 } else { self.segments_max },
             garbage_age: rule.garbage_seconds.map(Duration::from_secs).or(self.garbage_age),
             voter_constraints: demands(&rule.voter_constraints, &self.voter_constraints),
             regions: self.regions.clone(),
@@ -256,6 +273,19 @@ impl ResolvedZoneConfig {
     /// Returns the size above which a range has several segments.
     pub fn segment_bytes(&self) -> u64 {
         self.range_bytes_max.min(SEGMENT_BYTES)
+    }
+
+    /// Returns the limits of a range with `key`.
+    pub fn size_limits(&self, key: &[u8], version: &NodeVersion) -> SizeLimits {
+        let is_active = version.is_active(Gate::LargeRanges);
+        let keeps_database =
+            is_active && self.segments_max > 1 && key.first() >= Some(&DATA_PREFIX);
+        let range = self.range_bytes_max * if keeps_database { self.segments_max } else { 1 };
+        SizeLimits {
+            segment: if is_active { self.segment_bytes() } else { range },
+            range,
+            keeps_database,
+        }
     }
 
     /// Returns the voter count, rounded down to odd: with two voters, either failure blocks the

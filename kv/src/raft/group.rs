@@ -30,7 +30,7 @@ pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 pub const CAMPAIGN_BACKLOG_MAX: usize = 64 << 20;
 /// Approximate overhead per entry.
 pub const ENTRY_OVERHEAD: usize = 128;
-/// Maximum lag, in entries, for promotion to voter.
+/// Maximum lag, in entries, for promotion to voter. A busy range adds its recent entries.
 const PROMOTION_LAG_MAX: u64 = 100;
 /// Bytes of committed entries handed out in one turn.
 const COMMITTED_BYTES_PER_TURN_MAX: u64 = 4 << 20;
@@ -100,6 +100,8 @@ pub struct Group<W> {
     announce_until: u64,
     /// Replicas that were not in the last commit's quorum.
     spare: Vec<u64>,
+    /// The log's last index at each of the last ticks, oldest first.
+    recent_ends: [u64; 3],
 }
 
 /// Bytes that an entry counts for in a queue.
@@ -157,6 +159,7 @@ impl<W> Group<W> {
             notified_index: 0,
             announce_until: 0,
             spare: Vec::new(),
+            recent_ends: [u64::MAX; 3],
         };
         group.draw_election_timeout();
         Ok(group)
@@ -216,6 +219,8 @@ impl<W> Group<W> {
 
     /// Ticks the group, unless this is a follower that may not campaign.
     pub fn tick(&mut self) {
+        let end = if self.is_leader() { self.last_index() } else { u64::MAX };
+        self.recent_ends = [self.recent_ends[1], self.recent_ends[2], end];
         if !self.is_leader() && !self.may_campaign() {
             return;
         }
@@ -330,7 +335,7 @@ impl<W> Group<W> {
             let progress = raft.prs().get(*id);
             progress.is_some_and(|progress| {
                 progress.state == ProgressState::Replicate
-                    && progress.matched + PROMOTION_LAG_MAX >= last
+                    && progress.matched + PROMOTION_LAG_MAX >= last.min(self.recent_ends[0])
             })
         };
         let is_free =

@@ -4,7 +4,7 @@
 //! random number.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -14,7 +14,9 @@ const SAMPLE: u64 = 64;
 /// The requests to a range of this store.
 #[derive(Debug, Default)]
 pub struct Load {
-    requests: AtomicU64,
+    pub(crate) requests: Sample,
+    /// The requests that write, which many reads would crowd out of one sample.
+    pub(crate) writes: Sample,
     /// Requests from other nodes since the store was opened.
     foreign: AtomicU64,
     /// Bytes that scans have read since the store was opened.
@@ -25,17 +27,23 @@ pub struct Load {
     commands: AtomicU64,
     /// Write batches proposed since the store was opened.
     batches: AtomicU64,
-    sample: Mutex<Vec<RequestSpan>>,
-    /// The last attempt to split the range by size found no split key.
-    pub(crate) is_unsplittable: AtomicBool,
+    /// The size at which the last attempt to split the range found no key, or zero.
+    pub(crate) unsplittable_bytes: AtomicU64,
 }
 
 /// The half-open span of a request's keys.
-type RequestSpan = (Bytes, Bytes);
+pub type RequestSpan = (Bytes, Bytes);
 
-impl Load {
+/// A count of requests, and the spans of some.
+#[derive(Debug, Default)]
+pub(crate) struct Sample {
+    requests: AtomicU64,
+    sample: Mutex<Vec<RequestSpan>>,
+}
+
+impl Sample {
     /// Records a request for a half-open span.
-    pub fn note(&self, start: &[u8], end: &[u8]) {
+    pub(crate) fn note(&self, start: &[u8], end: &[u8]) {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
         let place = match number < SAMPLE {
             true => number,
@@ -53,6 +61,20 @@ impl Load {
         }
     }
 
+    /// How many requests there were since this was called last, and a sample of them.
+    pub(crate) fn take(&self) -> (u64, Vec<RequestSpan>) {
+        let requests = self.requests.swap(0, Ordering::Relaxed);
+        let mut sample = self.sample.lock().expect("lock poisoned");
+        (requests, std::mem::take(&mut *sample))
+    }
+
+    /// Returns the sample so far.
+    pub(crate) fn peek(&self) -> Vec<RequestSpan> {
+        self.sample.lock().expect("lock poisoned").clone()
+    }
+}
+
+impl Load {
     /// Counts a request from another node.
     pub fn note_foreign(&self) {
         self.foreign.fetch_add(1, Ordering::Relaxed);
@@ -102,13 +124,19 @@ impl Load {
     pub fn batches(&self) -> u64 {
         self.batches.load(Ordering::Relaxed)
     }
+}
 
-    /// How many requests there were since this was called last, and a sample of them.
-    pub fn take(&self) -> (u64, Vec<RequestSpan>) {
-        let requests = self.requests.swap(0, Ordering::Relaxed);
-        let mut sample = self.sample.lock().expect("lock poisoned");
-        (requests, std::mem::take(&mut *sample))
-    }
+/// The requests to a range during some checks.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    pub(crate) count: u64,
+    pub(crate) requests: Vec<RequestSpan>,
+    pub(crate) writes: Vec<RequestSpan>,
+}
+
+/// Counts the requests that a split at `key` would divide.
+pub(crate) fn spanning(sample: &[RequestSpan], key: &Bytes) -> usize {
+    sample.iter().filter(|(start, end)| start < key && key < end).count()
 }
 
 /// Returns the split key that best balances the sample. Returns `None` if a side would get less
@@ -133,7 +161,7 @@ mod tests {
 
     #[test]
     fn sample_covers_all_requests_since_the_last_scan() {
-        let load = Load::default();
+        let load = Sample::default();
         for _ in 0..2 {
             for n in 0..10_000 {
                 load.note(&key(n), &key(n + 1));

@@ -3,7 +3,7 @@
 //! - Bounds and membership: [`descriptor`], [`members`], [`merge`].
 //! - Serving: the [`lease`], in-flight requests ([`tracker`], and `cohort` for quiesced ranges),
 //!   and request sampling ([`load`]).
-//! - Replicated metadata: [`state`], [`size`], range tombstones ([`spans`], [`span_entry`]), and
+//! - Replicated metadata: [`state`], [`size`], [`segments`], range tombstones ([`spans`], [`span_entry`]), and
 //!   the meta range's [`directory`] and [`nodes`]. [`bootstrap`] creates the initial state.
 //! - Changes: the state [`machine`] applies each [`command`], usually a [`batch`], or returns a
 //!   [`rejection`]. A batch may include one [`bulk`] change.
@@ -23,6 +23,7 @@ mod shared_map;
 pub mod bulk;
 pub mod directory;
 pub mod nodes;
+pub mod segments;
 pub mod size;
 pub mod span_entry;
 pub mod spans;

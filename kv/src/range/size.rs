@@ -169,18 +169,24 @@ impl SizeScan {
         self.size
     }
 
-    /// Returns candidate split keys, nearest to the midpoint first.
-    pub fn cuts(&self) -> Vec<Bytes> {
+    /// Returns the first key and the size of each part, ascending.
+    pub(crate) fn parts(&self) -> Vec<(Bytes, u64)> {
         let mut parts: BTreeMap<&Bytes, u64> = BTreeMap::new();
         for part in self.parts.iter().chain(&self.intent_parts) {
             *parts.entry(&part.first).or_default() += part.bytes;
         }
-        let all: u64 = parts.values().sum();
+        parts.into_iter().map(|(first, bytes)| (first.clone(), bytes)).collect()
+    }
+
+    /// Returns candidate split keys, nearest to the midpoint first.
+    pub fn cuts(&self) -> Vec<Bytes> {
+        let parts = self.parts();
+        let all: u64 = parts.iter().map(|(_, bytes)| bytes).sum();
         let mut before = 0_u64;
         let mut cuts = Vec::with_capacity(parts.len());
         for (first, bytes) in parts {
             if before > 0 {
-                cuts.push((before.abs_diff(all - before), first.clone()));
+                cuts.push((before.abs_diff(all - before), first));
             }
             before += bytes;
         }

@@ -18,6 +18,7 @@ use crate::range::lease::Lease;
 use crate::range::merge::Merging;
 use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::rejection::Rejection;
+use crate::range::segments::Segments;
 use crate::range::size::Size;
 use crate::range::spans::SpanEntries;
 
@@ -28,6 +29,7 @@ const NEXT_ID: &[u8] = b"i";
 const DIRECTORY: &[u8] = b"m";
 const NODE: &[u8] = b"n";
 const BEHIND_NODES: &[u8] = b"o";
+const SEGMENTS: &[u8] = b"s";
 const VERSION: u8 = 1;
 
 /// How far a replica has applied its log.
@@ -249,7 +251,7 @@ impl RangeState {
     /// Merges the right range's metadata into this range and deletes it (M6 of `range::merge`).
     pub fn absorb(&mut self, right: &RangeState, batch: &mut EngineBatch) {
         let range = right.descriptor.id();
-        for name in [APPLIED, DESCRIPTOR, LEASE] {
+        for name in [APPLIED, DESCRIPTOR, LEASE, SEGMENTS] {
             batch.delete(keys::range_id_key(range, name));
         }
         let applied = &mut self.applied;
@@ -325,6 +327,18 @@ fn directory_key(range: RangeId, end: &[u8]) -> Bytes {
 
 fn node_key(range: RangeId, node: &NodeDescriptor) -> Bytes {
     keys::range_id_key(range, &[NODE, &node.node_id.to_be_bytes()].concat())
+}
+
+impl Segments {
+    /// Reads a range's segments. They are not kept in memory, because only long work needs them.
+    pub(crate) fn load(view: &dyn EngineSnapshot, range: RangeId) -> Result<Self, EngineError> {
+        let stored = view.get(&keys::range_id_key(range, SEGMENTS))?;
+        stored.map_or_else(|| Ok(Segments::default()), |bytes| decode(&bytes, range))
+    }
+
+    pub(super) fn save(&self, range: RangeId, batch: &mut EngineBatch) {
+        batch.put(keys::range_id_key(range, SEGMENTS), encode(self));
+    }
 }
 
 fn encode(message: &impl Message) -> Bytes {

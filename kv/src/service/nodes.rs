@@ -120,6 +120,11 @@ impl NodeReports {
         self.received().affinity.groups(now)
     }
 
+    /// Estimates the commits per second that write both ranges.
+    pub(super) fn shared_rate(&self, one: RangeId, other: RangeId) -> u64 {
+        self.received().affinity.shared_rate(one, other)
+    }
+
     /// Records a lease transfer.
     pub(super) fn given(&self, range: RangeId, to: NodeId) {
         self.received().stats.given(range, to);

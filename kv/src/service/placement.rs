@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::Service;
+use super::rejoin::Rejoins;
 use crate::api::{Protocol, SendError};
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
@@ -24,9 +25,11 @@ use crate::mutant::Mutant;
 use crate::placement::merges::mark_neighbours;
 use crate::placement::planner::Survey;
 use crate::placement::{
-    Host, LeaseMove, Move, Planner, Policy, RangeView, ZoneConfigMap, hosts, is_possible,
+    Host, LeaseMove, Move, MoveReason, Planner, Policy, RangeView, ZoneConfigMap, hosts,
+    is_possible,
 };
 use crate::range::bootstrap::META_RANGE;
+use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::members::ReplicaTarget;
 use crate::store::StoreConfig;
@@ -51,6 +54,11 @@ struct ActiveMoves {
 }
 
 impl ActiveMoves {
+    fn mark(&self, range: RangeId, places: Vec<ReplicaTarget>) -> MoveGuard {
+        self.ranges().insert(range, places);
+        MoveGuard { moving: self.clone(), range }
+    }
+
     fn ranges(&self) -> MutexGuard<'_, BTreeMap<RangeId, Vec<ReplicaTarget>>> {
         self.ranges.lock().expect("lock poisoned")
     }
@@ -108,15 +116,16 @@ impl LastRound {
 
 impl<P: Protocol> Service<P> {
     /// Runs replica and lease placement whenever this node holds the meta lease.
-    pub async fn placement_loop(self, env: Env, policy: Policy) {
+    pub async fn placement_loop(self, env: Env, policy: Policy, config: StoreConfig) {
         let moving = ActiveMoves::default();
         let mut planner = Planner::default();
-        let mut last = LastRound::default();
+        let (mut last, mut rejoins) = (LastRound::default(), Rejoins::default());
         loop {
             env.clock.pace(INTERVAL).await;
             if self.store.held_range(META_RANGE).is_none() {
                 self.node_reports.forget();
                 moving.hosts().clear();
+                rejoins = Rejoins::default();
                 continue;
             }
             let dead_after = self.store.shared().overrides().dead_after;
@@ -132,16 +141,32 @@ impl<P: Protocol> Service<P> {
             if last.is_calm(&hosts, &directory, &rules) {
                 continue;
             }
+            let mut ranges = self.views(&env, &directory, &rules);
+            let pairs = self.due_rejoins(&mut rejoins, &mut ranges, self.load_rules(&config));
             let survey = Survey {
                 now: env.clock.monotonic(),
                 hosts: &hosts,
-                ranges: self.views(&env, &directory, &rules),
+                ranges,
                 moving: &in_progress,
                 groups: self.node_reports.groups(env.clock.monotonic()),
                 is_upgrading: !env.version.is_active(Gate::LoadPlacement),
             };
             let (moves, leases) = planner.round(survey, &policy);
             last.has_planned = !moves.is_empty() || !leases.is_empty() || !in_progress.is_empty();
+            // A merge needs every replica, and is less urgent than any move.
+            let is_whole = |(range, _): &(&RangeDescriptor, u64)| {
+                is_possible(&hosts, range, &places_of(range))
+            };
+            if moves.is_empty()
+                && in_progress.is_empty()
+                && policy.moves_max > 0
+                && !config.merge_interval.is_zero()
+                && let Some(pair) = pairs.into_iter().find(|pair| pair.iter().all(is_whole))
+            {
+                rejoins.postpone(pair[1].0.id(), env.clock.monotonic());
+                last.has_planned = true;
+                self.start_rejoin(&env, pair, &moving);
+            }
             for planned in moves {
                 if let Some(range) = directory.of(planned.range) {
                     let start = range.start.clone();
@@ -190,6 +215,34 @@ impl<P: Protocol> Service<P> {
         views
     }
 
+    /// Brings two neighbours, given with their sizes, to the same nodes and merges them.
+    fn start_rejoin(
+        &self,
+        env: &Env,
+        [left, right]: [(&RangeDescriptor, u64); 2],
+        moving: &ActiveMoves,
+    ) {
+        let (small, large) = if left.1 < right.1 { (left.0, right.0) } else { (right.0, left.0) };
+        let (places, start, left) = (places_of(large), small.start.clone(), left.0.clone());
+        let planned = Move { range: small.id(), places: places.clone(), why: MoveReason::Merges };
+        let colocate = (places != places_of(small))
+            .then(|| self.clone().move_range(env.clone(), start, planned, moving.clone()));
+        let (service, moving, small) = (self.clone(), moving.clone(), small.id());
+        let large = moving.mark(large.id(), places.clone());
+        let work = async move {
+            if let Some(colocate) = colocate {
+                colocate.await;
+            }
+            let _both = (large, moving.mark(small, places));
+            let left = service.store.shared().directory().of(left.id()).cloned().unwrap_or(left);
+            match service.router.rejoin(&left).await {
+                Ok(()) => tracing::info!(range = %left.id(), "merged two ranges of a database"),
+                Err(error) => tracing::debug!(range = %left.id(), %error, "not merged"),
+            }
+        };
+        env.tasks.spawn("rejoin", Box::pin(work));
+    }
+
     /// Runs a move. The range counts as moving from this call until the future ends.
     fn move_range(
         self,
@@ -199,8 +252,7 @@ impl<P: Protocol> Service<P> {
         moving: ActiveMoves,
     ) -> impl Future<Output = ()> + Send + 'static {
         let Move { range, places, why } = planned;
-        moving.ranges().insert(range, places.clone());
-        let busy = MoveGuard { moving, range };
+        let busy = moving.mark(range, places.clone());
         async move {
             tracing::info!(%range, to = ?nodes_of(&places), ?why, "replicas move");
             let (now, directory) = (env.clock.monotonic(), self.store.shared().directory());
@@ -235,6 +287,12 @@ impl<P: Protocol> Service<P> {
             drop(busy);
         }
     }
+}
+
+fn places_of(range: &RangeDescriptor) -> Vec<ReplicaTarget> {
+    let mut places: Vec<_> = range.replicas.iter().map(ReplicaTarget::of).collect();
+    places.sort_unstable();
+    places
 }
 
 fn nodes_of(places: &[ReplicaTarget]) -> Vec<NodeId> {

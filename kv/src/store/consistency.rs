@@ -166,6 +166,7 @@ impl StoreHandle {
         for span in snapshot::spans(&state.descriptor) {
             let (mut from, mut entries_max) = (span.start, BATCH_SIZE);
             while from < span.end && !others.is_empty() && difference.keys.len() < KEYS_MAX {
+                self.shared.views().renew(range, self.env.clock.monotonic());
                 let here = digest(view, from.clone()..span.end.clone(), entries_max)?;
                 let asked = DigestRequest {
                     range_id: range.0,
@@ -260,6 +261,7 @@ impl StoreHandle {
         };
         let view =
             self.env.clock.timeout(REPLICA_TIMEOUT, kept).await.flatten().ok_or_else(refuse)?;
+        self.shared.views().renew(range, self.env.clock.monotonic());
         let found = digest(&*view, from..to, usize::MAX).map_err(|error| {
             self.shared.read_failed(&error);
             refuse()

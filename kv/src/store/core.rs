@@ -76,7 +76,11 @@ const PENDING_PROPOSALS_MAX: usize = 4_096;
 /// Maximum unapplied bytes per group, except for lease proposals. Well below Raft's limit on
 /// uncommitted bytes, so that a lease can be extended under any load.
 const PENDING_BYTES_MAX: usize = 32 << 20;
-const _: () = assert!(PENDING_BYTES_MAX + (1 << 20) <= UNCOMMITTED_BYTES_MAX);
+/// A command below the first size may exceed that limit by the second, so that a bulk load leaves
+/// room for the transactions of its database.
+const SHORT_COMMAND_BYTES: usize = 64 << 10;
+const SHORT_RESERVE_BYTES: usize = 8 << 20;
+const _: () = assert!(PENDING_BYTES_MAX + SHORT_RESERVE_BYTES + (1 << 20) <= UNCOMMITTED_BYTES_MAX);
 const _: () = assert!(MAX_COMMAND_BYTES <= PENDING_BYTES_MAX);
 /// Ticks between campaigns of a leaderless leaseholder, allowing time for responses.
 const CANDIDACY_TICKS: u64 = 3;
@@ -460,10 +464,12 @@ impl Core {
             return;
         };
         let is_batch = matches!(command.kind, Some(CommandKind::Batch(_)));
+        let bytes = command.encoded_len();
+        let reserve = if bytes < SHORT_COMMAND_BYTES { SHORT_RESERVE_BYTES } else { 0 };
         // Lease proposals bypass the limit, or load could stop all service. At most one is in
         // flight.
         let is_full = replica.group.pending_len() >= PENDING_PROPOSALS_MAX
-            || replica.pending_bytes() + command.encoded_len() > PENDING_BYTES_MAX;
+            || replica.pending_bytes() + bytes > PENDING_BYTES_MAX + reserve;
         if !is_lease && is_full || !replica.has_predecessors(&waiter, &self.env) {
             waiter.settle(ProposalResult::Overloaded);
             return;

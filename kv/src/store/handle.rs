@@ -2,6 +2,7 @@
 
 mod joint;
 mod quorum;
+mod sizes;
 mod snapshots;
 
 use std::ops::{Deref, Range};
@@ -31,6 +32,7 @@ use crate::range::bootstrap::META_RANGE;
 use crate::range::command::{Batch, Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Holder, Lease};
+use crate::range::load::Traffic;
 use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
@@ -225,25 +227,18 @@ impl StoreHandle {
         self.all_held().iter().map(|published| (*published.descriptor).clone()).collect()
     }
 
+    /// Returns true if this node may serve some key of the span now.
+    pub fn holds_lease_in(&self, span: &Range<Bytes>) -> bool {
+        let ranges = self.shared.overlapping(&span.start, &span.end, usize::MAX);
+        ranges.iter().any(|range| self.held_range(range.id()).is_some())
+    }
+
     /// Returns the state of all ranges with a usable lease, reading the clock only once.
     pub(super) fn all_held(&self) -> Vec<Arc<Published>> {
         let reading = self.reading();
         let is_held =
             |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
         self.shared.table().iter().map(|(_, replica)| replica).filter(is_held).cloned().collect()
-    }
-
-    /// Returns the size and limit of each locally leased range in `among` that is uncounted or too
-    /// large. Skips the meta range, which has no keys.
-    pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
-        let (rules, base) = (self.shared.zone_configs(), self.shared.default_zone_config());
-        let large = |replica: &Published| {
-            let terms = rules.as_ref().map(|rules| rules.of(&replica.descriptor.start));
-            let (bytes, bytes_max) = (replica.size.total(), terms.unwrap_or(&base).range_bytes_max);
-            let is_due = !replica.is_counted || bytes > bytes_max;
-            is_due.then_some((replica.descriptor.id(), bytes, bytes_max))
-        };
-        self.held_with_keys(among).filter_map(large).collect()
     }
 
     /// Returns the locally leased ranges in `among` that cross a zone boundary, with the first such
@@ -259,7 +254,7 @@ impl StoreHandle {
     }
 
     /// Filters `among` to locally leased ranges other than the meta range.
-    pub(super) fn held_with_keys<'r>(
+    pub(crate) fn held_with_keys<'r>(
         &self,
         among: &'r [Arc<Published>],
     ) -> impl Iterator<Item = &'r Published> {
@@ -309,15 +304,16 @@ impl StoreHandle {
 
     /// Returns ranges with more than `requests_max` requests since the last call, with sampled
     /// spans.
-    pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Vec<(Bytes, Bytes)>)> {
+    pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Traffic)> {
         let table = self.shared.table();
         let loads: Vec<_> =
             table.iter().map(|(range, replica)| (range, replica.load.clone())).collect();
         drop(table);
         // Only the leaseholder counts requests, so no lease check is needed.
         let busy = loads.into_iter().filter_map(|(range, load)| {
-            let (requests, sample) = load.take();
-            (requests > requests_max && range != META_RANGE).then_some((range, sample))
+            let ((count, requests), (_, writes)) = (load.requests.take(), load.writes.take());
+            let traffic = Traffic { count, requests, writes };
+            (count > requests_max && range != META_RANGE).then_some((range, traffic))
         });
         busy.collect()
     }
@@ -352,6 +348,7 @@ impl StoreHandle {
             descriptor: (*held.descriptor).clone(),
             bytes: held.size.total(),
             lease_holder: self.env.node_id.0,
+            segments: self.segments(held).unwrap_or_default(),
         })
     }
 
@@ -682,7 +679,10 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         if !access.is_feed {
-            published.load.note(start, end);
+            published.load.requests.note(start, end);
+        }
+        if access.min_write_ts.is_some() {
+            published.load.writes.note(start, end);
         }
         self.shared.key_sample.note(start);
         self.env.observe(|| {
@@ -901,9 +901,8 @@ impl Ranges for StoreHandle {
 
     fn is_split_overdue(&self, range: RangeId) -> bool {
         let Some(replica) = self.shared.published(range) else { return false };
-        let large = self.large_ranges(std::slice::from_ref(&replica));
-        large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
-            && !replica.load.is_unsplittable.load(Ordering::Relaxed)
+        replica.size.total() / 2 > self.size_limits(&replica.descriptor.start).range
+            && replica.load.unsplittable_bytes.load(Ordering::Relaxed) == 0
     }
 
     fn note_read(&self, range: RangeId, bytes: u64) {

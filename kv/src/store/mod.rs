@@ -110,7 +110,7 @@ pub(crate) use merges::{MergeError, Pair};
 pub use open::{OpenError, Store};
 pub(crate) use scanner::RangeScanner;
 pub use scrub::uncovered;
-pub(crate) use shared::SharedRef;
+pub(crate) use shared::{Published, SharedRef};
 pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
 pub use tuner::Tuner;
 
@@ -173,6 +173,8 @@ pub struct StoreConfig {
     pub follow_interval: Duration,
     /// Bytes of versions that a range has at most; a larger one is split.
     pub range_bytes_max: u64,
+    /// A range within one database may be this many times larger.
+    pub segments_max: u64,
     /// Sustained requests per second above which a range splits, if they span several keys. Zero
     /// disables this.
     pub range_requests_max: u64,
@@ -214,6 +216,7 @@ impl StoreConfig {
             snapshot_bytes_per_second: 64 << 20,
             follow_interval: Duration::from_secs(2),
             range_bytes_max: crate::placement::SEGMENT_BYTES,
+            segments_max: 64,
             range_requests_max: 2_500,
             load_split: LoadSplit::Auto,
             split_interval: Duration::from_secs(1),

@@ -204,7 +204,12 @@ impl goldenscript::Runner for World {
                 let generation = args.take_key("generation").map_or(Ok(generation), str::parse)?;
                 let history = args.next_pos().unwrap_or("0").parse()?;
                 let difference = Size { data: first.parse()?, history, intents: 0 };
-                CommandKind::Recount(Recount { difference, generation, includes_intents: true })
+                CommandKind::Recount(Recount {
+                    difference,
+                    generation,
+                    includes_intents: true,
+                    segments: None,
+                })
             }
             // Prepare a merge. Argument: the right range's lease sequence.
             "prepare" => {

@@ -97,8 +97,8 @@ pub struct ProcessOptions {
 /// Range maintenance settings. Keep them equal on all nodes: each range follows its leaseholder's.
 #[derive(Clone, Debug)]
 pub struct RangeOptions {
-    /// Bytes of versions beyond which a range is split.
-    pub range_bytes_max: u64,
+    /// Bytes of versions beyond which a range is split. `None` keeps each database together.
+    pub range_bytes_max: Option<u64>,
     /// Requests per second above which a range is split. Zero disables load-based splitting.
     /// `None` uses the default rate, and splits only where that can help.
     pub range_requests_max: Option<u64>,
@@ -116,10 +116,9 @@ pub struct RangeOptions {
 
 impl Default for RangeOptions {
     fn default() -> Self {
-        let StoreConfig { range_bytes_max, .. } = StoreConfig::recommended();
         let (garbage_age, placement) = (GarbageConfig::default().age, Policy::default());
         RangeOptions {
-            range_bytes_max,
+            range_bytes_max: None,
             range_requests_max: None,
             garbage_age,
             placement,
@@ -133,7 +132,10 @@ impl Default for RangeOptions {
 impl RangeOptions {
     fn config(&self) -> NodeConfig {
         let RangeOptions { range_bytes_max, range_requests_max, .. } = *self;
-        let mut store = StoreConfig { range_bytes_max, ..StoreConfig::recommended() };
+        let mut store = StoreConfig::recommended();
+        if let Some(bytes) = range_bytes_max {
+            (store.range_bytes_max, store.segments_max) = (bytes, 1);
+        }
         if let Some(rate) = range_requests_max {
             (store.range_requests_max, store.load_split) = (rate, LoadSplit::Always);
         }

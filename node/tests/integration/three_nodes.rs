@@ -84,6 +84,7 @@ async fn stale_range_cache_finds_both_sides_of_a_split_at_the_first_attempt() {
 async fn a_range_that_has_grown_splits_by_itself_and_all_of_it_is_served() {
     let config = StoreConfig {
         range_bytes_max: 50_000,
+        segments_max: 1,
         split_interval: Duration::from_millis(20),
         ..StoreConfig::recommended()
     };

@@ -244,8 +244,13 @@ impl Team {
         parts::part_weight(total, self.size() * PARTS_PER_NODE)
     }
 
-    /// Returns the least size in bytes for which ingested data gets a range of its own.
-    pub fn bytes_worth_a_range(&self) -> u64 {
+    /// Returns the least size in bytes for which ingested data gets a range of its own. A load of
+    /// `total` bytes at `key` gets none if its ranges would only be merged again.
+    pub fn bytes_worth_a_range(&self, key: &[u8], total: u64) -> u64 {
+        let limits = self.claims.db.zone_config_at(key).size_limits(key, &self.claims.env.version);
+        if limits.keeps_database && total <= limits.range / 2 {
+            return u64::MAX;
+        }
         (self.claims.db.default_zone_config().range_bytes_max / 64).max(1 << 16)
     }
 

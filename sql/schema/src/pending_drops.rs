@@ -71,9 +71,12 @@ async fn delete(leases: Arc<Leases>, prefix: Bytes) -> Result<(), TxnError> {
     if db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await? {
         return Ok(());
     }
-    for range in db.ranges(span.clone()).await? {
+    let mut start = span.start.clone();
+    while start < span.end {
+        let end = db.segment(start.clone()).await?.end.min(span.end.clone());
         db.run(options, |txn| Box::pin(std::future::ready(record(&leases, txn, &prefix)))).await?;
-        db.clear_span(range.start.max(span.start.clone())..range.end.min(span.end.clone())).await?;
+        db.clear_span(start..end.clone()).await?;
+        start = end;
     }
     db.run(options, |txn| Box::pin(finish_or_postpone(txn, row.clone(), span.clone()))).await
 }

@@ -1,7 +1,7 @@
 //! The gateway's side of a processed scan ([`crate::processor`]).
 //!
-//! The first requests are small and sequential. A long scan then reads several ranges at once, each
-//! in a task that pauses while its results wait for the consumer.
+//! The first requests are small and sequential. A long scan then reads several ranges or segments at
+//! once, each in a task that pauses while its results wait for the consumer.
 //!
 //! - S1. Pieces are returned in key order without gaps. Each enters the read set when it is
 //!   returned, so reading ahead adds nothing to the read set.
@@ -43,6 +43,10 @@ const MAX_WINDOW: usize = 64;
 const QUEUE_BYTES: usize = 1 << 20;
 const QUEUE_RESPONSES: usize = 64;
 
+/// A scan asks for a range's segments after this many of its responses, so a short one never does.
+const RESPONSES_BEFORE_SEGMENTS: usize = 4;
+const SEGMENTS_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Runs a program over a span, in ascending key order. Dropping it cancels its requests.
 pub struct ScanStream {
     /// The next request, whose span is the part that has not been returned yet.
@@ -63,9 +67,12 @@ struct Reading {
     is_declined: bool,
     /// The nodes with replicas of the ranges that were read ahead.
     nodes: BTreeSet<u64>,
+    /// The ends of the segments of the last range that was asked for them.
+    segment_ends: Vec<Bytes>,
 }
 
 struct RangeTask {
+    consumed: usize,
     end: Bytes,
     replies: mpsc::Receiver<(Reply, OwnedSemaphorePermit)>,
     _cancel_on_drop: oneshot::Receiver<()>,
@@ -226,13 +233,45 @@ impl Reading {
             deadline: txn.deadline.unwrap_or(Duration::MAX),
         };
         let (ranges, pieces) = (VecDeque::new(), VecDeque::new());
-        Reading { requester, ranges, pieces, is_declined: false, nodes: BTreeSet::new() }
+        Reading {
+            requester,
+            ranges,
+            pieces,
+            is_declined: false,
+            nodes: BTreeSet::new(),
+            segment_ends: Vec::new(),
+        }
     }
 
     fn is_at(&self, now: &TxnMeta) -> bool {
         self.requester.batch.txn.as_ref().is_some_and(|then| {
             (&then.id, then.read_ts, then.global_limit) == (&now.id, now.read_ts, now.global_limit)
         })
+    }
+
+    /// Starts again at `position` with a task for each segment, if the first task has several left.
+    async fn divide_long_range(&mut self, position: &Bytes) {
+        let Some(task) = self.ranges.front_mut() else { return };
+        task.consumed += 1;
+        if task.consumed < RESPONSES_BEFORE_SEGMENTS || self.segment_ends.last() > Some(position) {
+            return;
+        }
+        let (end, sender) = (task.end.clone(), &self.requester.sender);
+        let status = sender.routing().status(position.clone());
+        self.segment_ends = match sender.env.clock.timeout(SEGMENTS_TIMEOUT, status).await {
+            Some(Ok(range)) => {
+                let segments = range.segments.within(&range.descriptor, range.bytes);
+                segments.into_iter().map(|(span, _)| span.end).collect()
+            }
+            _ => vec![end.clone()],
+        };
+        if self.segment_ends.iter().any(|cut| position < cut && *cut < end) {
+            self.ranges.clear();
+            // The dropped tasks have not returned their keys yet (S1).
+            let skips = sender.env.mutation(Mutant::SegmentsSkipRows);
+            let wrong = self.segment_ends.iter().find(|cut| skips && *cut > position);
+            self.requester.scan.span.start = wrong.unwrap_or(position).clone();
+        }
     }
 
     /// Returns the reply that begins at `position`, or `None` if the stream stops there.
@@ -247,12 +286,15 @@ impl Reading {
         if self.ranges.front().is_some_and(|range| range.end <= *position) {
             self.ranges.pop_front();
         }
+        self.divide_long_range(position).await;
+        let requester = &mut self.requester;
         while self.ranges.len() < window && !requester.is_done() {
             let span = &requester.scan.span;
             let end = match requester.sender.lookup(&span.start, requester.op_deadline()).await {
                 Ok(range) => {
                     self.nodes.extend(range.replicas.iter().map(|replica| replica.node_id));
-                    range.end.min(span.end.clone())
+                    let segment = self.segment_ends.iter().find(|end| **end > span.start);
+                    segment.unwrap_or(&span.end).min(&range.end).min(&span.end).clone()
                 }
                 Err(error) => return Some(Err(error)),
             };
@@ -291,7 +333,12 @@ impl RangeTask {
             }
         };
         let work = Background::Scans.task(Box::pin(work));
-        RangeTask { end, replies, _cancel_on_drop: spawn_owned(&env, "scan-range", work) }
+        RangeTask {
+            consumed: 0,
+            end,
+            replies,
+            _cancel_on_drop: spawn_owned(&env, "scan-range", work),
+        }
     }
 }
 

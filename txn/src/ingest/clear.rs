@@ -1,4 +1,4 @@
-//! Deletes a span of any size, with one transaction and one range tombstone per range.
+//! Deletes a span of any size, with one transaction and one range tombstone per segment.
 
 use std::ops::Range;
 
@@ -22,6 +22,9 @@ pub(crate) async fn clear_span(sender: &Sender, span: Range<Bytes>) -> Result<Ti
     while start < span.end {
         let deadline = sender.deadline_in(sender.config.op_timeout);
         let range = sender.lookup(&start, deadline).await.map_err(TxnError::from_send)?;
+        // The leaseholder scans the keys under a range tombstone, within one request's time.
+        let status = sender.routing().status(start.clone()).await;
+        let range = status.map_or(range, |status| status.segment_at(&start).descriptor);
         // A range tombstone needs a one-phase commit, and so a single range.
         let part = start.clone()..range.end.min(span.end.clone());
         match Box::pin(delete(sender, part, failures < ATTEMPTS)).await {

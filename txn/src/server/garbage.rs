@@ -48,6 +48,20 @@ impl Server {
         self.0.collect(range).await
     }
 
+    /// Collects the history of a segment. Scans its newest versions only if that frees `worth` bytes.
+    pub(crate) async fn collect_segment(
+        &self,
+        part: &RangeDescriptor,
+        worth: u64,
+    ) -> Result<u64, RangeError> {
+        let gc_threshold = self.0.begin_removal(part.id(), (&part.start, &part.end))?.gc_threshold;
+        let mut bytes = self.0.collect_history(part, gc_threshold).await?;
+        if bytes.unsigned_abs() >= worth {
+            bytes += self.0.collect_dead(part, gc_threshold).await?.0;
+        }
+        Ok(bytes.unsigned_abs())
+    }
+
     /// Like [`Server::collect`], but only under the range tombstones that the threshold has passed.
     pub async fn collect_erased(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
         let (server, whole) = (&self.0, (&range.start, &range.end));
@@ -187,6 +201,38 @@ impl ServerState {
     ) -> Result<u64, RangeError> {
         let (id, whole) = (range.id(), (&range.start, &range.end));
         let mut bytes = self.collect_history(range, gc_threshold).await?;
+        let (dead_bytes, is_clean) = self.collect_dead(range, gc_threshold).await?;
+        bytes += dead_bytes;
+        // A range tombstone must stay while any version that it hides remains, or that version
+        // would reappear (X4).
+        if is_clean {
+            let mut batch = WriteBatch::default();
+            self.report_damage(remove_range_tombstones(
+                &self.look(id, whole)?,
+                &mut batch,
+                whole,
+                gc_threshold,
+            ))?;
+            if !batch.is_empty() {
+                // Concurrent writes may have moved hidden versions into the history (X4).
+                if !self.env.mutation(Mutant::ErasuresGoFirst) {
+                    bytes += self.collect_history(range, gc_threshold).await?;
+                }
+                let eval = self.begin_removal(id, whole)?;
+                self.remove(eval, batch, Vec::new()).await?;
+            }
+        }
+        Ok(u64::try_from(bytes).unwrap_or(0))
+    }
+
+    /// Removes the deleted keys of a span whose history was just collected. Returns the bytes freed,
+    /// and whether it removed them all.
+    async fn collect_dead(
+        self: &Arc<Self>,
+        range: &RangeDescriptor,
+        gc_threshold: Timestamp,
+    ) -> Result<(i64, bool), RangeError> {
+        let (id, mut bytes) = (range.id(), 0);
         let (mut from, mut is_clean) = (Some(range.start.clone()), true);
         while let Some(start) = from {
             let snapshot = self.look(id, (&start, &range.end))?;
@@ -218,26 +264,7 @@ impl ServerState {
             self.env.clock.sleep(PAUSE).await;
             self.env.throttle().await;
         }
-        // A range tombstone must stay while any version that it hides remains, or that version
-        // would reappear (X4).
-        if is_clean {
-            let mut batch = WriteBatch::default();
-            self.report_damage(remove_range_tombstones(
-                &self.look(id, whole)?,
-                &mut batch,
-                whole,
-                gc_threshold,
-            ))?;
-            if !batch.is_empty() {
-                // Concurrent writes may have moved hidden versions into the history (X4).
-                if !self.env.mutation(Mutant::ErasuresGoFirst) {
-                    bytes += self.collect_history(range, gc_threshold).await?;
-                }
-                let eval = self.begin_removal(id, whole)?;
-                self.remove(eval, batch, Vec::new()).await?;
-            }
-        }
-        Ok(u64::try_from(bytes).unwrap_or(0))
+        Ok((bytes, is_clean))
     }
 
     /// Removes garbage from the history and waits until that is applied. Returns the bytes freed.

@@ -902,7 +902,8 @@ impl Routing<BatchProtocol> for LocalCluster {
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>> {
         let descriptor = self.range_of(&key);
         // Sizes are not tracked per range.
-        async move { Ok(RangeStatus { descriptor, bytes: 0, lease_holder: 1 }) }.boxed()
+        async move { Ok(RangeStatus { descriptor, lease_holder: 1, ..RangeStatus::default() }) }
+            .boxed()
     }
 
     fn lookup(

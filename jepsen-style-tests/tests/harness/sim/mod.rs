@@ -9,6 +9,7 @@ mod commits;
 mod costs;
 mod hot_rows;
 mod large_cluster;
+mod large_ranges;
 mod log_bytes;
 mod moves;
 mod quick_restarts;

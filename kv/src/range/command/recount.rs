@@ -3,6 +3,7 @@
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::rejection::Rejection;
+use crate::range::segments::Segments;
 use crate::range::size::Size;
 use crate::range::state::RangeState;
 
@@ -18,6 +19,9 @@ pub struct Recount {
     /// False in log entries of stores up to format 9, which leave the range uncounted.
     #[prost(bool, tag = "3")]
     pub includes_intents: bool,
+    /// Replaces the stored segments.
+    #[prost(message, optional, tag = "4")]
+    pub segments: Option<Segments>,
 }
 
 impl Kind for Recount {
@@ -33,10 +37,13 @@ impl Kind for Recount {
     fn apply(
         recount: Recount,
         state: &mut RangeState,
-        _: &mut EngineBatch,
+        batch: &mut EngineBatch,
     ) -> Result<SideEffects, EngineError> {
         state.applied.size += recount.difference;
         state.applied.is_counted = recount.includes_intents;
+        if let Some(segments) = recount.segments {
+            segments.save(state.descriptor.id(), batch);
+        }
         Ok(SideEffects::default())
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use crate::engine::EngineSnapshot;
 use crate::ids::RangeId;
 
-/// Views that a store keeps, and for how long.
+/// Views that a store keeps, and for how long after their last use.
 const VIEWS_MAX: usize = 8;
 const VIEW_LASTS: Duration = Duration::from_secs(60);
 
@@ -47,6 +47,11 @@ impl Views {
         }
         self.ranges.insert(range, RetainedView { index, view, since: now });
         self.added.notify_waiters();
+    }
+
+    /// Notes that a comparison is still using a range's view. That of a large range takes minutes.
+    pub(crate) fn renew(&mut self, range: RangeId, now: Duration) {
+        self.ranges.entry(range).and_modify(|kept| kept.since = now);
     }
 
     /// Evicts expired views.

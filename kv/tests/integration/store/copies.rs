@@ -22,7 +22,7 @@ use kv_sim::store::store_with;
 use raft::eraftpb::Entry;
 use tokio::sync::mpsc;
 
-struct Unobserved;
+pub(super) struct Unobserved;
 
 impl RangeObserver for Unobserved {
     fn prepare_transfer(&self, _: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {

@@ -109,6 +109,9 @@ fn lease_commands_bypass_proposal_backpressure() {
     assert_eq!(refused[..2], expected[..2]);
     assert_eq!(refused[2..], expected[2..], "32 MiB are on their way");
     assert_eq!(lease.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it is in the log");
+    // So is a short write.
+    let mut short = propose(&mut store, CommandKind::Batch(batch(60_000).into()));
+    assert_eq!(short.try_recv(), Err(oneshot::error::TryRecvError::Empty));
     // Applying frees the budget.
     let mut waiting = turn(&mut store, &log);
     while let Some(task) = waiting.pop() {

@@ -1,6 +1,61 @@
-//! Interrupts a snapshot installation at every step.
+//! Interrupts a snapshot installation at every step, and receives two snapshots together.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::mutant::Mutant;
+use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
+use kv::range::descriptor::RangeDescriptor;
+use kv::rpc::{SnapshotHead, SnapshotPart};
+use kv::store::internals::{Applier, Stage, Work};
+use kv_sim::disk::SimDisk;
+use kv_sim::store::store_with;
+use tokio::sync::{mpsc, oneshot};
+
+use super::copies::Unobserved;
 use super::scripts::World;
+
+/// Returns the first part of an empty snapshot.
+fn first_part(descriptor: RangeDescriptor, large_bytes: u64) -> SnapshotPart {
+    let (range_id, member) = (descriptor.range_id, &descriptor.replicas[0]);
+    let (replica_id, store_id) = (member.replica_id, member.store().0);
+    let head = Some(SnapshotHead { descriptor, index: 99, term: 6, large_bytes, from: 2 });
+    SnapshotPart { range_id, replica_id, store_id, head, ..SnapshotPart::default() }
+}
+
+fn is_refused(applier: &mut Applier, part: SnapshotPart) -> bool {
+    let (answer, mut verdict) = oneshot::channel();
+    applier.stage(Stage { part, answer }).unwrap();
+    matches!(verdict.try_recv(), Ok(Err(_)))
+}
+
+/// A replica that has missed a split deletes its whole old span when it installs the left side.
+#[test]
+fn a_small_snapshot_waits_for_an_installation_that_deletes_its_keys() {
+    for mutant in [None, Some(Mutant::InstallationsOverlap)] {
+        let store = store_with(SimDisk::new(), mutant).0;
+        let shared = store.handle().shared();
+        let applier = &mut store.into_parts(Arc::new(Unobserved), mpsc::channel(1).1).1;
+        let whole = applier.states[&FIRST_DATA_RANGE].descriptor.clone();
+        let middle = Bytes::from_static(&[DATA_PREFIX, b'm']);
+        let left = first_part(RangeDescriptor { end: middle.clone(), ..whole.clone() }, 1);
+        let probe = SnapshotPart { is_probe: true, ..left.clone() };
+        // Parts may overtake each other and be repeated, but the last one needs all others.
+        for (number, refused) in
+            [(0, false), (2, false), (2, false), (3, true), (1, false), (3, false)]
+        {
+            assert!(is_refused(applier, probe.clone()));
+            let part = SnapshotPart { number, is_last: number == 3, ..left.clone() };
+            assert_eq!(is_refused(applier, part), refused, "part {number}");
+        }
+        let staged = shared.take_unsynced().staged.remove(0);
+        assert_eq!(staged.note.parts, 4);
+        applier.work(Work::Install(Box::new(staged))).unwrap();
+        assert!(!is_refused(applier, probe));
+        let right = first_part(RangeDescriptor { range_id: 9, start: middle, ..whole }, 0);
+        assert_eq!(is_refused(applier, right), mutant.is_none());
+    }
+}
 
 /// Stages a snapshot durably on node 2, installs `batches` batches, runs the script `then`, and
 /// returns each node's final contents.

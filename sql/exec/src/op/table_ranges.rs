@@ -1,4 +1,4 @@
-//! `meridian_table_ranges`: divides a table into predicates that follow its ranges.
+//! `meridian_table_ranges`: divides a table into predicates that follow its ranges and their segments.
 //!
 //! - T1. Every possible row satisfies exactly one predicate, whatever splits or writes follow.
 //! - T2. A bound is the key of a row in the transaction's snapshot. A range's own boundary could
@@ -77,12 +77,12 @@ async fn starts(
 ) -> SqlResult<Vec<(Bound, u64)>> {
     let primary = table.primary().ok_or_else(|| SqlError::internal("no primary index"))?;
     let span = row::index_span(table.place(), primary.id);
-    // The part of the index in each range, and its leaseholder.
+    // The part of the index in each segment, and its leaseholder.
     let mut ranges: Vec<(Range<Bytes>, u64)> = Vec::new();
     let mut next = span.start.clone();
     while next < span.end && (ranges.is_empty() || !columns.is_empty()) {
         run.step().await?;
-        let range = run.txn.range_status(next.clone()).await.or_sql()?;
+        let range = run.txn.range_status(next.clone()).await.or_sql()?.segment_at(&next);
         let end = range.descriptor.end.min(span.end.clone());
         ranges.push((std::mem::replace(&mut next, end.clone())..end, range.lease_holder));
     }

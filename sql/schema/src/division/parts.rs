@@ -1,12 +1,13 @@
 //! Cuts spans into parts of similar size, each at one leaseholder.
 //!
 //! A claim costs two commits in the catalog's range. A part therefore has several ranges, and the
-//! number of claims depends on the nodes, not on the ranges.
+//! number of claims depends on the nodes, not on the ranges. Each segment of a large range counts as
+//! a range.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_rows::{OrSql, row};
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Db;
 
@@ -43,8 +44,7 @@ pub(super) async fn by_range(
                 if ranges.len() >= limit {
                     return Ok(Cut { parts: grouped(ranges, count), next: Some(start) });
                 }
-                let found = db.ranges(start.clone()..row::after(&start)).await.or_sql()?;
-                let Some(range) = found.into_iter().next() else { continue };
+                let range = db.segment(start.clone()).await.or_sql()?;
                 let weight = range.bytes + 1;
                 ranges.push(Part { spans: Vec::new(), node: range.lease_holder, weight });
                 range_end = range.end;

@@ -22,8 +22,9 @@ use crate::mvcc::{self, Order, RangeTombstone, Times, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use crate::server::plan::Plan;
 
-/// Maximum range tombstones per range.
+/// Maximum range tombstones for each segment of a range, and the most segments that count.
 const MAX_RANGE_TOMBSTONES: usize = 1_024;
+const MAX_SEGMENTS: u64 = 16;
 /// Maximum range tombstones overlapping one span.
 const MAX_OVER_SPAN: usize = 64;
 /// Maximum size of each span bound. The range keeps the bounds in memory.
@@ -61,7 +62,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
     let (start, end) = (&delete.span.start, &delete.span.end);
     let snapshot = &evaluation.eval.snapshot;
     if start.len().max(end.len()) > MAX_BOUND_BYTES
-        || snapshot.span_entries() >= MAX_RANGE_TOMBSTONES
+        || is_full(evaluation)
         || snapshot.spans(start, end).count() >= MAX_OVER_SPAN
     {
         return Err(key_by_key("range tombstone limit exceeded"));
@@ -114,6 +115,16 @@ impl Evaluation<'_> {
             self.batch_ts = self.write_ts;
         }
     }
+}
+
+/// Returns true if the range has all the range tombstones that its size allows.
+fn is_full(evaluation: &Evaluation<'_>) -> bool {
+    let used = (evaluation.eval.snapshot.span_entries() / MAX_RANGE_TOMBSTONES) as u64;
+    let has_room = |range: &kv::api::HeldRange| {
+        range.descriptor.id() == evaluation.eval.descriptor.id()
+            && used < range.size.total().div_ceil(kv::placement::SEGMENT_BYTES).min(MAX_SEGMENTS)
+    };
+    used > 0 && !evaluation.server.ranges.held().iter().any(has_room)
 }
 
 fn key_by_key(why: &str) -> Stop {

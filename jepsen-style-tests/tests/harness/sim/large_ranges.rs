@@ -1,0 +1,302 @@
+//! Ranges that hold a whole database, with segments of 32 KiB instead of 128 MiB.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join;
+use jepsen_style_tests::sim::cluster::Cluster;
+use jepsen_style_tests::sim::settings::{Growth, NODES};
+use jepsen_style_tests::sim::wire_client::WireClient;
+use kv::ids::NodeId;
+use kv::mutant::Mutant;
+use kv::range::bootstrap::FIRST_DATA_RANGE;
+use kv::range::members::ReplicaTarget;
+use kv::store::StoreConfig;
+use node::Node;
+use sql::catalog::descriptor::{DatabaseId, TableId};
+use tokio::time::{Instant, sleep};
+use txn::db::{RangeInfo, TxnOptions};
+
+use super::costs::plain_seed;
+use super::{holder, in_the_world};
+
+const SEGMENT: u64 = 32 << 10;
+const SECOND: Duration = Duration::from_secs(1);
+const FIRST: u32 = DatabaseId::FIRST.0;
+
+fn scaled() -> StoreConfig {
+    StoreConfig { range_bytes_max: SEGMENT, log_entries_max: 100, ..StoreConfig::recommended() }
+}
+
+async fn start(mut growth: Growth, store: StoreConfig, mutant: Option<Mutant>) -> Cluster {
+    growth.store = Some(store);
+    let cluster = Cluster::start_with(plain_seed(), mutant, None, Some(growth)).await;
+    holder(&cluster).await;
+    cluster
+}
+
+async fn stop(cluster: Cluster) {
+    cluster.stop().await;
+    assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
+}
+
+fn node(cluster: &Cluster, id: NodeId) -> Node {
+    cluster.node(id).unwrap().0
+}
+
+fn key(database: u32, row: u16) -> Bytes {
+    let table = sql::row::table_prefix(DatabaseId(database).place(TableId(90_000)));
+    [&table[..], &row.to_be_bytes()].concat().into()
+}
+
+async fn write(node: &Node, database: u32, rows: impl IntoIterator<Item = u16>, bytes: usize) {
+    let keys: Vec<_> = rows.into_iter().map(|row| key(database, row)).collect();
+    let written = node.db().run(TxnOptions::default(), |txn| {
+        let put = |key: &Bytes| txn.put(key.clone(), vec![7; bytes].into());
+        Box::pin(std::future::ready(keys.iter().try_for_each(put)))
+    });
+    written.await.unwrap();
+}
+
+async fn read(node: &Node, database: u32, row: u16) {
+    node.db().begin(TxnOptions::default()).get(key(database, row)).await.unwrap();
+}
+
+async fn ranges(node: &Node, database: u32) -> Vec<RangeInfo> {
+    node.db().ranges(key(database, 0)..key(database, u16::MAX)).await.unwrap()
+}
+
+async fn value(client: &mut WireClient, query: &str) -> String {
+    let mut answer = client.query(query).await.unwrap();
+    assert_eq!(answer.error, None, "{query}");
+    answer.rows.pop().and_then(|mut row| row.remove(0)).unwrap_or_default()
+}
+
+/// Fails unless `at` has the same data in the first range as its leaseholder.
+async fn assert_caught_up(cluster: &Cluster, at: NodeId) {
+    let applied =
+        |node: &Node| node.store().shared().published(FIRST_DATA_RANGE).unwrap().applied_index;
+    let leader = node(cluster, holder(cluster).await);
+    let index = applied(&leader);
+    sleep(3 * SECOND).await;
+    assert!(applied(&node(cluster, at)) >= index);
+    assert_eq!(leader.store().check(FIRST_DATA_RANGE).await.unwrap().difference, None);
+}
+
+/// Stops the leaseholder or a follower during 300 writes. Returns the snapshots that it then needs.
+async fn outage(seconds: u32, of_holder: bool, budget: u64, mutant: Option<Mutant>) -> u64 {
+    let store = StoreConfig {
+        log_budget_bytes: budget,
+        log_entries_max: 40 + u64::from(seconds),
+        ..scaled()
+    };
+    let cluster = start(Growth::of_size(3, false), store, mutant).await;
+    let first = holder(&cluster).await;
+    let gone = NODES.into_iter().find(|id| (*id == first) == of_holder).unwrap();
+    let gateway = node(&cluster, NODES.into_iter().find(|id| *id != gone).unwrap());
+    write(&gateway, FIRST, 1_000..1_128, 4 << 10).await;
+    sleep(SECOND).await;
+    cluster.crash(gone).await;
+    for row in 0..300 {
+        let began = Instant::now();
+        write(&gateway, FIRST, [row], 10).await;
+        assert!(began.elapsed() < 5 * SECOND, "the failover is slow");
+        sleep(SECOND * seconds / 300).await;
+    }
+    cluster.restart(gone);
+    assert_caught_up(&cluster, gone).await;
+    assert_eq!(ranges(&gateway, FIRST).await.len(), 1);
+    let installed = node(&cluster, gone).store().snapshots_installed();
+    stop(cluster).await;
+    installed
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_catches_up_from_the_log_after_a_minute() {
+    assert_eq!(in_the_world(outage(60, true, 1 << 20, None)).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_log_budget_causes_a_snapshot() {
+    for (mutant, snapshots) in [(None, 1), (Some(Mutant::LogBudgetIgnored), 0)] {
+        assert_eq!(in_the_world(outage(6, false, 100 << 10, mutant)).await, snapshots);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_range_moves_under_writes_and_a_small_one_overtakes_it() {
+    in_the_world(async {
+        let store = StoreConfig {
+            snapshot_part_bytes: 1 << 10,
+            snapshot_bytes_per_second: 64 << 10,
+            ..scaled()
+        };
+        let cluster = start(Growth::of_size(4, false), store, None).await;
+        let (gateway, new) = (node(&cluster, holder(&cluster).await), NodeId(4));
+        let sides = gateway.router().split(key(FIRST, 5_000)).await.unwrap();
+        write(&gateway, FIRST, 1_000..1_400, 1 << 10).await;
+        let places: Vec<_> = NODES.into_iter().chain([new]).map(ReplicaTarget::first_of).collect();
+        let began = Instant::now();
+        let grow = async |side: usize| {
+            sleep(SECOND * side as u32).await;
+            gateway
+                .router()
+                .move_replicas(sides[side].start.clone(), places.clone())
+                .await
+                .unwrap();
+            began.elapsed()
+        };
+        let load = async {
+            for row in 0..200 {
+                write(&gateway, FIRST, [row], 10).await;
+                sleep(SECOND / 30).await;
+            }
+        };
+        let ((large, small), ()) = Box::pin(join(join(grow(0), grow(1)), load)).await;
+        assert!(small < 3 * SECOND && large > 6 * SECOND, "{small:?} and {large:?}");
+        assert_caught_up(&cluster, new).await;
+        assert_eq!(node(&cluster, new).store().snapshots_installed(), 2);
+        stop(cluster).await;
+    })
+    .await;
+}
+
+const TABLE: &str = "CREATE TABLE t (k int PRIMARY KEY, pad text); \
+    INSERT INTO t SELECT n, repeat('x', 200) FROM generate_series(1, 1000) n";
+
+#[tokio::test(start_paused = true)]
+async fn work_divides_by_segments_and_leaves_one_range() {
+    in_the_world(async {
+        for mutant in [None, Some(Mutant::SegmentsSkipRows)] {
+            let cluster = start(Growth::of_size(3, false), scaled(), mutant).await;
+            let client = &mut WireClient::open(&cluster, NODES[0]).await.unwrap();
+            value(client, TABLE).await;
+            sleep(3 * SECOND).await;
+            value(client, "SET scan_pushdown = always").await;
+            let rows = client.query("SELECT k FROM t").await.unwrap().rows.len();
+            assert_eq!(rows == 1_000, mutant.is_none(), "{rows} rows");
+            if mutant.is_none() {
+                let parts = value(client, "SELECT count(*) FROM meridian_table_ranges('t')").await;
+                assert!((6..=9).contains(&parts.parse().unwrap()), "{parts} parts");
+                let size = value(client, "SELECT pg_relation_size('t') / 1000").await;
+                assert!((200..260).contains(&size.parse().unwrap()), "{size} kB");
+                value(client, "CREATE INDEX ON t (pad, k)").await;
+                let shown = client.query("SHOW RANGES FROM DATABASE defaultdb").await.unwrap();
+                assert_eq!(shown.rows.len(), 1, "{:?}", shown.rows);
+            }
+            stop(cluster).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn ranges_split_between_databases_first_and_inside_one_at_their_limit() {
+    in_the_world(async {
+        let store = StoreConfig { segments_max: 8, ..scaled() };
+        let cluster = start(Growth::of_size(3, false), store, None).await;
+        let (gateway, sizes) =
+            (node(&cluster, NODES[0]), [(20_001, 50), (20_002, 200), (20_003, 300)]);
+        for (database, kib) in sizes {
+            write(&gateway, database, 0..kib, 1 << 10).await;
+        }
+        sleep(10 * SECOND).await;
+        let mut ids = BTreeSet::new();
+        for ((database, _), count) in sizes.into_iter().zip([1, 1, 2]) {
+            let own = ranges(&gateway, database).await;
+            assert!(own.len() == count && own.iter().all(|range| ids.insert(range.id)), "{own:?}");
+        }
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn explicit_sizes_and_boundaries_hold_and_other_ranges_merge() {
+    in_the_world(async {
+        let cluster = start(Growth::of_size(5, true), scaled(), None).await;
+        let (gateway, mut client) =
+            (node(&cluster, NODES[0]), WireClient::open(&cluster, NODES[0]).await.unwrap());
+        value(&mut client, "ALTER SYSTEM SET range.size_max = '64kB'").await;
+        gateway.router().split(key(FIRST, 200)).await.unwrap();
+        write(&gateway, FIRST, 0..250, 1 << 10).await;
+        sleep(10 * SECOND).await;
+        let small = ranges(&gateway, FIRST).await;
+        assert!(small.iter().all(|range| range.bytes <= 64 << 10), "{small:?}");
+        value(&mut client, "ALTER SYSTEM RESET range.size_max").await;
+        sleep(50 * SECOND).await;
+        let merged = ranges(&gateway, FIRST).await;
+        assert!(merged.len() == 2 && merged[1].start == key(FIRST, 200), "{merged:?}");
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn load_splits_a_database_only_where_it_cuts_no_commits() {
+    in_the_world(async {
+        for (other_row, mutant, splits) in
+            [(1, None, true), (99, None, false), (99, Some(Mutant::SplitCutsCommits), true)]
+        {
+            let store = StoreConfig { range_requests_max: 200, ..scaled() };
+            let cluster = start(Growth::of_size(3, false), store, mutant).await;
+            let gateway = node(&cluster, holder(&cluster).await);
+            // The commits are too rare to show in a sample of all requests.
+            for _ in 0..8 {
+                write(&gateway, FIRST, [0, other_row], 10).await;
+                for row in 0..300 {
+                    read(&gateway, FIRST, row % 100).await;
+                    sleep(SECOND / 400).await;
+                }
+            }
+            assert_eq!(ranges(&gateway, FIRST).await.len() > 1, splits, "{other_row} {mutant:?}");
+            stop(cluster).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_neighbours_merge_if_commits_span_them() {
+    in_the_world(async {
+        let store = StoreConfig { range_requests_max: 4, merge_requests_max: 0, ..scaled() };
+        let cluster = start(Growth::of_size(3, true), store, None).await;
+        let (gateway, mut client) =
+            (node(&cluster, NODES[0]), WireClient::open(&cluster, NODES[0]).await.unwrap());
+        value(&mut client, "ALTER SYSTEM SET range.size_max = '64kB'").await;
+        write(&gateway, FIRST, 1..80, 1 << 10).await;
+        sleep(4 * SECOND).await;
+        assert_eq!(ranges(&gateway, FIRST).await.len(), 2);
+        value(&mut client, "ALTER SYSTEM RESET range.size_max").await;
+        for _ in 0..330 {
+            write(&gateway, FIRST, [0, 99], 10).await;
+            sleep(SECOND / 6).await;
+        }
+        assert_eq!(ranges(&gateway, FIRST).await.len(), 1);
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_databases_spread_over_the_nodes() {
+    in_the_world(async {
+        let store = StoreConfig { range_requests_max: 500, merge_requests_max: 20, ..scaled() };
+        let cluster = start(Growth::of_size(3, true), store, None).await;
+        let (databases, end) = ([20_001, 20_002, 20_003], Instant::now() + 25 * SECOND);
+        while Instant::now() < end {
+            for (id, database) in NODES.into_iter().flat_map(|id| databases.map(|it| (id, it))) {
+                read(&node(&cluster, id), database, 0).await;
+            }
+            sleep(SECOND / 12).await;
+        }
+        let mut holders = BTreeSet::new();
+        for database in databases {
+            let own = ranges(&node(&cluster, NODES[0]), database).await;
+            assert!(own.len() == 1 && holders.insert(own[0].lease_holder), "{holders:?} {own:?}");
+        }
+        stop(cluster).await;
+    })
+    .await;
+}
