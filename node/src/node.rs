@@ -20,6 +20,7 @@ use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, Rp
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle, Tuner};
 use kv_fjall::FjallOptions;
 use sql::auth::audit::AuditLog;
+use sql::catalog::descriptor::database::DatabaseId;
 use txn::api::BatchProtocol;
 use txn::db::{Config, Db};
 use txn::garbage::{Collector, GarbageConfig};
@@ -47,7 +48,7 @@ impl SplitKeyPolicy for EveryKey {
 
     fn database(&self, key: &[u8]) -> Option<std::ops::Range<Bytes>> {
         let database = match key.first() {
-            Some(&kv::range::bootstrap::DATA_PREFIX) => sql::catalog::descriptor::DatabaseId::FIRST,
+            Some(&kv::range::bootstrap::DATA_PREFIX) => DatabaseId::FIRST,
             _ => sql::row::table_of_key(key)?.database,
         };
         Some(sql::row::prefix_span(&sql::row::database_prefix(database)))

@@ -43,6 +43,7 @@ pub mod session;
 /// The parts of the catalog that the node and the test harness use.
 pub mod catalog {
     pub use sql_catalog::descriptor;
+    pub use sql_schema::databases::all as all_databases;
     pub use sql_schema::keys::roles as roles_key;
     pub use sql_schema::store::{descriptors_of, roles_now};
     pub use sql_schema::{decode_table, is_readable, restart, salvage};

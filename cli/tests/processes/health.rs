@@ -1,6 +1,6 @@
 //! Status output, health checks and logs while nodes are down.
 
-use crate::harness::{Cluster, eventually, health, readiness, run, text, wait_until};
+use crate::harness::{Cluster, Node, eventually, free, health, readiness, run, text, wait_until};
 
 /// Runs `meridian node` through the first node. Returns its success and all its output.
 fn admin(cluster: &Cluster, command: &str) -> (bool, String) {
@@ -81,4 +81,48 @@ fn a_lost_quorum_is_logged_once_and_named_in_errors() {
     await_event(&cluster, "quorum_lost");
     cluster.restart(1);
     await_event(&cluster, "quorum_restored");
+}
+
+/// Starts HAProxy with the packaged example, pointed at `cluster`.
+fn haproxy(cluster: &Cluster) -> Node {
+    let ([address], path) = (free(), cluster.store(0).with_file_name("haproxy.cfg"));
+    let mut config = include_str!("../../packaging/haproxy.cfg")
+        .replace("bind :26257", &format!("bind {address}"))
+        .replace("default-server check-ssl", "#");
+    for (index, sql) in cluster.sql_addresses().iter().enumerate() {
+        let (_, port) = cluster.http_address(index).rsplit_once(':').unwrap();
+        let example = format!("db{}:26257 port 8080", index + 1);
+        config = config.replace(&example, &format!("{sql} port {port}"));
+    }
+    assert!(!config.contains(" db") && !config.contains(" :"), "an example address is left");
+    std::fs::write(&path, config).unwrap();
+    let mut command = std::process::Command::new("haproxy");
+    // An ordinary user's path lacks the directory in which Debian installs it.
+    command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin").arg("-f").arg(&path);
+    Node::spawn(command, &address, &path)
+}
+
+#[test]
+fn haproxy_sends_clients_to_the_leaseholder() {
+    let mut cluster = Cluster::temporary();
+    await_started(&cluster);
+    let holders = |cluster: &Cluster, name: &str| -> Vec<usize> {
+        let check = |index: &usize| health(cluster.http_address(*index), &format!("lease={name}"));
+        (0..3).filter(|index| check(index).is_some_and(|(code, _)| code == 200)).collect()
+    };
+    let proxy = haproxy(&cluster);
+    assert!(holders(&cluster, "app").is_empty());
+    wait_until("no node has the lease", || proxy.log().contains("'leaseholder' has no server"));
+    proxy.sql("CREATE DATABASE app");
+    let await_routing = |cluster: &Cluster| {
+        eventually("connections reach the leaseholder", || {
+            let [holder] = holders(cluster, "%61pp")[..] else { return None };
+            let node = |via: &Node| via.try_sql("SELECT inet_server_port()").stdout;
+            let expected = node(cluster.node(holder));
+            (!expected.is_empty() && (0..4).all(|_| node(&proxy) == expected)).then_some(holder)
+        })
+    };
+    let first = await_routing(&cluster);
+    cluster.kill(first);
+    assert_ne!(await_routing(&cluster), first);
 }

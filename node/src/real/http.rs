@@ -5,6 +5,8 @@
 //!   reason.
 //! - `GET /health?replicated=1`: the same, but also 503 while a range on this node is
 //!   under-replicated. For rolling restarts; a load balancer would drop every surviving node.
+//! - `GET /health?lease=NAME`: like `ready=1`, but also 503 unless this node holds a lease of that
+//!   database.
 //! - `GET /metrics`: this node's metrics for Prometheus.
 //! - `/`, `/assets/` and `/api/`: the web console.
 
@@ -19,6 +21,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt;
 use kv::env::TaskScope;
+use percent_encoding::percent_decode_str;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -67,10 +70,14 @@ impl Health {
         let (readiness, state) = watch::channel(Readiness::NotReady("starting".into()));
         let (console, attached) = watch::channel(Weak::<Console>::new());
         let router: Router = Router::new()
-            .route("/health", get(health).with_state(Arc::new(state)))
+            .route("/health", get(health))
             .route("/metrics", get(metrics))
             .fallback(pages)
-            .with_state(Site { attached, keeps_alive: connections >= KEEP_ALIVE_CONNECTIONS });
+            .with_state(Site {
+                readiness: state,
+                attached,
+                keeps_alive: connections >= KEEP_ALIVE_CONNECTIONS,
+            });
         let service = router.into_make_service_with_connect_info::<SocketAddr>();
         let scope = RealScope::new(Handle::current());
         let listener = GuardedListener::new(listener, scope.handle(), connections);
@@ -108,11 +115,18 @@ impl Health {
 
 #[derive(Clone)]
 struct Site {
+    readiness: watch::Receiver<Readiness>,
     attached: watch::Receiver<Weak<Console>>,
     keeps_alive: bool,
 }
 
 impl Site {
+    async fn holds_lease(&self, encoded_name: &str) -> bool {
+        let Some(console) = self.console() else { return false };
+        let name = percent_decode_str(encoded_name).decode_utf8_lossy();
+        console.leases.is_held(&console.monitor.node, &name).await
+    }
+
     fn console(&self) -> Option<Arc<Console>> {
         self.attached.borrow().upgrade()
     }
@@ -139,19 +153,24 @@ async fn pages(
     response
 }
 
-async fn health(
-    State(readiness): State<Arc<watch::Receiver<Readiness>>>,
-    RawQuery(query): RawQuery,
-) -> (StatusCode, String) {
+async fn health(State(site): State<Site>, RawQuery(query): RawQuery) -> (StatusCode, String) {
     let query = query.unwrap_or_default();
     let asks = |what| query.split('&').any(|part| part == what);
-    match &*readiness.borrow() {
-        Readiness::Degraded(why) if asks("replicated=1") => {
-            (StatusCode::SERVICE_UNAVAILABLE, why.clone())
+    let database = query.split('&').find_map(|part| part.strip_prefix("lease="));
+    let readiness = site.readiness.borrow().clone();
+    let why = match readiness {
+        Readiness::Degraded(why) if asks("replicated=1") => why,
+        Readiness::NotReady(why)
+            if asks("ready=1") || asks("replicated=1") || database.is_some() =>
+        {
+            why
         }
-        Readiness::NotReady(why) if asks("ready=1") || asks("replicated=1") => {
-            (StatusCode::SERVICE_UNAVAILABLE, why.clone())
-        }
-        _ => (StatusCode::OK, "ok".into()),
-    }
+        _ => match database {
+            Some(name) if !site.holds_lease(name).await => {
+                "this node holds no lease of a database with that name".into()
+            }
+            _ => return (StatusCode::OK, "ok".into()),
+        },
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, why)
 }

@@ -13,8 +13,9 @@ use kv::mutant::Mutant;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use kv::range::members::ReplicaTarget;
 use kv::store::StoreConfig;
-use node::Node;
-use sql::catalog::descriptor::{DatabaseId, TableId};
+use node::node::Node;
+use sql::catalog::descriptor::TableId;
+use sql::catalog::descriptor::database::DatabaseId;
 use tokio::time::{Instant, sleep};
 use txn::db::{RangeInfo, TxnOptions};
 
@@ -163,7 +164,7 @@ async fn a_large_range_moves_under_writes_and_a_small_one_overtakes_it() {
 }
 
 const TABLE: &str = "CREATE TABLE t (k int PRIMARY KEY, pad text); \
-    INSERT INTO t SELECT n, repeat('x', 200) FROM generate_series(1, 1000) n";
+    INSERT INTO t SELECT n, repeat('x', 70) FROM generate_series(1, 2400) n";
 
 #[tokio::test(start_paused = true)]
 async fn work_divides_by_segments_and_leaves_one_range() {
@@ -175,7 +176,7 @@ async fn work_divides_by_segments_and_leaves_one_range() {
             sleep(3 * SECOND).await;
             value(client, "SET scan_pushdown = always").await;
             let rows = client.query("SELECT k FROM t").await.unwrap().rows.len();
-            assert_eq!(rows == 1_000, mutant.is_none(), "{rows} rows");
+            assert_eq!(rows == 2_400, mutant.is_none(), "{rows} rows");
             if mutant.is_none() {
                 let parts = value(client, "SELECT count(*) FROM meridian_table_ranges('t')").await;
                 assert!((6..=9).contains(&parts.parse().unwrap()), "{parts} parts");

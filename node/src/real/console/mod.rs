@@ -7,6 +7,7 @@
 mod assets;
 mod cluster;
 mod heat_map;
+mod leases;
 mod lists;
 mod login;
 mod signal;
@@ -69,6 +70,7 @@ const NO_LOGIN: Refused = (StatusCode::UNAUTHORIZED, "log in first");
 /// The console of a running node.
 pub(super) struct Console {
     pub(super) monitor: Arc<Monitor>,
+    pub(super) leases: leases::DatabaseLeases,
     /// `None` on an insecure node, where every visitor is root.
     logins: Option<Arc<Logins>>,
     names: Cached<KeyNames>,
@@ -84,6 +86,7 @@ impl Console {
         let console = Arc::new(Console {
             monitor: monitor.clone(),
             logins: monitor.tls.is_some().then(|| Arc::new(Logins::new(monitor))),
+            leases: leases::DatabaseLeases::default(),
             names: Cached::default(),
             tables: Cached::default(),
             schedules: Cached::default(),
