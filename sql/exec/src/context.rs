@@ -336,14 +336,18 @@ pub(crate) struct Shared {
     pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
     /// The timestamp at which the first of those scans began.
     pub(crate) watched_since: Option<txn::Timestamp>,
-    /// The statement has deleted a row that an exclusion constraint covers.
-    pub(crate) frees_exclusion: bool,
+    /// A locking read has waited (C5 of `read::recheck`).
+    pub(crate) has_waited: bool,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
     pub(crate) hides_rows: bool,
     /// See [`sql_plan::Plan::rereads_ctid`].
     pub(crate) rereads_ctid: bool,
+    /// See [`sql_plan::Plan::unread`].
+    pub(crate) unread: Option<Arc<[sql_plan::UnreadColumn]>>,
+    /// The large values of all row versions that a write has read, by the start of their keys.
+    pub(crate) large_values: BTreeMap<Vec<u8>, sql_rows::row::Reference>,
     /// The tables whose updated rows are locked FOR UPDATE from the start (L3 of `write::lock`).
     pub(crate) strongly_locked: Vec<TableId>,
     /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
@@ -391,10 +395,12 @@ impl Shared {
             found_key: None,
             watched: Vec::new(),
             watched_since: None,
-            frees_exclusion: false,
+            has_waited: false,
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,
+            unread: None,
+            large_values: BTreeMap::new(),
             strongly_locked: Vec::new(),
             rekeyed: Vec::new(),
             locks_for_removal: false,

@@ -65,6 +65,7 @@ mod heartbeat;
 mod heartbeat_state;
 mod isolation;
 mod leased_spans;
+mod lock_ahead;
 mod locks;
 mod parallel_commit;
 mod passing;
@@ -86,6 +87,7 @@ mod sorted;
 mod spans;
 pub(crate) mod spill;
 mod state;
+mod stock;
 mod stored_locks;
 mod tentative;
 mod wait;
@@ -676,6 +678,11 @@ impl Txn {
         self.locks.released(&self.sender.env.clock).await;
     }
 
+    /// Takes the signal that [`Txn::released`] would wait for, which outlives the transaction.
+    pub fn take_release(&mut self) -> Option<Released> {
+        self.locks.releasing.take()
+    }
+
     /// Returns whether the commit has anything to write.
     pub fn has_writes(&self) -> bool {
         !self.buffer.is_empty()
@@ -778,6 +785,7 @@ impl Txn {
     fn abandon(&mut self) {
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
+        self.locks.early = None;
         self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
         if self.heartbeater.take().is_none() {

@@ -25,7 +25,7 @@ use crate::moves;
 use crate::read::recheck;
 
 /// After this many runs of its join, a write restarts instead, which runs the join only once more.
-const MAX_RERUNS: u32 = 8;
+const MAX_RERUNS: usize = 8;
 
 /// One table's part of a row, after it was locked.
 #[derive(Clone, Default)]
@@ -80,7 +80,7 @@ pub(super) async fn row(
         let Some(stored) = stored.as_ref().filter(|_| !changed.is_empty()) else { continue };
         let selection = selections.iter().find(|it| it.scan == lineage::address(scan));
         let selection = selection.ok_or_else(|| SqlError::internal("a lock without a scan"))?;
-        let new = row::decode_row(&scan.table, stored)?;
+        let new = run.decode(&scan.table, None, stored).await?;
         let mut qualifies =
             selection.is_correlated || recheck::scanned(scan, stored, run).await?.is_some();
         for (id, old) in changed {
@@ -107,7 +107,10 @@ pub(super) async fn row(
     }
     *reruns += 1;
     let is_write = node.sources.iter().any(|source| source.scan_may_lock);
-    if node.is_merge || input.contains(&lineage::locks_rows) || is_write && *reruns > MAX_RERUNS {
+    if node.is_merge
+        || input.contains(&lineage::locks_rows)
+        || is_write && *reruns as usize > run.txn.page_rows(MAX_RERUNS)
+    {
         return restart(run).await;
     }
     let own = scans.iter().zip(locked);
@@ -158,7 +161,7 @@ async fn merged(
 ) -> SqlResult<Option<Row>> {
     let is_target = |origin: &Origin<'_>| std::ptr::eq(origin.scan, scan);
     if let Some(stored) = &locked.stored {
-        let new = row::decode_row(&scan.table, stored)?;
+        let new = run.decode(&scan.table, None, stored).await?;
         let has_changed = |id: ColumnId| locked.changed.iter().any(|(known, _)| *known == id);
         for (slot, all) in origins.iter().enumerate() {
             let Some(origin) = all.iter().find(|it| is_target(it) && has_changed(it.column)) else {
