@@ -663,6 +663,11 @@ mutants! {
     /// A snapshot arrives in keys that an installation is deleting (breaks S11 of `store::snapshot`).
     /// The store's `snapshots` tests find it.
     InstallationsOverlap "installations-overlap" Nowhere 0;
+    /// A scan that changes to segments skips the rest of the first (breaks E1 of `range::segments`).
+    /// The harness's `large_ranges` tests find this and the next.
+    SegmentsSkipRows "segments-skip-rows" Nowhere 0;
+    /// Load splits a range where a merge would undo it (breaks H1 of `placement::boundaries`).
+    SplitCutsCommits "split-cuts-commits" Nowhere 0;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
     ChunkSurvivesLease "chunk-survives-lease" Keys 10;
     /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).

@@ -201,8 +201,14 @@ pub(crate) async fn transfer(
     let fence = txn.read_ts();
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     let team = Team::new(&engine.db, &engine.env);
-    let large_part = team.as_ref().map_or(u64::MAX, Team::bytes_worth_a_range);
+    let large_part = u64::MAX;
     let mut loader = Loader { source: &source, placement: &placement, plan, fence, large_part };
+    if let Some((team, (_, first))) = team.as_ref().zip(placement.tables().first()) {
+        // Files are compressed to about half. A template's size is unknown.
+        let files: u64 = source.largest_layer(&loader.spans()).iter().map(|file| file.bytes).sum();
+        let total = if source.is_cluster() { u64::MAX } else { files.saturating_mul(2) };
+        loader.large_part = team.bytes_worth_a_range(&row::table_span(first.place()).start, total);
+    }
     if let Some(helper) = helper {
         return helper.run(&mut loader).await;
     }

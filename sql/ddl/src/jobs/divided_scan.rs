@@ -117,7 +117,11 @@ impl<'a, 'c> Builder<'a, 'c> {
     /// receive the runs of all parts.
     async fn prepare_ranges(&mut self, team: &Team, parts: &[Part]) -> SqlResult<()> {
         let bytes: u64 = parts.iter().map(|part| part.weight).sum();
-        let count = (bytes / team.bytes_worth_a_range()) as usize;
+        // The indexes of a table that is already spread are spread too.
+        let is_spread = parts.iter().any(|part| part.node != parts[0].node);
+        let (span, total) =
+            (row::table_span(self.table.place()), if is_spread { u64::MAX } else { bytes });
+        let count = (bytes / team.bytes_worth_a_range(&span.start, total)) as usize;
         // Each part sends a run to each range, and small runs cost more for each entry.
         let count = count.min(team.size().max(MIN_PREPARED_RANGES)).min(MAX_PREPARED_RANGES);
         if count < 2 {
