@@ -61,7 +61,7 @@ use crate::raft::{
     Address, EntryCacheBytes, Group, GroupStorage, Peers, SnapshotGate, UNCOMMITTED_BYTES_MAX,
     bytes_of,
 };
-use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES};
+use crate::range::command::{CommandKind, MAX_COMMAND_BYTES};
 use crate::range::lease::{Holder, Lease};
 use crate::range::rejection::Rejection;
 use crate::rpc::RaftMessage;
