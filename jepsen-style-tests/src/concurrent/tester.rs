@@ -12,7 +12,7 @@ use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
 use super::trace::{Problem, Trace};
-use super::verdict::{Allowance, Judge, Verdict};
+use super::verdict::{Judge, Verdict};
 
 /// How often each thing happened.
 pub type Counts = BTreeMap<String, usize>;
@@ -129,15 +129,6 @@ impl Tester {
                 },
             };
             let (at, cause) = match judge.judge()? {
-                (Verdict::Alike(used), theirs)
-                    if self.is_strict && used.contains(&Allowance::OtherViolation) =>
-                {
-                    let mut pairs = ours.outcomes.iter().zip(&theirs.outcomes);
-                    let step = pairs.position(|(own, other)| own.answer != other.answer);
-                    let problem =
-                        Problem::new("other violation", step, "both refuse it".to_owned());
-                    return Ok(Some(Finding { script, problem, ours, theirs: Some(theirs) }));
-                }
                 (Verdict::Alike(allowances), _) => {
                     count("schedules alike on PostgreSQL", 1);
                     allowances.iter().for_each(|it| count(&format!("allowed: {it:?}"), 1));

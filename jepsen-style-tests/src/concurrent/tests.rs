@@ -71,6 +71,7 @@ fn rows_errors_waits_and_contents_are_compared() {
         ("2", "1", "other rows"),
         ("A+1 40001", "A+1 1", "40001 instead of success"),
         ("1", "23503", "success instead of 23503"),
+        ("23505", "23503", "23505 instead of 23503"),
         ("A+1 1", "1", "longer wait"),
         ("A+1 1", "55P03", "longer wait"),
         ("2", "A+1 1", "missing wait"),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::script::{ONE_ROW, PAUSER, SESSIONS, Step, transactions};
-use super::trace::{Answer, DEADLOCK, Failure, Outcome, Problem, Trace};
+use super::trace::{DEADLOCK, Failure, Outcome, Problem, Trace};
 
 /// The most serial orders that are tried.
 const MAX_ORDERS: usize = 60;
@@ -28,8 +28,6 @@ pub(super) enum Allowance {
     /// Meridian waited less or succeeded where PostgreSQL aborted, and all its results are those of
     /// the transactions in some serial order.
     SerialOrder,
-    /// Both servers refuse a statement that breaks several constraints, and name different ones.
-    OtherViolation,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -62,14 +60,6 @@ pub(super) struct Judge<'a> {
     pub(super) reference: Reference<'a>,
 }
 
-fn is_violation(answer: &Answer) -> bool {
-    answer.as_ref().is_err_and(Failure::is_violation)
-}
-
-fn agree(ours: &Answer, theirs: &Answer) -> bool {
-    ours == theirs || is_violation(ours) && is_violation(theirs)
-}
-
 impl Judge<'_> {
     /// Also returns PostgreSQL's closest run.
     pub(super) fn judge(&mut self) -> Result<(Verdict, Trace)> {
@@ -80,9 +70,6 @@ impl Judge<'_> {
                 break Verdict::Undefined(step);
             }
             let Some((turn, differing)) = self.first_difference(&theirs) else {
-                if self.pairs(&theirs).any(|(ours, theirs)| ours.answer != theirs.answer) {
-                    used.insert(Allowance::OtherViolation);
-                }
                 break Verdict::Alike(used);
             };
             if let Some(better) = self.try_restarts(&amendments, &theirs, turn)? {
@@ -152,7 +139,7 @@ impl Judge<'_> {
 
     fn has_same_results(&self, theirs: &Trace) -> bool {
         self.ours.contents == theirs.contents
-            && self.pairs(theirs).all(|(ours, theirs)| agree(&ours.answer, &theirs.answer))
+            && self.pairs(theirs).all(|(ours, theirs)| ours.answer == theirs.answer)
     }
 
     /// Returns the first turn that differs, with the steps that differ in it. The tables' contents
@@ -160,7 +147,7 @@ impl Judge<'_> {
     fn first_difference(&self, theirs: &Trace) -> Option<(usize, Vec<usize>)> {
         let mut turns: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (at, (ours, theirs)) in self.pairs(theirs).enumerate() {
-            if ours.ended != theirs.ended || !agree(&ours.answer, &theirs.answer) {
+            if ours.ended != theirs.ended || ours.answer != theirs.answer {
                 turns.entry(ours.ended.min(theirs.ended)).or_default().push(at);
             }
         }
@@ -262,7 +249,7 @@ impl Judge<'_> {
         let ours = &self.ours.outcomes[at];
         for end in ["COMMIT", "ROLLBACK"] {
             let theirs = self.replay(amendments, Some((ours.ended, end)))?;
-            if theirs.race.is_some() || !agree(&ours.answer, &theirs.outcomes[at].answer) {
+            if theirs.race.is_some() || ours.answer != theirs.outcomes[at].answer {
                 return Ok(false);
             }
         }
