@@ -53,7 +53,7 @@ pub struct RangeInfo {
 }
 
 impl From<RangeStatus> for RangeInfo {
-    fn from(RangeStatus { descriptor, bytes, lease_holder }: RangeStatus) -> Self {
+    fn from(RangeStatus { descriptor, bytes, lease_holder, .. }: RangeStatus) -> Self {
         let mut nodes: Vec<u64> = descriptor.replicas.iter().map(|r| r.node_id).collect();
         let mut voters: Vec<u64> = descriptor.voters().map(|r| r.node_id).collect();
         nodes.sort_unstable();
@@ -235,6 +235,13 @@ impl Db {
             ranges.push(status.into());
         }
         Ok(ranges)
+    }
+
+    /// The range that holds `key`, narrowed to that key's segment ([`kv::range::segments`]).
+    #[kv::boxed]
+    pub async fn segment(&self, key: Bytes) -> Result<RangeInfo, TxnError> {
+        let status = self.sender.routing().status(key.clone()).await;
+        Ok(status.map_err(TxnError::from_send)?.segment_at(&key).into())
     }
 
     /// The cluster's nodes.

@@ -21,7 +21,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt;
 use kv::env::TaskScope;
-use percent_encoding::percent_decode_str;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -123,7 +122,10 @@ struct Site {
 impl Site {
     async fn holds_lease(&self, encoded_name: &str) -> bool {
         let Some(console) = self.console() else { return false };
-        let name = percent_decode_str(encoded_name).decode_utf8_lossy();
+        let Ok(url) = reqwest::Url::parse(&format!("health:?lease={encoded_name}")) else {
+            return false;
+        };
+        let name = url.query_pairs().next().unwrap_or_default().1.into_owned();
         console.leases.is_held(&console.monitor.node, &name).await
     }
 

@@ -748,15 +748,15 @@ impl Txn {
         self.note_read(span, None, std::iter::empty());
     }
 
-    /// Returns the bytes of keys and values in a span. Fully covered ranges contribute their
-    /// leaseholder's count, which includes uncollected versions. At most two partly covered ranges
+    /// Returns the bytes of keys and values in a span. Fully covered segments contribute their
+    /// leaseholder's count, which includes uncollected versions. At most two partly covered ones
     /// are scanned.
     #[kv::boxed]
     pub async fn bytes_in(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
         let (mut bytes, mut next) = (0, span.start);
         while next < span.end {
             let status = self.sender.routing().status(next.clone()).await;
-            let status = status.map_err(TxnError::from_send)?;
+            let status = status.map_err(TxnError::from_send)?.segment_at(&next);
             let range = status.descriptor;
             let end = range.end.clone().min(span.end.clone());
             bytes += match range.start == next && range.end == end {

@@ -53,7 +53,7 @@ fn key(database: u32, row: u16) -> Bytes {
 
 async fn write(node: &Node, database: u32, rows: impl IntoIterator<Item = u16>, bytes: usize) {
     let keys: Vec<_> = rows.into_iter().map(|row| key(database, row)).collect();
-    let written = node.db().run(TxnOptions::default(), |txn| {
+    let written = node.db().run(TxnOptions::default(), move |txn| {
         let put = |key: &Bytes| txn.put(key.clone(), vec![7; bytes].into());
         Box::pin(std::future::ready(keys.iter().try_for_each(put)))
     });
@@ -179,9 +179,9 @@ async fn work_divides_by_segments_and_leaves_one_range() {
             assert_eq!(rows == 2_400, mutant.is_none(), "{rows} rows");
             if mutant.is_none() {
                 let parts = value(client, "SELECT count(*) FROM meridian_table_ranges('t')").await;
-                assert!((6..=9).contains(&parts.parse().unwrap()), "{parts} parts");
+                assert!((6..=9).contains(&parts.parse::<u32>().unwrap()), "{parts} parts");
                 let size = value(client, "SELECT pg_relation_size('t') / 1000").await;
-                assert!((200..260).contains(&size.parse().unwrap()), "{size} kB");
+                assert!((200..260).contains(&size.parse::<u32>().unwrap()), "{size} kB");
                 value(client, "CREATE INDEX ON t (pad, k)").await;
                 let shown = client.query("SHOW RANGES FROM DATABASE defaultdb").await.unwrap();
                 assert_eq!(shown.rows.len(), 1, "{:?}", shown.rows);

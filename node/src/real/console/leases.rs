@@ -25,7 +25,9 @@ impl DatabaseLeases {
         let read = Box::pin(async move {
             let all = sql::catalog::all_databases(&mut db.begin(TxnOptions::default())).await;
             let all = all.map_err(|error| error.message)?.into_iter();
-            Ok(all.map(|it| (it.name, prefix_span(&database_prefix(it.id)))).collect())
+            Ok::<BTreeMap<_, _>, String>(
+                all.map(|it| (it.name, prefix_span(&database_prefix(it.id)))).collect(),
+            )
         });
         let known = self.0.get(node.env(), NAMES_MAX_AGE, read).await.value;
         known.is_some_and(|all| all.get(name).is_some_and(|span| node.store().holds_lease_in(span)))
