@@ -39,6 +39,7 @@
 
 pub mod affinity;
 mod balance;
+pub(crate) mod boundaries;
 mod fleet;
 pub mod leases;
 pub mod load;
@@ -64,7 +65,8 @@ pub use planner::Planner;
 use rebalance::Rebalance;
 use replicas::{RangeInputs, has_voted};
 pub use zone_config::{
-    Constraint, ConstraintGroup, ConstraintGroups, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap,
+    Constraint, ConstraintGroup, ConstraintGroups, ResolvedZoneConfig, SEGMENT_BYTES, ZoneConfig,
+    ZoneConfigMap,
 };
 
 use crate::ids::{NodeId, RangeId};
@@ -241,6 +243,8 @@ pub enum MoveReason {
     Table,
     /// Rebalancing to a node with fewer bytes.
     Levels,
+    /// The range is about to merge with a larger neighbour.
+    Merges,
 }
 
 /// A planned replica move.

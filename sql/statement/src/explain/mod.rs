@@ -17,7 +17,7 @@ use sql_parse::{ExplainFormat, ExplainOptions, ExplainSerialize};
 use sql_plan::{OutputColumn, Plan};
 use sql_planner::Estimates;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType, TextFormat};
+use sql_values::types::{Datum, SqlType};
 
 /// Returns the result column of EXPLAIN.
 pub fn column(options: &ExplainOptions) -> OutputColumn {
@@ -74,11 +74,11 @@ pub fn add_network(rows: &mut Vec<Datum>, options: &ExplainOptions, place: &str,
     if options.format != ExplainFormat::Json {
         rows.push(Datum::text(format!("Runs On: {place}")));
         rows.extend(round_trips.map(|count| Datum::text(format!("Round Trips: {count}"))));
-    } else if let Some(row) = rows.first_mut() {
-        let document = row.to_text(SqlType::Json, &TextFormat::default());
+    } else if let Some(Datum::Packed(_, bytes)) = rows.pop() {
+        let document = String::from_utf8_lossy(&bytes);
         let start = document.trim_end_matches(END);
         let count =
             round_trips.map(|count| format!(",\n    \"Round Trips\": {count}")).unwrap_or_default();
-        *row = Datum::json(&format!("{start},\n    \"Runs On\": \"{place}\"{count}{END}"));
+        rows.push(Datum::json(&format!("{start},\n    \"Runs On\": \"{place}\"{count}{END}")));
     }
 }
