@@ -209,5 +209,13 @@ async fn settle(
 async fn query(sender: &Sender, query: QueryTxn, deadline: Duration) -> Option<TxnRecord> {
     let (anchor, requests) = (query.anchor.clone(), vec![request(RequestKind::QueryTxn(query))]);
     let batch = Arc::new(BatchRequest { requests, ..BatchRequest::default() });
-    sender.send_to_key(&anchor, batch, true, deadline).await.ok()?.response.responses.pop()?.record
+    sender
+        .send_to_key(&anchor, batch, true, deadline)
+        .await
+        .ok()?
+        .response
+        .responses
+        .pop()?
+        .record
+        .map(|it| *it)
 }
