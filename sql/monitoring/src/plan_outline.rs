@@ -56,7 +56,7 @@ fn title(node: &Node) -> Option<String> {
         Node::Aggregate(_) => ("Aggregate", None),
         Node::Window(_) => ("WindowAgg", None),
         Node::Distinct(_) => ("Unique", None),
-        Node::Sort(_) => ("Sort", None),
+        Node::Sort(sort) => (sort.name(), None),
         Node::Limit(_) => ("Limit", None),
         Node::LockRows(_) | Node::LockSources(_) => ("LockRows", None),
         Node::Sample(_) => ("Sample Scan", None),

@@ -109,7 +109,7 @@ impl Compiler {
                 Some((input, width))
             }
             Node::Sort(node::Sort { input, keys, .. }) if keys.is_empty() => self.pipeline(input),
-            Node::Sort(node::Sort { input, keys, limit }) => {
+            Node::Sort(node::Sort { input, keys, limit, method: node::SortMethod::Whole }) => {
                 keys.iter().all(|key| is_comparable(key.expr.ty())).then_some(())?;
                 let (input, width) = self.pipeline(input)?;
                 Some((then(input, Stage::Sort(Keys::ordering(keys), limit.clone())), width))

@@ -3,7 +3,8 @@
 //! A full table takes no more groups. Rows of other groups go to partitions, and each partition is
 //! aggregated in the same way. A group's rows are thus added in one pass, in their input order.
 //!
-//! Over a long scan, the replicas compute partial aggregates and this operator merges them.
+//! Over a long scan, the replicas compute partial aggregates and this operator merges them. An
+//! input that is ordered by group keys is aggregated in chunks, so that a LIMIT can stop it.
 
 mod call;
 mod source;
@@ -12,7 +13,7 @@ mod table;
 use std::sync::Arc;
 
 use arrow_array::Int32Array;
-use sql_plan::{AggregateCall, Expr, node};
+use sql_plan::{AggregateCall, Expr, SortKey, node};
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
 use sql_values::types::SqlType;
@@ -20,6 +21,7 @@ use sql_values::types::SqlType;
 use self::source::Source;
 use self::table::{GroupTable, Groups, key_types};
 use super::Op;
+use super::ordered::Chunks;
 use super::parts::Parts;
 use crate::batch::{Batch, MAX_ROWS, NONE};
 use crate::context::Run;
@@ -27,9 +29,17 @@ use crate::eval::Evaluator;
 use crate::pushdown::{JoinFilter, SplitAggregate};
 use crate::spill::{Partition, Sorter, Threshold};
 
-/// Reads its input to the end before its first row.
+/// The rows that one table aggregates.
+enum Rows<'a> {
+    All(Source<'a>),
+    Chunk(&'a mut Chunks, &'a [SortKey]),
+}
+
+/// Reads its input, or a chunk of it, to the end before it yields a group.
 pub(crate) struct Aggregate {
     input: Option<Op>,
+    /// Replaces `input` if that is ordered.
+    chunks: Option<Box<Chunks>>,
     /// Set if the groups are merged from partial aggregates.
     split: Option<Arc<SplitAggregate>>,
     /// The groups of the first pass, which precede all others.
@@ -46,7 +56,15 @@ impl Aggregate {
         let exprs = node.keys.iter().chain(node.aggregates.iter().flat_map(inputs_of));
         let input = Some(Op::open_for(&node.input, exprs));
         let (waiting, join_filters) = (Vec::new(), Vec::new());
-        Aggregate { input, split: None, first: None, waiting, later: None, join_filters }
+        Aggregate {
+            input,
+            chunks: None,
+            split: None,
+            first: None,
+            waiting,
+            later: None,
+            join_filters,
+        }
     }
 
     /// Passes on a filter for a group key. A user-defined aggregate must see whole groups.
@@ -66,11 +84,13 @@ impl Aggregate {
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        if let Some(input) = self.input.take() {
+        if let Some(input) = self.input.take_if(|_| node.input_order().is_some()) {
+            self.chunks = Some(Box::new(Chunks::new(input)));
+        } else if let Some(input) = self.input.take() {
             let source = Source::open(input, node, run).await?;
             let split = source.split.clone();
             let node = split.as_ref().map_or(node, |split| &split.merge);
-            self.first = Some(Box::pin(self.read(source, node, run)).await?);
+            self.first = Some(Box::pin(self.read(Rows::All(source), node, run)).await?);
             self.split = split;
         }
         let split = self.split.clone();
@@ -92,6 +112,25 @@ impl Aggregate {
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
+        loop {
+            if let Some(groups) = self.next_finished(node, run).await? {
+                return Ok(Some(groups));
+            }
+            let chunks = self.chunks.take().filter(|chunks| chunks.input.is_some());
+            let Some((mut chunks, keys)) = chunks.zip(node.input_order()) else { return Ok(None) };
+            self.later = None;
+            self.first =
+                Some(Box::pin(self.read(Rows::Chunk(&mut chunks, keys), node, run)).await?);
+            self.chunks = Some(chunks);
+        }
+    }
+
+    /// Returns groups of the rows that have been read.
+    async fn next_finished(
+        &mut self,
+        node: &node::Aggregate,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
         if let Some(groups) = &mut self.first
             && let Some(batch) = groups.next(node, run).await?
         {
@@ -107,7 +146,7 @@ impl Aggregate {
 
     async fn read(
         &mut self,
-        mut input: Source<'_>,
+        mut input: Rows<'_>,
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Groups> {
@@ -124,7 +163,10 @@ impl Aggregate {
         }
         let step = MAX_ROWS.div_ceil(sets.len().max(1));
         let (mut parts, scratch) = (Parts::new(), pool.scratch());
-        while let Some(batch) = input.next(run).await? {
+        while let Some(batch) = match &mut input {
+            Rows::All(source) => source.next(run).await?,
+            Rows::Chunk(chunks, keys) => chunks.next(&node.input, keys, run).await?,
+        } {
             let mut done = 0;
             while let Some(rows) = batch.slice(done, step)
                 && let Some(part) = parts.next(&rows, 0, node.keys.iter(), run).await?

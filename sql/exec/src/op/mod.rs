@@ -30,6 +30,7 @@ mod lock_sources;
 mod lookup_join;
 mod materialize;
 mod merge_join;
+mod ordered;
 mod parts;
 mod prefetch;
 mod project;

@@ -40,7 +40,7 @@ pub(super) fn scan_of<'n>(mut plan: &'n Node, run: &Run<'_>) -> Option<&'n Node>
             Node::Project(node::Project { input, .. }) | Node::Apply(node::Apply { input, .. }) => {
                 (&**input, is_whole)
             }
-            Node::Sort(node::Sort { input, .. })
+            Node::Sort(node::Sort { input, method: node::SortMethod::Whole, .. })
             | Node::Aggregate(node::Aggregate { input, .. }) => (&**input, true),
             Node::Limit(limit) => (&*limit.input, false),
             Node::Scan(scan)

@@ -1,27 +1,41 @@
 //! ORDER BY: a stable sort, which keeps only the leading rows if it has a limit.
 
 use arrow_schema::SortOptions;
-use sql_plan::{Expr, SortKey, node};
-use sql_values::error::SqlResult;
+use sql_plan::node::{self, SortMethod};
+use sql_plan::{Expr, SortKey};
+use sql_values::error::{SqlError, SqlResult};
 
 use super::Op;
 use super::limit::bound;
+use super::ordered::{Chunks, FirstGroups, Merge};
 use super::parts::Parts;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::pushdown::Reduction;
 use crate::spill::Sorter;
 
-/// Reads its input to the end before its first row.
 pub(crate) struct Sort {
-    input: Op,
-    /// The sorted rows, and the number of their slots that precede the computed keys.
+    input: Input,
+    /// The evaluated limit, or `usize::MAX`.
+    limit: Option<usize>,
+    /// The sorted rows of a chunk, and the number of their slots that precede the computed keys.
     sorted: Option<(Sorter, usize)>,
+}
+
+enum Input {
+    Chunks(Chunks),
+    Merge(Merge),
+    Groups(FirstGroups),
 }
 
 impl Sort {
     pub(super) fn open(node: &node::Sort) -> Self {
-        Sort { input: Op::open(&node.input), sorted: None }
+        let input = match node.method {
+            _ if node.merged().is_some() => Input::Merge(Merge::default()),
+            SortMethod::Grouped => Input::Groups(FirstGroups::new(Op::open(&node.input))),
+            _ => Input::Chunks(Chunks::new(Op::open(&node.input))),
+        };
+        Sort { input, limit: None, sorted: None }
     }
 
     pub(super) async fn next(
@@ -29,21 +43,53 @@ impl Sort {
         node: &node::Sort,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        if node.keys.is_empty() {
-            return self.input.next(&node.input, run).await;
-        }
-        let (sorter, width) = match &mut self.sorted {
-            Some(sorted) => sorted,
-            none => none.insert(Box::pin(read(&mut self.input, node, run)).await?),
+        let limit = match self.limit {
+            Some(limit) => limit,
+            None => {
+                let limit = bound(node.limit.as_ref(), "LIMIT", run).await?;
+                *self
+                    .limit
+                    .insert(limit.and_then(|rows| rows.try_into().ok()).unwrap_or(usize::MAX))
+            }
         };
-        Ok(sorter.next(&run.ctx.eval).await?.map(|batch| batch.truncate(*width)))
+        let chunks = match &mut self.input {
+            Input::Chunks(chunks) => chunks,
+            Input::Groups(groups) => return groups.next(node, limit, run).await,
+            Input::Merge(merge) => {
+                let append = node.merged().ok_or_else(|| SqlError::internal("nothing to merge"))?;
+                return Box::pin(merge.next(node, append, run)).await;
+            }
+        };
+        if node.keys.is_empty() {
+            return chunks.next(&node.input, &[], run).await;
+        }
+        loop {
+            if let Some((sorter, width)) = &mut self.sorted
+                && let Some(batch) = sorter.next(&run.ctx.eval).await?
+            {
+                return Ok(Some(batch.truncate(*width)));
+            }
+            self.sorted = None;
+            if chunks.input.is_none() {
+                return Ok(None);
+            }
+            self.sorted = Some(Box::pin(read(chunks, node, limit, run)).await?);
+        }
     }
 }
 
-async fn read(input: &mut Op, node: &node::Sort, run: &mut Run<'_>) -> SqlResult<(Sorter, usize)> {
-    let limit = bound(node.limit.as_ref(), "LIMIT", run).await?;
-    let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    if let Some(reduction) = Reduction::top(&node.keys, limit) {
+/// Sorts the next chunk.
+async fn read(
+    chunks: &mut Chunks,
+    node: &node::Sort,
+    limit: usize,
+    run: &mut Run<'_>,
+) -> SqlResult<(Sorter, usize)> {
+    let ordered = if let SortMethod::Incremental(count) = node.method { count } else { 0 };
+    if ordered == 0
+        && let Some(input) = &mut chunks.input
+        && let Some(reduction) = Reduction::top(&node.keys, limit)
+    {
         input.offer_reduction(&node.input, reduction);
     }
     let mut types = node.input.types();
@@ -61,7 +107,7 @@ async fn read(input: &mut Op, node: &node::Sort, run: &mut Run<'_>) -> SqlResult
     }
     let mut sorter = Sorter::new(&types, &by, limit, &run.shared.pool)?;
     let (mut parts, scratch) = (Parts::new(), run.shared.pool.scratch());
-    while let Some(batch) = input.next(&node.input, run).await? {
+    while let Some(batch) = chunks.next(&node.input, &node.keys[..ordered], run).await? {
         if computed.is_empty() {
             sorter.push(batch, &run.ctx.eval).await?;
             continue;

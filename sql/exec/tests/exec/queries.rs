@@ -214,6 +214,7 @@ async fn sorts_know_where_nulls_go() {
     let mut txn = begin();
     let sort = |key, limit: Option<i64>| {
         Node::Sort(node::Sort {
+            method: node::SortMethod::Whole,
             input: Box::new(values(LEFT)),
             keys: vec![key],
             limit: limit.map(|limit| Expr::Const(Datum::Int8(limit), SqlType::Int8)),
@@ -231,6 +232,7 @@ async fn sorts_know_where_nulls_go() {
     let many: Vec<&[Option<i32>]> = many.iter().map(|row| &row[..]).collect();
     let node = |limit| {
         Node::Sort(node::Sort {
+            method: node::SortMethod::Whole,
             input: Box::new(values(&many)),
             keys: vec![key(slot(0), false, false)],
             limit,

@@ -2,7 +2,7 @@
 
 use sql_values::types::SqlType;
 
-use super::{Node, types_of};
+use super::{Node, SortMethod, types_of};
 use crate::display::ExprFormatter;
 use crate::{AggregateCall, Expr, SortKey};
 
@@ -34,6 +34,16 @@ shape! {
 }
 
 impl Aggregate {
+    /// Returns the group keys by which the input is ordered, if it can yield a group as soon as
+    /// they change.
+    pub fn input_order(&self) -> Option<&[SortKey]> {
+        let Node::Sort(sort) = &*self.input else { return None };
+        let applies = sort.method == SortMethod::Grouped
+            && self.sets.is_empty()
+            && sort.keys.iter().all(|key| self.keys.contains(&key.expr));
+        applies.then_some(&sort.keys)
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         let mut types = types_of(&self.keys);
         types.extend(self.aggregates.iter().map(|call| call.ty));

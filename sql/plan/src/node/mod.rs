@@ -77,6 +77,7 @@ pub use append::Choice;
 pub use join::JoinMethod;
 pub use lock_sources::LockSource;
 pub use merge::{MergeAction, MergeClause};
+pub use sort::SortMethod;
 pub use table_function::SetCall;
 
 /// Generates `Node` and its dispatch methods from a list of nodes.

@@ -94,7 +94,7 @@ pub(super) fn compute(
     let window = Window { partition, order: Vec::new(), frame: Frame::DEFAULT };
     if !window.partition.is_empty() {
         let keys = window.sort_keys();
-        input = Node::Sort(node::Sort { input: Box::new(input), keys, limit: None });
+        input = node::Sort::of(input, keys);
     }
     for calls in [vec![call(ROW_NUMBER, Vec::new(), None, SqlType::Int8)?], values] {
         let Window { partition, order, frame } = window.clone();

@@ -42,7 +42,7 @@ pub(crate) fn sorted(node: Node, keys: &[SortKey]) -> Node {
     if keys.is_empty() {
         return node;
     }
-    Node::Sort(node::Sort { input: Box::new(node), keys: keys.to_vec(), limit: None })
+    node::Sort::of(node, keys.to_vec())
 }
 
 /// Adds a Limit if needed. `order` is used for WITH TIES.

@@ -382,7 +382,7 @@ pub(crate) fn look(
     for (_, (window, keys, indexes)) in windows {
         if !sorted.starts_with(&keys) {
             sorted = keys.clone();
-            node = Node::Sort(node::Sort { input: Box::new(node), keys, limit: None });
+            node = node::Sort::of(node, keys);
         }
         let mut own = Vec::with_capacity(indexes.len());
         for index in indexes {

@@ -25,7 +25,7 @@ pub(super) fn lower(limit: &mut node::Limit, facts: &Facts<'_>) -> Option<Node> 
         return None;
     }
     let (depth, keys) = match &*limit.input {
-        Node::Sort(node::Sort { input, keys, limit: None }) => target(input, keys, 1, facts)?,
+        Node::Sort(node::Sort { input, keys, limit: None, .. }) => target(input, keys, 1, facts)?,
         input => target(input, &[], 0, facts)?,
     };
     if !is_reorderable(&limit.input, facts) {
@@ -37,7 +37,7 @@ pub(super) fn lower(limit: &mut node::Limit, facts: &Facts<'_>) -> Option<Node> 
     }
     let mut input = Box::new(super::take(place));
     if !keys.is_empty() {
-        input = Box::new(Node::Sort(node::Sort { input, keys, limit: None }));
+        input = Box::new(node::Sort::of(*input, keys));
     }
     let (rows, offset) = (limit.limit.take(), limit.offset.take());
     *place = Node::Limit(node::Limit { input, limit: rows, offset, ties: Vec::new() });

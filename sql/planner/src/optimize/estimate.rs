@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::CatalogView;
-use sql_plan::node::{self, JoinMethod, SetCall};
+use sql_plan::node::{self, JoinMethod, SetCall, SortMethod};
 use sql_plan::{Expr, JoinKind, Node, Plan};
 use sql_values::stack::grow_stack;
 
@@ -162,14 +162,24 @@ fn combine(
             columns.iter_mut().for_each(Column::forget_frequencies);
             let sets = aggregate.sets.len().max(1) as f64;
             let grouping = if columns.is_empty() { OPERATION } else { cost::HASH_ROW * sets };
-            input.blocking(per_row + grouping, selectivity::groups(&columns, input.rows) * sets)
+            let rows = selectivity::groups(&columns, input.rows) * sets;
+            match aggregate.input_order() {
+                Some(_) => input.streaming(per_row + grouping, rows),
+                None => input.blocking(per_row + grouping, rows),
+            }
         }
         Node::Distinct(distinct) => {
             let keys = evaluated(&distinct.on, &columns);
             let keys = if keys.is_empty() { &columns } else { &keys };
             input.streaming(per_row + cost::HASH_ROW, selectivity::groups(keys, input.rows))
         }
-        Node::Sort(sort) => input.sorted(row_count(sort.limit.as_ref())),
+        Node::Sort(sort) if sort.is_whole() => input.sorted(row_count(sort.limit.as_ref())),
+        Node::Sort(sort) => {
+            let merged =
+                sort.merged().filter(|it| sort.method == SortMethod::Merge && !it.is_single());
+            let opening = merged.map_or(0.0, |it| it.inputs.len() as f64 * cost::ROUND_TRIP);
+            Cost { startup: input.startup + opening, ..input.streaming(OPERATION, input.rows) }
+        }
         Node::Limit(limit) => {
             let skipped = row_count(limit.offset.as_ref()).unwrap_or(0.0).min(input.rows);
             let rest = input.rows - skipped;

@@ -115,7 +115,7 @@ fn driver(
     let mut node =
         planner(source.clone(), Demand { order: &keys, rows, slots: relation.needed }, facts);
     if !keys.is_empty() && needs_reversal(&node, &keys, facts).is_none() {
-        node = Node::Sort(node::Sort { input: Box::new(node), keys, limit: None });
+        node = node::Sort::of(node, keys);
     }
     let cost = profile(&node, relation.needed, facts).cost;
     Some((at, node, cost))

@@ -109,7 +109,7 @@ pub(super) fn below_projections(
             let size: usize = exprs.iter().map(Expr::size).sum();
             (size <= MAX_SUBSTITUTED).then_some((found, exprs))
         }
-        Node::Sort(node::Sort { input, keys, limit: None }) => {
+        Node::Sort(node::Sort { input, keys, limit: None, .. }) => {
             let (found, below) = below_projections(input, base)?;
             let key = |key: &SortKey| SortKey {
                 expr: substitute(key.expr.clone(), &below),
@@ -121,7 +121,7 @@ pub(super) fn below_projections(
             if volatile && below.iter().any(Expr::is_volatile) {
                 return None;
             }
-            Some((Node::Sort(node::Sort { input: Box::new(found), keys, limit: None }), below))
+            Some((node::Sort::of(found, keys), below))
         }
         Node::Sort(_) => None,
         _ => {

@@ -2,7 +2,7 @@
 //! sort is removed if an index or an earlier sort provides its order, also through joins.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::node::{self, JoinMethod};
+use sql_plan::node::{self, JoinMethod, SortMethod};
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, SortKey};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
@@ -13,12 +13,10 @@ use super::properties::{is_reorderable, reads_queue};
 /// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
     while let Node::Sort(sort) = &mut node
-        && let Some(is_backward) = needs_reversal(&sort.input, &sort.keys, facts)
+        && sort.is_whole()
+        && provide_order(&mut sort.input, &sort.keys, facts)
     {
         node = super::take(&mut sort.input);
-        if is_backward {
-            reverse(&mut node);
-        }
     }
     let mut node = super::over_inputs(node, &mut |input| bound(input, facts));
     if let Node::Limit(limit) = &mut node
@@ -74,12 +72,22 @@ fn push_limit(node: &mut Node, rows: &Expr) {
         Node::Scan(node::Scan { limit, .. }) => {
             *limit = limit.iter().copied().chain(total(rows, None)).min();
         }
-        Node::Sort(node::Sort { limit, .. }) => *limit = Some(rows.clone()),
+        Node::Sort(sort) if sort.merged().is_some() => push_limit(&mut sort.input, rows),
+        Node::Sort(sort) if sort.method != SortMethod::Grouped => sort.limit = Some(rows.clone()),
         Node::Append(node::Append { inputs, .. }) => {
             inputs.iter_mut().for_each(|input| push_limit(input, rows))
         }
         _ => {}
     });
+}
+
+/// Gives a node this order and returns true, unless that would take a sort.
+pub(super) fn provide_order(node: &mut Node, keys: &[SortKey], facts: &Facts<'_>) -> bool {
+    let is_backward = needs_reversal(node, keys, facts);
+    if is_backward == Some(true) {
+        reverse(node);
+    }
+    is_backward.is_some()
 }
 
 /// Returns whether the node's first scan must be reversed for the node to have this order, or
@@ -99,6 +107,18 @@ pub(super) fn needs_reversal(node: &Node, keys: &[SortKey], facts: &Facts<'_>) -
         }
         // A reversal would select other rows.
         Node::Limit(limit) => needs_reversal(&limit.input, keys, facts).filter(|needs| !needs),
+        Node::Window(node::Window { input, .. })
+            if reads_only(input, keys) && is_reorderable(node, facts) =>
+        {
+            needs_reversal(input, keys, facts).filter(|needs| !needs)
+        }
+        // Both yield their groups in the order in which they first appear.
+        Node::Distinct(node::Distinct { input, .. }) if matches!(**input, Node::Sort(_)) => {
+            needs_reversal(input, keys, facts)
+        }
+        Node::Aggregate(all) => {
+            all.input_order()?.starts_with(&through(&all.keys, keys)?).then_some(false)
+        }
         Node::Join(join) if join.kind == JoinKind::Full || join.method == JoinMethod::BuildLeft => {
             None
         }

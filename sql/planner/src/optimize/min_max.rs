@@ -50,7 +50,7 @@ fn by_index(input: &Node, aggregates: &[AggregateCall], facts: &Facts<'_>) -> Op
     })
 }
 
-/// A scan, filtered and projected, that may be read more than once.
+/// Scans, filtered and projected, that may be read more than once.
 fn is_plain(node: &Node) -> bool {
     let steady = |expr: &Expr| !expr.is_volatile() && !expr.has_subquery();
     grow_stack(|| match node {
@@ -59,6 +59,7 @@ fn is_plain(node: &Node) -> bool {
         }
         Node::Filter(node::Filter { input, predicate }) => steady(predicate) && is_plain(input),
         Node::Scan(node::Scan { filter, lock: None, limit: None, .. }) => filter.iter().all(steady),
+        Node::Append(append) => append.inputs.iter().all(is_plain),
         _ => false,
     })
 }
@@ -88,7 +89,7 @@ fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node
         }
     };
     let key = SortKey { expr: column.clone(), descending, nulls_first: descending };
-    let sorted = Node::Sort(node::Sort { input: Box::new(input), keys: vec![key], limit: None });
+    let sorted = node::Sort::of(input, vec![key]);
     let first = Node::Limit(node::Limit {
         input: Box::new(sorted),
         limit: Some(Expr::Const(Datum::Int8(1), SqlType::Int8)),
@@ -97,7 +98,7 @@ fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node
     });
     let tried = super::limit::bound(super::physical::choose(first.clone(), facts), facts);
     let Node::Limit(node::Limit { input: rows, .. }) = tried else { return None };
-    if matches!(*rows, Node::Sort(_)) {
+    if rows.contains(&|node| matches!(node, Node::Sort(sort) if sort.is_whole())) {
         return None;
     }
     Some(Node::Aggregate(node::Aggregate {

@@ -19,6 +19,7 @@ mod estimate;
 mod expression_statistics;
 mod facts;
 mod few_rows;
+mod first_rows;
 mod hashed_subquery;
 mod hidden_slots;
 mod index_intersection;
@@ -51,6 +52,8 @@ mod span;
 mod statistics;
 mod subquery;
 mod unmapped;
+mod unused_join;
+mod window_limit;
 mod with;
 
 use sql_plan::{Effects, Expr, Node, Plan, node};
@@ -114,7 +117,12 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = decorrelate_aggregate::join_groups(node, facts);
     let node = if has_subqueries { hashed_subquery::remaining(node, facts) } else { node };
     let node = if has_locks { lock_sources::drop_unjoined_boundaries(node) } else { node };
-    let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
+    let mut node = pushdown::push(node, Vec::new(), facts);
+    if !has_locks {
+        unused_join::remove(&mut node, facts);
+    }
+    let mut node = defer::subqueries(node);
+    window_limit::inputs(&mut node, facts);
     inner_plans(&mut node, facts);
     let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));
     let node = if has_barriers { barrier::remove_unneeded(node, facts) } else { node };

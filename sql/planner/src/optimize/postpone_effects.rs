@@ -2,7 +2,8 @@
 //! output order and not for rows beyond the limit. As in PostgreSQL, they do run for rows that
 //! OFFSET skips.
 
-use sql_plan::{Expr, Node, SortKey, node};
+use sql_plan::node::{self, SortMethod};
+use sql_plan::{Expr, Node, SortKey};
 
 use super::over_inputs;
 
@@ -10,7 +11,9 @@ use super::over_inputs;
 pub(crate) fn last(node: Node) -> Node {
     let node = over_inputs(node, &mut last);
     match node {
-        Node::Sort(node::Sort { input, keys, limit }) => sorted(*input, keys, limit),
+        Node::Sort(node::Sort { input, keys, limit, method: SortMethod::Whole }) => {
+            sorted(*input, keys, limit)
+        }
         Node::Limit(node::Limit { input, limit, offset, ties })
             if ties.is_empty() && offset.is_none() =>
         {
@@ -44,7 +47,14 @@ fn sorted(input: Node, mut keys: Vec<SortKey>, limit: Option<Expr>) -> Node {
         {
             (input, exprs)
         }
-        input => return Node::Sort(node::Sort { input: Box::new(input), keys, limit }),
+        input => {
+            return Node::Sort(node::Sort {
+                input: Box::new(input),
+                keys,
+                limit,
+                method: SortMethod::Whole,
+            });
+        }
     };
     let mut before: Vec<Expr> = Vec::new();
     let mut place = |expr: Expr| {
@@ -72,7 +82,8 @@ fn sorted(input: Node, mut keys: Vec<SortKey>, limit: Option<Expr>) -> Node {
         });
     }
     let before = Box::new(Node::Project(node::Project { input, exprs: before }));
-    let sort = Box::new(Node::Sort(node::Sort { input: before, keys, limit }));
+    let sort =
+        Box::new(Node::Sort(node::Sort { input: before, keys, limit, method: SortMethod::Whole }));
     Node::Project(node::Project { input: sort, exprs: after })
 }
 

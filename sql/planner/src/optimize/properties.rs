@@ -90,6 +90,7 @@ pub(super) fn is_unique(node: &Node, slots: &[usize], facts: &Facts<'_>) -> bool
         {
             true
         }
+        Node::Distinct(distinct) if is_distinct_by(distinct, slots) => true,
         Node::Filter(node::Filter { input, .. })
         | Node::Sort(node::Sort { input, .. })
         | Node::Limit(node::Limit { input, .. })
@@ -99,6 +100,13 @@ pub(super) fn is_unique(node: &Node, slots: &[usize], facts: &Facts<'_>) -> bool
         }
         node => extended_input(node, facts).is_some_and(|input| is_unique(input, slots, facts)),
     })
+}
+
+fn is_distinct_by(distinct: &node::Distinct, slots: &[usize]) -> bool {
+    match &distinct.on[..] {
+        [] => (0..distinct.types().len()).all(|slot| slots.contains(&slot)),
+        on => on.iter().all(|key| matches!(key, Expr::Slot(slot, _) if slots.contains(slot))),
+    }
 }
 
 fn has_one_value(scan: &node::Scan, slot: usize, facts: &Facts<'_>) -> bool {

@@ -208,12 +208,12 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>, meter: Meter<'_>) -> (Node, 
             }
             (node, out)
         }
-        Node::Sort(node::Sort { input, mut keys, limit }) => {
+        Node::Sort(node::Sort { input, mut keys, limit, method }) => {
             let mut needed = wanted.clone();
             keys.iter().for_each(|key| add(&key.expr, &mut needed));
             let (input, moved) = prune(*input, &needed, meter);
             keys.iter_mut().for_each(|key| renumber(&mut key.expr, &moved));
-            (Node::Sort(node::Sort { input: Box::new(input), keys, limit }), moved)
+            (Node::Sort(node::Sort { input: Box::new(input), keys, limit, method }), moved)
         }
         Node::Sample(mut sample) => {
             let (input, moved) = prune(super::take(&mut sample.input), wanted, meter);

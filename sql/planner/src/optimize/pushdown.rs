@@ -62,10 +62,10 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let input = Box::new(push(*input, down, facts));
             filtered(Node::Distinct(node::Distinct { input, on }), up)
         }
-        Node::Sort(node::Sort { input, keys, limit: None }) => {
+        Node::Sort(node::Sort { input, keys, limit: None, method }) => {
             let (down, up) = steady(parts);
             let input = Box::new(push(*input, down, facts));
-            filtered(Node::Sort(node::Sort { input, keys, limit: None }), up)
+            filtered(Node::Sort(node::Sort { input, keys, limit: None, method }), up)
         }
         Node::Limit(mut barrier) if barrier.is_barrier() => {
             let (down, up) = parts.into_iter().partition(|part| {

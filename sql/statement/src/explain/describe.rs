@@ -70,7 +70,11 @@ impl<'p> Describer<'p> {
             let (mut step, names) = self.step(node, &mut inputs, &rows, &row);
             for (at, input) in inputs.into_iter().enumerate() {
                 let side = if at == 0 { "Outer" } else { "Inner" };
-                let relationship = if matches!(node, Node::Append(_)) { "Member" } else { side };
+                let relationship = match node {
+                    Node::Append(_) => "Member",
+                    Node::Sort(sort) if sort.merged().is_some() => "Member",
+                    _ => side,
+                };
                 step.children.push(Step { relationship: Some(relationship), ..input });
             }
             // Include the subqueries of expressions that are not shown.
@@ -192,7 +196,11 @@ impl<'p> Describer<'p> {
                 Step::new("Unique").list("Group Key", self.exprs.each(&distinct.on, row))
             }
             Node::Sort(sort) => {
-                Step::new("Sort").list("Sort Key", self.exprs.sort_keys(&sort.keys, row))
+                if sort.merged().is_some() {
+                    // The sort runs the inputs of its Append itself.
+                    *inputs = inputs.pop().map(|append| append.children).unwrap_or_default();
+                }
+                Step::new(sort.name()).list("Sort Key", self.exprs.sort_keys(&sort.keys, row))
             }
             Node::Limit(_) => Step::new("Limit"),
             Node::ScopedWith(_) => Step::new("Result"),
