@@ -82,6 +82,23 @@ pub fn query_id(statement: &str) -> i64 {
     hash.cast_signed()
 }
 
+/// Like [`query_id`], but of the inner statement if this one is an EXPLAIN.
+pub fn planned_query_id(statement: &str) -> i64 {
+    const OPTIONS: &[&str] = &["explain", "analyze", "analyse", "verbose"];
+    let (mut start, mut previous, mut in_options) = (0, "", false);
+    for (kind, token) in tokens(statement) {
+        if !matches!(kind, Kind::Space | Kind::Comment) {
+            in_options |= token == "(" && is_any(previous, &["explain"]);
+            if !in_options && !is_any(token, OPTIONS) {
+                break;
+            }
+            (previous, in_options) = (token, in_options && token != ")");
+        }
+        start += token.len();
+    }
+    query_id(&statement[start..])
+}
+
 /// Returns up to `max_bytes` of a statement, with new parameters in place of its literals.
 pub fn text(statement: &str, max_bytes: usize) -> String {
     let mut last = 0;

@@ -15,7 +15,9 @@ mod expr;
 mod frame;
 mod leaves;
 mod lock;
+mod options;
 mod privilege;
+mod variants;
 mod write_rules;
 
 mod span;
@@ -49,8 +51,10 @@ pub use frame::{Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit};
 pub use leaves::{Leaf, Leaves, MORE_SLOTS, Part, PartitionRouting};
 pub use lock::{LockStrength, RowLock, WaitPolicy};
 pub use node::Node;
+pub use options::{PlanCacheMode, PlanMethod, PlanOptions};
 pub use privilege::{RequiredPrivilege, merge_privileges};
 pub use span::{IndexSpan, KeyBound, KeyMatch, KeyRange, KeyValues, Pattern};
+pub use variants::{VariantKey, Variants};
 pub use visit::conjuncts;
 pub use write_rules::{
     BoundTrigger, GlobalKeys, PolicyCheck, PolicyStage, TransitionLayout, WriteRules,
@@ -69,6 +73,8 @@ pub struct Plan {
     pub tables: Vec<(TableId, u64)>,
     /// Those of `tables`, in ascending order, whose children matter only for routing inserted rows.
     pub only_filled: Vec<TableId>,
+    /// Those of `tables` whose rows the plan accesses, although `tables` omits their pruned partitions.
+    pub pruned_parents: Vec<TableId>,
     /// Private, so that other crates can add requirements but not remove them.
     required_privileges: Vec<RequiredPrivilege>,
     /// The policies in the plan. Only roles with the same policies may run it.
@@ -96,6 +102,10 @@ pub struct Plan {
     pub cursor_source: Option<CursorSource>,
     /// The executor's program.
     pub compiled: Compiled,
+    /// The settings and hints that it was optimized with.
+    pub options: PlanOptions,
+    /// The plans for particular parameter values.
+    pub variants: Variants,
 }
 
 /// The table that a cursor's rows come from.
@@ -193,6 +203,9 @@ impl Plan {
             absent_names: Vec::new(),
             cursor_source: None,
             compiled: Compiled::default(),
+            pruned_parents: Vec::new(),
+            options: PlanOptions::default(),
+            variants: Variants::default(),
         }
     }
 }

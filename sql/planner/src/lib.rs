@@ -18,18 +18,17 @@ use std::sync::Arc;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_parse::Query;
 use sql_plan::Plan;
+pub use sql_plan::{PlanCacheMode, PlanMethod, PlanOptions};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use bind::{Environment, QueryDescription, Writable};
 use optimize::StatisticsSource;
-pub use optimize::{Estimate, Estimates, check_slots, estimates, prune_columns};
+pub use optimize::{CustomPlans, Estimate, Estimates, check_slots, estimates, prune_columns};
 
 /// Binds and optimizes a query.
 pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
-    let mut plan = bind::bind(query, environment)?;
-    optimize::optimize(&mut plan, environment)?;
-    Ok(plan)
+    plan_with(query, Output::Plain, &PlanOptions::default(), environment)
 }
 
 /// An optimization to disable for differential testing. The results must stay the same.
@@ -45,50 +44,56 @@ pub enum DisabledOptimization {
     RealStatistics,
 }
 
-/// Like [`plan`], with one optimization disabled.
-pub fn plan_without(
-    query: &Query,
-    what: DisabledOptimization,
-    environment: &Environment<'_>,
-) -> SqlResult<Plan> {
-    match what {
-        DisabledOptimization::Rules => bind::bind(query, environment),
-        DisabledOptimization::Statistics | DisabledOptimization::RealStatistics => {
-            let mut plan = bind::bind(query, environment)?;
-            let source = match what {
-                DisabledOptimization::Statistics => StatisticsSource::Defaults,
-                _ => StatisticsSource::Random(plan.root.size() as u64),
-            };
-            optimize::optimize_with(&mut plan, source, environment)?;
-            Ok(plan)
-        }
-        DisabledOptimization::DirectOperators => {
-            let mut plan = plan(query, environment)?;
-            plan.in_batches = true;
-            Ok(plan)
-        }
-    }
+/// What a plan yields.
+#[derive(Clone, Copy)]
+pub enum Output<'a> {
+    /// The query's own columns.
+    Plain,
+    /// The same, with one optimization disabled.
+    Without(DisabledOptimization),
+    /// For a cursor. A single-table query also yields the primary key after its columns.
+    WithKeys,
+    /// See [`plan_as`].
+    As(&'a [SqlType]),
+    /// See [`plan_value`].
+    Value(SqlType),
 }
 
-/// Like [`plan`], for a cursor. A single-table query also yields the primary key after its columns.
-pub fn plan_with_keys(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
-    let (mut plan, _) = bind::bind_rows(query, environment, true)?;
-    optimize::optimize(&mut plan, environment)?;
+/// Like [`plan`], with a choice of output, settings and hints.
+pub fn plan_with(
+    query: &Query,
+    output: Output<'_>,
+    options: &PlanOptions,
+    environment: &Environment<'_>,
+) -> SqlResult<Plan> {
+    let mut plan = match output {
+        Output::Plain | Output::Without(_) => bind::bind(query, environment)?,
+        Output::WithKeys => bind::bind_rows(query, environment, true)?.0,
+        Output::As(types) => bind::bind_as(query, types, environment)?,
+        Output::Value(ty) => bind::bind_typed(query, ty, environment)?,
+    };
+    plan.options = options.clone();
+    plan.in_batches |= matches!(output, Output::Without(DisabledOptimization::DirectOperators));
+    let source = match output {
+        Output::Without(DisabledOptimization::Rules) => return Ok(plan),
+        Output::Without(DisabledOptimization::Statistics) => StatisticsSource::Defaults,
+        Output::Without(DisabledOptimization::RealStatistics) => {
+            StatisticsSource::Random(plan.root.size() as u64)
+        }
+        _ => StatisticsSource::Catalog,
+    };
+    optimize::with_variants(&mut plan, source, environment)?;
     Ok(plan)
 }
 
 /// Plans a function's final statement, coercing its columns to `types`.
 pub fn plan_as(query: &Query, types: &[SqlType], environment: &Environment<'_>) -> SqlResult<Plan> {
-    let mut plan = bind::bind_as(query, types, environment)?;
-    optimize::optimize(&mut plan, environment)?;
-    Ok(plan)
+    plan_with(query, Output::As(types), &PlanOptions::default(), environment)
 }
 
 /// Plans an expression and converts its value to `ty`, through text if necessary.
 pub fn plan_value(query: &Query, ty: SqlType, environment: &Environment<'_>) -> SqlResult<Plan> {
-    let mut plan = bind::bind_typed(query, ty, environment)?;
-    optimize::optimize(&mut plan, environment)?;
-    Ok(plan)
+    plan_with(query, Output::Value(ty), &PlanOptions::default(), environment)
 }
 
 /// Returns the columns and tables of a query that defines a relation.

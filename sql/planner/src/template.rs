@@ -5,11 +5,11 @@
 //! meaning that a parameter lacks.
 
 use sql_parse::Query;
-use sql_plan::{Node, Plan};
+use sql_plan::{Node, Plan, PlanOptions};
 use sql_values::stack::grow_stack;
 
 use crate::bind::{self, Environment, with_literals};
-use crate::optimize::optimize;
+use crate::optimize::{note_partitions, optimize, reads_by_key};
 
 /// Limit on the nodes and expressions of a template, whose plan each statement copies.
 const MAX_SIZE: usize = 2_000;
@@ -28,25 +28,29 @@ pub enum Sharing {
 pub fn plan(
     query: &Query,
     original: &Query,
+    options: &PlanOptions,
     environment: &Environment<'_>,
 ) -> Option<(Plan, Sharing)> {
     let without_parameters = &Environment { parameters: &[], ..*environment };
     let mut own = bind::bind(original, without_parameters).ok()?;
-    let bound = bind::bind(query, environment).ok()?;
+    let mut bound = bind::bind(query, environment).ok()?;
+    (own.options, bound.options) = (options.clone(), options.clone());
+    note_partitions(&mut bound);
+    // Binding many partitions costs more than copying their scans.
+    let has_partitions = bound.variants.common_tables.is_some();
     let gives = |template: &Plan, own: &Plan| {
         grow_stack(|| with_literals(template, query, environment).as_ref() == Some(own))
     };
     let size: usize = bound.ctes.iter().chain([&bound.root]).map(Node::size).sum();
-    if size > MAX_SIZE || !gives(&bound, &own) {
+    if size > MAX_SIZE && !has_partitions || !gives(&bound, &own) {
         return None;
     }
     let mut optimized = grow_stack(|| bound.clone());
     optimize(&mut optimized, environment).ok()?;
     optimize(&mut own, without_parameters).ok()?;
-    match optimized.ctes.is_empty()
-        && reads_by_key(&optimized.root, true)
-        && gives(&optimized, &own)
-    {
+    // The own plan has lost partitions, which each instance prunes for itself.
+    let is_alike = || has_partitions || gives(&optimized, &own);
+    match optimized.ctes.is_empty() && reads_by_key(&optimized.root, true) && is_alike() {
         true => Some((optimized, Sharing::Optimized)),
         false => Some((bound, Sharing::Bound)),
     }
@@ -64,25 +68,4 @@ pub fn instantiate(
         optimize(&mut plan, environment).ok()?;
     }
     Some(plan)
-}
-
-/// True if each scan reads unique keys or, with `allows_range`, an unfiltered primary key range.
-fn reads_by_key(node: &Node, allows_range: bool) -> bool {
-    let mut by_key = match node {
-        Node::Scan(scan) => scan.table.index(scan.index).is_some_and(|index| {
-            let is_range = allows_range && scan.table.holds_rows(index) && scan.filter.is_none();
-            let are_points = scan.spans.iter().all(|span| span.equalities() == index.key.len());
-            !scan.spans.is_empty() && (is_range || index.unique && are_points)
-        }),
-        Node::VirtualScan(_) | Node::Append(_) => false,
-        _ => true,
-    };
-    node.exprs(&mut |expr| by_key = by_key && !expr.has_subquery());
-    // The size of a range decides a join's method, and whether another index serves a LIMIT better.
-    let allows_range =
-        allows_range && !matches!(node, Node::Join(_) | Node::Apply(_) | Node::Limit(_));
-    node.inputs(&mut |input, _| {
-        by_key = by_key && grow_stack(|| reads_by_key(input, allows_range));
-    });
-    by_key
 }

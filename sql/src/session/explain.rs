@@ -35,6 +35,7 @@ pub(super) async fn run(
     session.set_alone(mode.last && call.is_none());
     let started = session.engine.env.clock.monotonic();
     let plan = session.statement_context()?.plan(query, text, types).await?;
+    let plan = session.statement_context()?.custom_plan(plan, params).await?;
     let planning_time = session.engine.env.clock.monotonic().saturating_sub(started);
     let positioned = match options.analyze {
         true => current_of::with_position(&session.portals, query, &plan, params)?,

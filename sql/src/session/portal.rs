@@ -20,7 +20,7 @@ use sql_rows::Row;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::clock_literals;
 use sql_statement::context::autocommit::Permit;
-use sql_statement::context::footprint::has_leaves;
+use sql_statement::context::footprint::needs_values;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, paused, snapshots};
@@ -493,7 +493,7 @@ pub(super) async fn plan_of(
     Ok(plan)
 }
 
-/// Like [`plan_of`], and acquires only the partitions that a run with these parameters writes.
+/// Like [`plan_of`], for a run with these parameters. Acquires only the partitions that it uses.
 pub(super) async fn plan_for_values(
     session: &mut Session,
     prepared: &Prepared,
@@ -503,10 +503,14 @@ pub(super) async fn plan_for_values(
     let mut cx = session.statement_context()?;
     cx.defer_leaves();
     let plan = plan_of(&mut cx, prepared, query).await?;
-    match has_leaves(&plan) && !cx.acquire_leaves(&plan, params).await? {
-        true => Box::pin(plan_of(&mut cx, prepared, query)).await,
-        false => Ok(plan),
+    if !needs_values(&plan) {
+        return Ok(plan);
     }
+    if let Some(plan) = cx.plan_for_values(plan, params).await? {
+        return Ok(plan);
+    }
+    let plan = Box::pin(plan_of(&mut cx, prepared, query)).await?;
+    cx.custom_plan(plan, params).await
 }
 
 impl Session {

@@ -5,7 +5,7 @@ use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
 use sql_schema::store::{self, schema_exists};
-use sql_statement::context::footprint::has_leaves;
+use sql_statement::context::footprint::needs_values;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{StatementContext, loads, nested, paused, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -404,9 +404,13 @@ impl Session {
             let mut cx = self.statement_context()?;
             cx.defer_leaves();
             let plan = cx.plan(query, text, types).await?;
-            match has_leaves(&plan) && !cx.acquire_leaves(&plan, params).await? {
-                true => cx.plan(query, text, types).await?,
-                false => plan,
+            if !needs_values(&plan) {
+                plan
+            } else if let Some(plan) = cx.plan_for_values(plan, params).await? {
+                plan
+            } else {
+                let plan = cx.plan(query, text, types).await?;
+                cx.custom_plan(plan, params).await?
             }
         };
         let positioned = current_of::with_position(&self.portals, query, &plan, params)?;

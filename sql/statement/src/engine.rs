@@ -272,6 +272,11 @@ impl SqlEngine {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(key)
     }
 
+    /// Returns the count of the bytes in plans' variants.
+    pub(crate) fn variant_bytes(&self) -> Arc<std::sync::atomic::AtomicUsize> {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).variant_bytes.clone()
+    }
+
     /// Caches a plan unless it is too large.
     pub(crate) fn keep(&self, key: PlanKey, plan: Arc<Plan>) {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).keep(key, plan);

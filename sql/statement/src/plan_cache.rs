@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::PostgresVersion;
@@ -15,6 +16,8 @@ pub const MAX_PLANS: usize = 4_096;
 pub const MAX_PLANS_BYTES: usize = 64 << 20;
 /// Bytes of the largest plan that is kept.
 const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
+/// The same for a plan with many partitions, which is also far more costly to make again.
+const MAX_PARTITIONED_BYTES: usize = MAX_PLANS_BYTES / 8;
 /// Estimated bytes per plan node or expression.
 const PART_BYTES: usize = 160;
 
@@ -49,9 +52,9 @@ pub struct PlanKey {
 pub enum Shape {
     /// The query's own columns.
     Plain,
-    /// The query's columns, with optimizations disabled ([`sql_planner::plan_without`]).
+    /// The query's columns, with optimizations disabled ([`sql_planner::Output::Without`]).
     Without(sql_planner::DisabledOptimization),
-    /// Rows followed by their primary keys ([`sql_planner::plan_with_keys`]).
+    /// Rows followed by their primary keys ([`sql_planner::Output::WithKeys`]).
     WithKeys,
     /// Columns cast to these types ([`sql_planner::plan_as`]).
     As(Vec<SqlType>),
@@ -82,6 +85,8 @@ pub struct Plans {
     by_use: BTreeMap<u64, PlanKey>,
     clock: u64,
     bytes: usize,
+    /// The bytes of all plans' variants, which their plans own.
+    pub(crate) variant_bytes: Arc<AtomicUsize>,
 }
 
 struct CachedPlan {
@@ -144,9 +149,11 @@ impl Plans {
     /// Caches a plan unless it is too large, and evicts the least recently used ones.
     pub fn keep(&mut self, key: PlanKey, plan: Arc<Plan>) {
         let bytes = key.bytes_with(&plan);
-        if bytes > MAX_PLAN_BYTES {
+        let has_partitions = plan.variants.common_tables.is_some();
+        if bytes > if has_partitions { MAX_PARTITIONED_BYTES } else { MAX_PLAN_BYTES } {
             return;
         }
+        let bytes = bytes + plan.variants.source.as_ref().map_or(0, |(_, size)| size * PART_BYTES);
         self.forget(&key);
         self.clock += 1;
         self.bytes += bytes;

@@ -18,14 +18,12 @@ pub fn literal_type(literal: &Literal) -> SqlResult<SqlType> {
     }
 }
 
-/// Copies a plan with the query's literals in place of its parameters, and folds the calls and
-/// casts that become constant. Returns `None` after any error, which only the original text can
-/// report with its position.
-pub(crate) fn with_literals(
+/// Converts the query's literals to the types of its template's parameters.
+pub fn literal_constants(
     plan: &Plan,
     query: &Query,
     environment: &Environment<'_>,
-) -> Option<Plan> {
+) -> Option<Vec<Expr>> {
     let mut binder = Binder::new(environment, query.source_map.clone());
     let constant = |(literal, ty): (&Literal, &SqlType)| match literal {
         Literal::Number(digits) => number(digits).ok(),
@@ -41,7 +39,18 @@ pub(crate) fn with_literals(
         Literal::String(text) => binder.literal(text, *ty, false).ok(),
     };
     let literals = query.literals.as_ref()?.values.iter();
-    let constants: Vec<_> = literals.zip(&plan.parameters).map(constant).collect::<Option<_>>()?;
+    literals.zip(&plan.parameters).map(constant).collect()
+}
+
+/// Copies a plan with the query's literals in place of its parameters, and folds the calls and
+/// casts that become constant. Returns `None` after any error, which only the original text can
+/// report with its position.
+pub(crate) fn with_literals(
+    plan: &Plan,
+    query: &Query,
+    environment: &Environment<'_>,
+) -> Option<Plan> {
+    let constants = literal_constants(plan, query, environment)?;
     let mut plan = grow_stack(|| plan.clone());
     plan.parameters.clear();
     let mut substitution = Substitution { constants, environment, has_failed: false };

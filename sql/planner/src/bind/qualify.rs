@@ -1,13 +1,15 @@
 //! Expands `*` and qualifies column names in a query's text.
 
 use sql_catalog::descriptor::Header;
+use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
+use sql_values::stack::grow_stack;
 use sqlparser::ast::{self, Spanned};
 
 use super::level::Levels;
 use super::output::Output;
-use super::scope::Entry;
+use super::scope::{Entry, Scope};
 use super::{Binder, Environment, Origin};
 
 /// Records the qualifier for an unqualified column.
@@ -41,6 +43,7 @@ impl Binder<'_> {
         let (Some(position), Some(end), None) = (position, end, &self.origin.view) else { return };
         let column = |output| {
             qualified_name(&self.levels, output, |entry| entry.name == output.name)
+                .or_else(|| ambiguous_merged(&self.levels.last()?.scope, output))
                 .unwrap_or_else(|| quoted_identifier(&output.name))
         };
         let columns: Vec<_> = outputs.iter().map(column).collect();
@@ -75,6 +78,28 @@ fn qualified_name(levels: &Levels, output: &Output, is: impl Fn(&Entry) -> bool)
     let entry = scope.entries.iter().find(|entry| entry.expr == output.expr && is(entry))?;
     let parts = [&scope.prefix_of(entry)?, &entry.name].map(|part| quoted_identifier(part));
     Some(parts.join("."))
+}
+
+/// Spells a column that USING has merged, if another column has its name.
+fn ambiguous_merged(scope: &Scope, output: &Output) -> Option<String> {
+    scope.entries.iter().filter(|entry| entry.name == output.name && !entry.qualified).nth(1)?;
+    Some(format!("{} AS {}", merged(scope, &output.expr)?, quoted_identifier(&output.name)))
+}
+
+fn merged(scope: &Scope, expr: &Expr) -> Option<String> {
+    let mut columns = scope.entries.iter().filter(|entry| entry.expr == *expr);
+    if let Some((table, name)) = columns.find_map(|it| Some((scope.prefix_of(it)?, &it.name))) {
+        return Some(format!("{}.{}", quoted_identifier(&table), quoted_identifier(name)));
+    }
+    let mut parts = Vec::new();
+    expr.parts(&mut |part| parts.push(grow_stack(|| merged(scope, part))));
+    match (expr, &parts[..]) {
+        (Expr::Coalesce(..), [Some(left), Some(right)]) => {
+            Some(format!("COALESCE({left}, {right})"))
+        }
+        (_, [Some(input)]) => Some(format!("CAST({input} AS {})", expr.ty().name())),
+        _ => None,
+    }
 }
 
 /// See [`crate::spelled_out`].

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId};
 use sql_plan::search::IndexSearch;
-use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, node};
+use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, PlanMethod, node};
 use sql_values::types::{Datum, SqlType};
 
 use super::computed::{Proof, predicate_proofs};
@@ -17,9 +17,10 @@ use super::constraint::{KeyColumn, is_repeatable};
 use super::cost::{self, Cost};
 use super::demand::{Demand, SlotSet};
 use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
+use super::question::is_of_parameters;
 use super::span::{SpanSet, spans_of};
 use super::subquery::refers_out;
-use super::{index_intersection, scan_cost, search, selectivity};
+use super::{index_intersection, scan_cost, search, selectivity, steering};
 
 /// An OR with more arms is not divided among indexes.
 const MAX_UNION_ARMS: usize = 1_000;
@@ -32,6 +33,8 @@ const MAX_ORDERED_FETCHES: f64 = 10_000.0;
 const MIN_COSTED_ROWS: f64 = 100.0;
 /// The factor by which a riskier way must be cheaper than a restricted index.
 const CLEAR_MARGIN: f64 = 1.5;
+/// The least share of the rows for which a parameter or the time leads to a table scan.
+const MIN_SCANNED_SHARE: f64 = 0.2;
 
 /// How well an index fits. Greater is better, and earlier fields count first.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -156,8 +159,43 @@ fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_
         Path { score, index: index.id, found, is_ordered, proof }
     });
     let mut paths: Vec<Path> = paths.collect();
+    steer(&mut paths, scan, demand, facts);
     paths.sort_by_key(|path| std::cmp::Reverse(path.score));
     paths
+}
+
+/// Keeps the paths that settings and hints object to least.
+fn steer(paths: &mut Vec<Path>, scan: &node::Scan, demand: Demand<'_>, facts: &Facts<'_>) {
+    let options = &facts.options;
+    if options.disabled.is_empty() && options.avoided.is_empty() && options.indexes.is_empty() {
+        return;
+    }
+    let is_useful = |path: &Path| {
+        !path.found.spans.is_empty()
+            || path.proof.is_some()
+            || path.is_ordered && !demand.order.is_empty()
+    };
+    // A table scan would lock or conflict with rows that the statement does not change.
+    if !scan.is_locking()
+        && let Some(primary) =
+            paths.iter().find(|it| it.score.primary && !it.found.spans.is_empty())
+        && facts.avoids(PlanMethod::IndexScan)
+    {
+        let found =
+            SpanSet { spans: Vec::new(), enforced: vec![false; primary.found.enforced.len()] };
+        let (score, index) = (Score { primary: true, ..Score::default() }, primary.index);
+        paths.push(Path { score, index, found, is_ordered: demand.order.is_empty(), proof: None });
+    }
+    let penalty = |path: &Path| match is_useful(path) {
+        false if !path.score.primary => f64::INFINITY,
+        false if scan.is_locking() => f64::MAX,
+        is_useful => {
+            let sorting = if path.is_ordered { 0.0 } else { facts.penalty(PlanMethod::Sort) };
+            steering::penalty(scan, path.index, is_useful, facts) + sorting
+        }
+    };
+    let least = paths.iter().map(penalty).fold(f64::INFINITY, f64::min);
+    paths.retain(|path| penalty(path) <= least);
 }
 
 /// Returns the best path for all rows that satisfy the conditions.
@@ -191,7 +229,11 @@ fn cheapest(
     // A parameter may have a rare value, however common the average one is.
     let is_known = || {
         let mut values = restricted().flat_map(|path| &path.found.spans).flat_map(IndexSpan::exprs);
-        values.all(|value| selectivity::constant(value, facts).is_some())
+        let is_common = share >= MIN_SCANNED_SHARE && !facts.writes;
+        values.all(|value| {
+            selectivity::constant(value, facts).is_some()
+                && (is_common || !is_of_parameters(value) && !matches!(value, Expr::Call { .. }))
+        })
     };
     let price = |path: &Path| {
         let gives_order = path.is_ordered && !demand.order.is_empty();

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
-use sql_plan::{Expr, Node, node};
+use sql_plan::{Expr, JoinKind, Node, Plan, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, conjuncts};
+use super::question::Question;
 use crate::bind;
 
 /// The use of a hidden column.
@@ -113,15 +114,38 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
             }
         }
         Node::Project(node::Project { input, exprs }) => {
-            if let Node::Scan(node::Scan { table, columns, filter, .. }) = &**input {
-                let mut known = computed(table, columns, Purpose::Show, facts);
-                known.retain(|(slot, _)| is_filled(table, columns, *slot, filter.as_ref(), facts));
+            let known = shown(input, facts);
+            if !known.is_empty() {
                 exprs.iter_mut().for_each(|expr| read(expr, &known));
             }
         }
         _ => {}
     }
     node
+}
+
+/// Returns the hidden columns that can stand for their expressions above a scan, or above joins
+/// that do not pad them with NULL.
+fn shown(node: &Node, facts: &Facts<'_>) -> Vec<(usize, Expr)> {
+    grow_stack(|| match node {
+        Node::Scan(node::Scan { table, columns, filter, .. }) => {
+            let mut known = computed(table, columns, Purpose::Show, facts);
+            known.retain(|(slot, _)| is_filled(table, columns, *slot, filter.as_ref(), facts));
+            known
+        }
+        Node::Join(join) if join.kind != JoinKind::Full => {
+            let mut known = shown(&join.left, facts);
+            if join.kind == JoinKind::Inner {
+                for (slot, mut expr) in shown(&join.right, facts) {
+                    let width = join.left.types().len();
+                    expr.shift(width);
+                    known.push((slot + width, expr));
+                }
+            }
+            known
+        }
+        _ => Vec::new(),
+    })
 }
 
 /// Makes scan filters call user-defined functions again, unless the scan uses the index that stores
@@ -145,6 +169,39 @@ pub(crate) fn restore_calls(node: &mut Node, facts: &Facts<'_>) {
         Some((_, call)) => call.clone(),
         None => Expr::Slot(slot, ty),
     });
+}
+
+/// Asks whether parameters complete an indexed expression, as in `document ->> $1`.
+pub(super) fn ask_about_arguments(plan: &mut Plan, facts: &Facts<'_>) {
+    let mut constants = Vec::new();
+    for (indexed, _) in facts.indexed.borrow().values().flatten() {
+        indexed.look(&mut |part, _| {
+            let Expr::Call { function, args, .. } = part else { return };
+            for (at, arg) in args.iter().enumerate() {
+                // Other types have equal values that a function can tell apart.
+                if matches!(arg, Expr::Const(Datum::Text(_) | Datum::Int4(_) | Datum::Oid(_), _))
+                    && facts.comparison(function).is_none()
+                    && !constants.contains(&(function.oid, at, arg.clone()))
+                {
+                    constants.push((function.oid, at, arg.clone()));
+                }
+            }
+        });
+    }
+    if constants.is_empty() || plan.parameters.is_empty() {
+        return;
+    }
+    for root in plan.ctes.iter_mut().chain([&mut plan.root]) {
+        root.change(0, &mut |part, _| {
+            let Expr::Call { function, args, .. } = part else { return true };
+            for (_, at, constant) in constants.iter().filter(|it| it.0 == function.oid) {
+                if let Some(arg) = args.get(*at).filter(|arg| arg.ty() == constant.ty()) {
+                    facts.ask(Question::Is(arg.clone(), constant.clone()));
+                }
+            }
+            true
+        });
+    }
 }
 
 /// Returns the predicate columns of the partial indexes that a scan's conditions imply.

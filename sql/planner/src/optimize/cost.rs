@@ -22,6 +22,8 @@ pub(super) const LOCKING_SCAN: f64 = 10_000.0;
 /// Added instead if that scan is open-ended, or is joined to rows claimed from a queue. It pays for
 /// any practical number of lookups.
 pub(super) const OPEN_LOCKING_SCAN: f64 = 1e9;
+/// Added for a method that a setting or a hint turns off.
+pub(super) const DISABLED: f64 = 1e10;
 /// Evaluating one operator, comparing two rows, or passing a row on.
 pub(super) const OPERATION: f64 = 0.02;
 /// Adding a row to a hash table.

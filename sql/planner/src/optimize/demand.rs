@@ -5,6 +5,8 @@ use sql_plan::walk::own_slot;
 use sql_plan::{Expr, Node, SortKey, node};
 use sql_values::stack::grow_stack;
 
+use super::facts::Facts;
+
 /// The assumed value of a LIMIT or OFFSET parameter.
 const DEFAULT_PAGE: f64 = 20.0;
 
@@ -25,16 +27,22 @@ impl Demand<'_> {
 }
 
 /// Estimates a LIMIT or OFFSET value. Returns `None` if it is absent or NULL.
-pub(super) fn row_count(bound: Option<&Expr>) -> Option<f64> {
+pub(super) fn row_count(bound: Option<&Expr>, facts: &Facts<'_>) -> Option<f64> {
     match bound? {
         Expr::Const(value, _) => value.as_f64().map(|rows| rows.max(0.0)),
-        _ => Some(DEFAULT_PAGE),
+        rows => match super::selectivity::size(rows, facts) {
+            Some(value) => value.as_f64().map(|rows| rows.max(0.0)),
+            None => Some(DEFAULT_PAGE),
+        },
     }
 }
 
 /// Estimates the number of rows that a Limit reads.
-pub(super) fn rows_read(limit: &node::Limit) -> Option<f64> {
-    Some(row_count(limit.limit.as_ref())? + row_count(limit.offset.as_ref()).unwrap_or(0.0))
+pub(super) fn rows_read(limit: &node::Limit, facts: &Facts<'_>) -> Option<f64> {
+    Some(
+        row_count(limit.limit.as_ref(), facts)?
+            + row_count(limit.offset.as_ref(), facts).unwrap_or(0.0),
+    )
 }
 
 /// A set of slots. It always contains those from 128 on.

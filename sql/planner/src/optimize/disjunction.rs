@@ -2,14 +2,29 @@
 
 use sql_plan::Expr;
 use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
 
 use super::constraint::is_repeatable;
-use super::facts::{Facts, Side, conjunction, conjuncts, conjuncts_of, side};
+use super::facts::{Comparison, Facts, Side, conjunction, conjuncts, conjuncts_of, side};
 
 /// Splits a condition into conjuncts, rewriting `(a AND b) OR (a AND c)` as `a AND (b OR c)`.
+/// Also frees comparisons from `NOT (a OR b)` and `a = true`.
 pub(super) fn factored(condition: Expr, facts: &Facts<'_>) -> Vec<Expr> {
+    let is_comparison = |part: &Expr| matches!(part, Expr::Call { function, .. } if facts.comparison(function).or(facts.negated_comparison(function)).is_some());
     let each = |part| match part {
         Expr::Or(arms) => grow_stack(|| factor(arms, facts)),
+        Expr::Not(negated) => match *negated {
+            Expr::Or(arms) if arms.iter().all(is_comparison) => {
+                arms.into_iter().map(|arm| Expr::Not(Box::new(arm))).collect()
+            }
+            other => vec![Expr::Not(Box::new(other))],
+        },
+        Expr::Call { function, mut args, .. }
+            if facts.comparison(&function) == Some(Comparison::Equal)
+                && matches!(&args[..], [test, Expr::Const(Datum::Bool(true), _)] if is_comparison(test)) =>
+        {
+            vec![args.swap_remove(0)]
+        }
         part => vec![part],
     };
     conjuncts(condition).into_iter().flat_map(each).collect()

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use sql_catalog::CatalogView;
 use sql_plan::node::{self, JoinMethod, SetCall, SortMethod};
-use sql_plan::{Expr, JoinKind, Node, Plan};
+use sql_plan::{Expr, JoinKind, Node, Plan, PlanCacheMode};
 use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
 
 use super::cost::{self, Cost, OPERATION};
 use super::demand::{SlotSet, row_count};
@@ -49,10 +50,15 @@ impl Estimates {
 /// Estimates all nodes of a plan, including those of its CTEs and subqueries.
 pub fn estimates(
     plan: &Plan,
+    params: &[Datum],
     catalog: &dyn CatalogView,
     functions: &'static Functions,
 ) -> Estimates {
-    let facts = Facts::new(plan, functions, catalog, StatisticsSource::Catalog);
+    let mut facts = Facts::new(plan, functions, catalog, StatisticsSource::Catalog);
+    facts.options.time = plan.options.time;
+    if plan.options.mode != PlanCacheMode::Generic {
+        facts.values = params;
+    }
     let mut estimator = Estimator { facts: &facts, recorded: Some(Estimates::default()) };
     for cte in &plan.ctes {
         let rows = estimator.node(cte, SlotSet::ALL).cost.rows;
@@ -127,7 +133,13 @@ fn combine(
     };
     let cost = match node {
         Node::Scan(scan) => {
-            let (read, share, columns) = scan_cost::of_scan(scan, slots, facts);
+            let (mut read, share, columns) = scan_cost::of_scan(scan, slots, facts);
+            read.run += super::steering::penalty(
+                scan,
+                scan.index,
+                !scan.spans.is_empty() || scan.search.is_some(),
+                facts,
+            );
             return Profile { cost: read.streaming(per_row, read.rows * share), columns };
         }
         Node::Join(join) => {
@@ -143,7 +155,7 @@ fn combine(
         // Without a key, the scan may have to load every descriptor.
         Node::VirtualScan(_) => Cost { startup: cost::FULL_SCAN, ..generated(DEFAULT_ROWS) },
         Node::TableFunction(node) => {
-            generated(node.calls.iter().map(call_rows).fold(1.0, f64::max))
+            generated(node.calls.iter().map(|call| call_rows(call, facts)).fold(1.0, f64::max))
         }
         Node::CteScan(scan) => {
             generated(facts.cte_rows.borrow().get(scan.index).copied().unwrap_or(DEFAULT_ROWS))
@@ -173,7 +185,7 @@ fn combine(
             let keys = if keys.is_empty() { &columns } else { &keys };
             input.streaming(per_row + cost::HASH_ROW, selectivity::groups(keys, input.rows))
         }
-        Node::Sort(sort) if sort.is_whole() => input.sorted(row_count(sort.limit.as_ref())),
+        Node::Sort(sort) if sort.is_whole() => input.sorted(row_count(sort.limit.as_ref(), facts)),
         Node::Sort(sort) => {
             let merged =
                 sort.merged().filter(|it| sort.method == SortMethod::Merge && !it.is_single());
@@ -181,13 +193,13 @@ fn combine(
             Cost { startup: input.startup + opening, ..input.streaming(OPERATION, input.rows) }
         }
         Node::Limit(limit) => {
-            let skipped = row_count(limit.offset.as_ref()).unwrap_or(0.0).min(input.rows);
+            let skipped = row_count(limit.offset.as_ref(), facts).unwrap_or(0.0).min(input.rows);
             let rest = input.rows - skipped;
-            let rows = row_count(limit.limit.as_ref()).map_or(rest, |rows| rows.min(rest));
+            let rows = row_count(limit.limit.as_ref(), facts).map_or(rest, |rows| rows.min(rest));
             Cost::new(rows, input.up_to(skipped / input.rows), input.run * rows / input.rows)
         }
         Node::Sample(sample) => {
-            let percent = row_count(Some(&sample.percent)).unwrap_or(0.0).min(100.0);
+            let percent = row_count(Some(&sample.percent), facts).unwrap_or(0.0).min(100.0);
             input.streaming(OPERATION, input.rows * percent / 100.0)
         }
         Node::Append(append) => {
@@ -234,13 +246,13 @@ fn combine(
     Profile { cost, columns }
 }
 
-fn call_rows(call: &SetCall) -> f64 {
+fn call_rows(call: &SetCall, facts: &Facts<'_>) -> f64 {
     match (&*call.function.name, call.args.as_slice()) {
         ("generate_series", [Expr::Const(first, _), Expr::Const(last, _)]) => {
             let ends = first.as_f64().zip(last.as_f64());
             ends.map_or(FUNCTION_ROWS, |(first, last)| last - first + 1.0)
         }
-        ("unnest", [array]) => selectivity::array_length(array),
+        ("unnest", [array]) => selectivity::array_length(array, facts),
         _ => FUNCTION_ROWS,
     }
 }

@@ -9,11 +9,12 @@ use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Function, ParamType};
 pub(crate) use sql_plan::conjuncts;
-use sql_plan::{Expr, Node, Plan, SubqueryKind, node};
+use sql_plan::{Expr, Node, Plan, PlanMethod, PlanOptions, SubqueryKind, node};
 use sql_values::error::SqlError;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
+use super::question::{Question, is_of_parameters};
 use super::statistics::{self, StatisticsSource, TableProfile};
 use crate::bind::{Environment, Functions, bind_any};
 
@@ -21,6 +22,8 @@ use crate::bind::{Environment, Functions, bind_any};
 const PLANNING_BUDGET: usize = 200_000;
 /// The least that one alternative takes from the budget.
 const MIN_ALTERNATIVE: usize = 20;
+/// The most questions about estimates, each of which every execution must answer.
+const MAX_QUESTIONS: usize = 8;
 
 /// What the optimizer knows while it plans one statement.
 pub(crate) struct Facts<'a> {
@@ -43,6 +46,11 @@ pub(crate) struct Facts<'a> {
     /// The results of `bind::indexed`, which parses a stored expression.
     pub(super) indexed: RefCell<IndexedExpressions>,
     budget: Cell<usize>,
+    /// Typical values of the parameters, if known. Only estimates may use them.
+    pub(super) values: &'a [Datum],
+    pub(super) questions: RefCell<Vec<Question>>,
+    /// The settings and hints that apply.
+    pub(super) options: PlanOptions,
     /// Set once the statement is cancelled. The remaining choices are then made without a search.
     pub(super) interruption: OnceCell<SqlError>,
 }
@@ -109,8 +117,32 @@ impl<'a> Facts<'a> {
             tables: RefCell::default(),
             indexed: RefCell::default(),
             budget: Cell::new(PLANNING_BUDGET),
+            values: &[],
+            questions: RefCell::default(),
+            options: PlanOptions::default(),
             interruption: OnceCell::new(),
         }
+    }
+
+    /// Notes a question, if the parameters answer it.
+    pub(super) fn ask(&self, question: Question) {
+        let mut known = self.questions.borrow_mut();
+        if known.len() < MAX_QUESTIONS
+            && question.exprs().into_iter().any(is_of_parameters)
+            && !known.iter().any(|old| old.repeats(&question))
+        {
+            known.push(question);
+        }
+    }
+
+    /// True if a setting or a hint turns the method off.
+    pub(super) fn avoids(&self, method: PlanMethod) -> bool {
+        self.options.disabled.contains(&method) || self.options.avoided.contains(&method)
+    }
+
+    /// Returns the cost that keeps a method from being chosen while it is turned off.
+    pub(super) fn penalty(&self, method: PlanMethod) -> f64 {
+        if self.avoids(method) { super::cost::DISABLED } else { 0.0 }
     }
 
     /// Returns the assumed contents of a stored table.
@@ -376,6 +408,11 @@ pub(crate) fn conjunction(mut parts: Vec<Expr>) -> Option<Expr> {
         1 => parts.pop(),
         _ => Some(Expr::And(parts)),
     }
+}
+
+/// Returns an expression for each column of a node.
+pub(super) fn slots(node: &Node) -> Vec<Expr> {
+    node.types().into_iter().enumerate().map(|(slot, ty)| Expr::Slot(slot, ty)).collect()
 }
 
 /// Adds a Filter if there are conditions.

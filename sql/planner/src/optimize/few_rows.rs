@@ -99,3 +99,25 @@ fn few_here(node: &Node) -> Option<usize> {
     };
     (count <= FEW).then_some(count)
 }
+
+/// True if each scan reads unique keys or, with `allows_range`, an unfiltered primary key range.
+pub(crate) fn reads_by_key(node: &Node, allows_range: bool) -> bool {
+    let mut by_key = match node {
+        Node::Scan(scan) => scan.table.index(scan.index).is_some_and(|index| {
+            let is_range = allows_range && scan.table.holds_rows(index) && scan.filter.is_none();
+            let are_points = scan.spans.iter().all(|span| span.equalities() == index.key.len());
+            !scan.spans.is_empty() && (is_range || index.unique && are_points)
+        }),
+        Node::VirtualScan(_) => false,
+        Node::Append(append) => append.is_single(),
+        _ => true,
+    };
+    node.exprs(&mut |expr| by_key = by_key && !expr.has_subquery());
+    // The size of a range decides a join's method, and whether another index serves a LIMIT better.
+    let allows_range =
+        allows_range && !matches!(node, Node::Join(_) | Node::Apply(_) | Node::Limit(_));
+    node.inputs(&mut |input, _| {
+        by_key = by_key && grow_stack(|| reads_by_key(input, allows_range));
+    });
+    by_key
+}

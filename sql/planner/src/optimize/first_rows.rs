@@ -3,7 +3,7 @@
 
 use sql_catalog::descriptor::family::{Bound, KeySource, Strategy};
 use sql_plan::node::{self, SortMethod};
-use sql_plan::{Expr, Node, SortKey};
+use sql_plan::{Expr, Node, PlanMethod, SortKey};
 
 use super::cost;
 use super::demand::{Demand, SlotSet};
@@ -67,6 +67,7 @@ fn is_divided_by(append: &node::Append, key: &SortKey) -> bool {
 pub(super) fn source(node: &Node, demand: Demand<'_>, facts: &Facts<'_>) -> Option<Node> {
     demand.rows?;
     let input = match node {
+        Node::Sort(_) if facts.avoids(PlanMethod::IncrementalSort) => return None,
         Node::Sort(sort)
             if sort.is_whole() && sort.keys.len() > 1 && sort.keys.starts_with(demand.order) =>
         {
@@ -112,9 +113,8 @@ pub(super) fn improve(
         Node::Distinct(node::Distinct { input, on })
             if on.is_empty() && !demand.order.is_empty() =>
         {
-            let all = input.types().into_iter().enumerate().map(|(at, ty)| Expr::Slot(at, ty));
-            **input =
-                trial(input).grouped(&all.collect::<Vec<_>>(), demand.order.to_vec(), wanted)?;
+            let all = super::facts::slots(input);
+            **input = trial(input).grouped(&all, demand.order.to_vec(), wanted)?;
         }
         // The input's own sort decides which row of each group is kept.
         Node::Distinct(node::Distinct { input, on }) if !on.is_empty() => {

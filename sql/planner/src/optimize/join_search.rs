@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
-use sql_plan::JoinKind;
 use sql_plan::node::JoinMethod;
+use sql_plan::{JoinKind, PlanMethod};
 
 use super::cost::{self, Cost};
 use super::facts::Facts;
@@ -169,8 +169,9 @@ impl Search<'_> {
         }
         let (matching, kept) = graph.selectivity(&edge, left.set, right.set);
         let rows = matching.rows(kind, left.cost.rows, right.cost.rows);
+        let facts = self.facts;
         let mut add = |method, cost: Cost| {
-            found.push(candidate(left, right, method, cost.streaming(0.0, rows * kept)));
+            found.push(candidate(left, right, method, cost.streaming(0.0, rows * kept), facts));
         };
         let has_keys =
             edge.on.iter().any(|at| graph.predicates[*at].key(left.set, right.set).is_some());
@@ -235,7 +236,7 @@ impl Search<'_> {
         let rows = matching.rows(JoinKind::Semi, right.cost.rows, left.cost.rows) * kept;
         let keys = left.cost.streaming(cost::HASH_ROW, left.cost.rows);
         let cost = keys.apply(JoinKind::Inner, lookup.cost, lookup.is_batched, rows);
-        Some(candidate(left, right, Method::Lookup(lookup), cost))
+        Some(candidate(left, right, Method::Lookup(lookup), cost, self.facts))
     }
 }
 
@@ -244,11 +245,22 @@ fn candidate(
     right: &Rc<Candidate>,
     method: Method,
     mut cost: Cost,
+    facts: &Facts<'_>,
 ) -> Candidate {
     let is_as_written = left.set >> right.set.trailing_zeros() == 0
         && !matches!(method, Method::Hash(JoinMethod::BuildLeft));
     if !is_as_written {
         cost.startup += REORDERING;
     }
+    // Either side of a join may be hashed, as long as the same tables meet.
+    let joined = left.set | right.set;
+    let last = 1 << joined.ilog2();
+    if joined & joined.wrapping_add(1) != 0 || ![left.set, right.set].contains(&last) {
+        cost.startup += facts.penalty(PlanMethod::JoinReordering);
+    }
+    cost.startup += facts.penalty(match method {
+        Method::Hash(_) => PlanMethod::HashJoin,
+        Method::Lookup(_) => PlanMethod::LookupJoin,
+    });
     Candidate { set: left.set | right.set, cost, join: Some((left.clone(), right.clone(), method)) }
 }

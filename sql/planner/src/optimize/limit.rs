@@ -8,7 +8,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
-use super::properties::{is_reorderable, reads_queue};
+use super::properties::{is_constant, is_reorderable, reads_queue};
 
 /// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
@@ -26,6 +26,19 @@ pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
         push_limit(&mut limit.input, &rows);
     }
     node
+}
+
+/// Removes the sort keys that have one value in all rows, so that an index can provide the others.
+pub(super) fn drop_constant_keys(node: &mut Node, facts: &Facts<'_>) {
+    if let Node::Sort(node::Sort { input, keys, method: SortMethod::Whole, .. }) = node
+        && keys.len() > 1
+        && keys.iter().any(|key| !is_constant(&key.expr, input, facts))
+    {
+        keys.retain(|key| !is_constant(&key.expr, input, facts));
+    }
+    for (input, _) in node.inputs_mut() {
+        grow_stack(|| drop_constant_keys(input, facts));
+    }
 }
 
 /// Returns an expression for LIMIT plus OFFSET, or for NULL (no bound) where the sum is too large.
@@ -151,7 +164,15 @@ fn reverse(node: &mut Node) {
 pub(super) fn through(exprs: &[Expr], keys: &[SortKey]) -> Option<Vec<SortKey>> {
     let before = |key: &SortKey| {
         let Expr::Slot(slot, _) = key.expr else { return None };
-        let Some(Expr::Slot(from, ty)) = exprs.get(slot) else { return None };
+        let column = match exprs.get(slot)? {
+            Expr::Cast { input, ty: SqlType::Text, .. }
+                if matches!(input.ty(), SqlType::Varchar(_)) =>
+            {
+                &**input
+            }
+            column => column,
+        };
+        let Expr::Slot(from, ty) = column else { return None };
         Some(SortKey { expr: Expr::Slot(*from, *ty), ..key.clone() })
     };
     keys.iter().map(before).collect()

@@ -1,7 +1,7 @@
 //! Replaces a large hash join by a merge join if both inputs already ascend by its key.
 
 use sql_plan::node::{self, JoinMethod};
-use sql_plan::{Expr, JoinKind, Node, SortKey};
+use sql_plan::{Expr, JoinKind, Node, PlanMethod, SortKey};
 use sql_values::stack::grow_stack;
 use sql_values::types::Form;
 
@@ -37,13 +37,15 @@ fn method(join: &node::Join, facts: &Facts<'_>) -> Option<JoinMethod> {
     };
     let build = if join.method == JoinMethod::BuildLeft { &join.left } else { &join.right };
     let applies = join.kind != JoinKind::Full
+        && !facts.avoids(PlanMethod::MergeJoin)
         && ty == right_ty
         && matches!(ty.form(), F::Int2 | F::Int4 | F::Int8 | F::Uuid | F::Date | F::Text)
         && ty.text_order().is_none()
         && !join.condition.iter().any(Expr::waits)
         && ascends(&join.right, right)
         && ascends(&join.left, left)
-        && super::estimate::profile(build, SlotSet::ALL, facts).cost.rows >= MIN_BUILD_ROWS;
+        && (facts.avoids(PlanMethod::HashJoin)
+            || super::estimate::profile(build, SlotSet::ALL, facts).cost.rows >= MIN_BUILD_ROWS);
     if !applies {
         return None;
     }

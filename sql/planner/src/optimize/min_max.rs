@@ -96,7 +96,7 @@ fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node
         offset: None,
         ties: Vec::new(),
     });
-    let tried = super::limit::bound(super::physical::choose(first.clone(), facts), facts);
+    let tried = super::limit::bound(super::physical::choose(first.clone(), None, facts), facts);
     let Node::Limit(node::Limit { input: rows, .. }) = tried else { return None };
     if rows.contains(&|node| matches!(node, Node::Sort(sort) if sort.is_whole())) {
         return None;

@@ -9,6 +9,7 @@ mod correlation;
 mod cost;
 mod ctid;
 mod ctid_operands;
+mod custom;
 mod decorrelate_aggregate;
 mod defer;
 mod demand;
@@ -41,7 +42,9 @@ mod physical;
 mod postpone_effects;
 mod properties;
 mod prune;
+mod pull_up;
 mod pushdown;
+mod question;
 mod recheck_partners;
 mod sampling;
 mod scan_cost;
@@ -50,37 +53,48 @@ mod selectivity;
 mod simplify;
 mod span;
 mod statistics;
+mod steering;
 mod subquery;
 mod unmapped;
 mod unused_join;
 mod window_limit;
 mod with;
 
-use sql_plan::{Effects, Expr, Node, Plan, node};
+use sql_plan::{Effects, Expr, Node, Plan, SubqueryKind, node};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
 
 use crate::bind::Environment;
+pub use custom::CustomPlans;
+pub(crate) use custom::with_variants;
 use demand::SlotSet;
 pub use estimate::{Estimate, Estimates, estimates};
 use facts::Facts;
+pub(crate) use few_rows::reads_by_key;
+pub(crate) use partition::note_partitions;
 pub use prune::columns as prune_columns;
+use question::Question;
 use recheck_partners::NotIn;
 pub(crate) use statistics::StatisticsSource;
 pub use unmapped::check as check_slots;
 
 /// Applies all rules, to the plan and to the plans within it.
 pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlResult<()> {
-    optimize_with(plan, StatisticsSource::Catalog, environment)
+    optimize_with(plan, StatisticsSource::Catalog, &[], environment).map(drop)
 }
 
-/// Like [`optimize`], with a choice of statistics.
-pub(crate) fn optimize_with(
+/// Like [`optimize`], with a choice of statistics, and typical `values` of the parameters. Returns
+/// the questions about those values whose answers could lead to another plan.
+fn optimize_with(
     plan: &mut Plan,
     source: StatisticsSource,
+    values: &[Datum],
     environment: &Environment<'_>,
-) -> SqlResult<()> {
+) -> SqlResult<Vec<Question>> {
     let mut facts = Facts::new(plan, environment.functions, environment.catalog, source);
+    (facts.values, facts.options) = (values, steering::applicable(plan, environment));
+    note_partitions(plan);
     with::inline(plan);
     facts.writes = plan.writes;
     facts.has_volatile_cte =
@@ -88,27 +102,29 @@ pub(crate) fn optimize_with(
     facts.has_cte_effects =
         plan.ctes.iter().any(|cte| !cte.is_modification() && cte.effects() > Effects::None);
     for cte in &mut plan.ctes {
-        simplify::constants(cte, &facts)?;
+        simplify::constants(cte, environment)?;
     }
-    simplify::constants(&mut plan.root, &facts)?;
+    simplify::constants(&mut plan.root, environment)?;
     ctid_operands::translate(plan, &facts);
     grow_stack(|| {
         for cte in &mut plan.ctes {
-            *cte = whole(take(cte), &facts);
+            *cte = whole(take(cte), None, &facts);
             let rows = estimate::profile(cte, SlotSet::ALL, &facts).cost.rows;
             facts.cte_rows.borrow_mut().push(rows);
         }
-        plan.root = whole(take(&mut plan.root), &facts);
+        plan.root = whole(take(&mut plan.root), None, &facts);
         plan.ctes.iter_mut().chain([&mut plan.root]).for_each(memoize::once);
     });
     if let Some(error) = facts.interruption.take() {
         return Err(error);
     }
-    plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)
+    plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)?;
+    computed::ask_about_arguments(plan, &facts);
+    Ok(facts.questions.take())
 }
 
-/// Applies the rewrite rules to one plan tree.
-fn whole(node: Node, facts: &Facts<'_>) -> Node {
+/// Applies the rewrite rules to one plan tree, of which only the first `rows` may be read.
+fn whole(node: Node, rows: Option<f64>, facts: &Facts<'_>) -> Node {
     let has_subqueries = node.contains(&|node| !node.subplans().is_empty());
     let has_locks = node.contains(&lock_sources::has_lock);
     let node = if has_subqueries { hashed_subquery::row_conditions(node, facts) } else { node };
@@ -117,12 +133,14 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = decorrelate_aggregate::join_groups(node, facts);
     let node = if has_subqueries { hashed_subquery::remaining(node, facts) } else { node };
     let node = if has_locks { lock_sources::drop_unjoined_boundaries(node) } else { node };
+    let node = if has_locks { node } else { pull_up::subqueries(node, facts) };
     let mut node = pushdown::push(node, Vec::new(), facts);
     if !has_locks {
         unused_join::remove(&mut node, facts);
     }
     let mut node = defer::subqueries(node);
     window_limit::inputs(&mut node, facts);
+    limit::drop_constant_keys(&mut node, facts);
     inner_plans(&mut node, facts);
     let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));
     let node = if has_barriers { barrier::remove_unneeded(node, facts) } else { node };
@@ -130,7 +148,7 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = min_max::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);
     let node = late_locking::locks(node, facts);
-    let mut node = physical::choose(node, facts);
+    let mut node = physical::choose(node, rows, facts);
     computed::restore_calls(&mut node, facts);
     let node = if has_barriers { barrier::remove_all(node) } else { node };
     let node = match has_locks {
@@ -159,10 +177,11 @@ fn inner_plans(node: &mut Node, facts: &Facts<'_>) {
 
 fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
     grow_stack(|| {
-        if let Expr::Subquery { plan, .. } = expr
+        if let Expr::Subquery { plan, kind, .. } = expr
             && facts.may_continue(plan.size())
         {
-            **plan = whole(take(plan), facts);
+            let stops = *kind == SubqueryKind::Exists && with::is_free(plan);
+            **plan = whole(take(plan), stops.then_some(1.0), facts);
         }
         for part in expr.parts_mut() {
             in_expr(part, facts);

@@ -1,10 +1,11 @@
 //! Partition pruning: at plan time for constants, and at run time for parameters and outer rows.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::family::{KeyRestriction, KeySource};
 use sql_plan::node::Choice;
-use sql_plan::{Expr, IndexSpan, Node, node};
+use sql_plan::{Expr, IndexSpan, Node, Plan, node};
 use sql_values::types::{SqlType, Zone};
 
 use super::constraint::KeyColumn;
@@ -13,6 +14,44 @@ use crate::bind;
 
 /// The first placeholder slot for partition key expressions.
 const EXPRESSIONS: usize = 1 << 30;
+/// With fewer partitions, checking all of them costs no more than finding a variant.
+const MANY_PARTITIONS: usize = 8;
+
+/// If a bound plan reaches many leaf partitions only through their parents, notes its other tables.
+pub(crate) fn note_partitions(plan: &mut Plan) {
+    if plan.tables.len() < MANY_PARTITIONS {
+        return;
+    }
+    let (leaves, parents) = (RefCell::new(BTreeSet::new()), RefCell::new(Vec::new()));
+    let is_unsupported = |node: &Node| {
+        let mut found = leaves.borrow_mut();
+        match node {
+            Node::Append(append) if let Some(choice) = &append.choice => {
+                parents.borrow_mut().push(choice.table.id);
+                let scans = (0..append.inputs.len()).filter_map(|at| append.scan(at));
+                found.extend(scans.map(|scan| scan.table.id));
+            }
+            Node::Insert(insert) if let Some(leaves) = &insert.leaves => {
+                parents.borrow_mut().push(insert.table.id);
+                found.extend(leaves.all.iter().map(|leaf| leaf.table.id));
+            }
+            _ => {}
+        }
+        // A global key involves every partition.
+        matches!(node, Node::Append(node::Append { choice: Some(it), .. }) if it.table.has_global_keys())
+    };
+    if plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&is_unsupported)) {
+        return;
+    }
+    let mut leaves = leaves.into_inner();
+    for need in plan.required_privileges() {
+        leaves.remove(&need.table);
+    }
+    let others = plan.tables.iter().filter(|(id, _)| !leaves.contains(id));
+    plan.variants.common_tables =
+        (leaves.len() >= MANY_PARTITIONS).then(|| others.copied().collect());
+    plan.variants.parents = parents.into_inner();
+}
 
 /// Prunes an Append's inputs by `parts`, which the caller also pushes into them.
 pub(super) fn choose(mut append: node::Append, parts: &[Expr], facts: &Facts<'_>) -> node::Append {

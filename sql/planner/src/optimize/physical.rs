@@ -14,8 +14,8 @@ use super::{access_path, cost, early_limit, first_rows, join_graph, join_plan, t
 
 /// Makes the final choices. Scans lose the conditions that their spans enforce, so a plan passes
 /// through here only once.
-pub(crate) fn choose(node: Node, facts: &Facts<'_>) -> Node {
-    plan(node, Demand::all_rows(SlotSet::ALL), facts)
+pub(crate) fn choose(node: Node, rows: Option<f64>, facts: &Facts<'_>) -> Node {
+    plan(node, Demand { rows, ..Demand::all_rows(SlotSet::ALL) }, facts)
 }
 
 fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
@@ -26,7 +26,7 @@ fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
         }
         Node::Limit(mut limit) => match early_limit::lower(&mut limit, facts) {
             Some(node) => plan(node, Demand::all_rows(demand.slots), facts),
-            None => plan_limit(limit, demand.slots, facts),
+            None => plan_limit(limit, demand, facts),
         },
         node if join_graph::is_root(&node, facts) => join_plan::best(node, demand, plan, facts),
         node @ Node::Join(_) if is_reorderable(&node, facts) => {
@@ -63,6 +63,11 @@ fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
         Node::Sort(sort) if sort.keys.starts_with(demand.order) => Some(sort.keys.clone()),
         Node::Project(project) => through(&project.exprs, demand.order),
         Node::Filter(_) => Some(demand.order.to_vec()),
+        Node::Append(_)
+            if demand.order.is_empty() && demand.rows.is_some() && is_reorderable(&node, facts) =>
+        {
+            Some(Vec::new())
+        }
         Node::LockRows(_) if demand.order.is_empty() => Some(Vec::new()),
         Node::Apply(apply) if demand.rows.is_some() && is_reorderable(&node, facts) => {
             super::limit::reads_only(&apply.input, demand.order).then(|| demand.order.to_vec())
@@ -75,7 +80,7 @@ fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
         _ => None,
     };
     let rows = match &node {
-        Node::Sort(sort) if sort.limit.is_some() => row_count(sort.limit.as_ref()),
+        Node::Sort(sort) if sort.limit.is_some() => row_count(sort.limit.as_ref(), facts),
         _ => demand.rows,
     };
     let [slots, others] = demand.slots.below(&node);
@@ -90,8 +95,11 @@ fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
     node
 }
 
-fn plan_limit(mut limit: node::Limit, slots: SlotSet, facts: &Facts<'_>) -> Node {
-    let demand = Demand { order: &[], rows: rows_read(&limit), slots };
+fn plan_limit(mut limit: node::Limit, above: Demand<'_>, facts: &Facts<'_>) -> Node {
+    // A parent that does not sort the rows may stop before the limit.
+    let fewer = above.rows.filter(|_| above.order.is_empty() && limit.offset.is_none());
+    let rows = rows_read(&limit, facts).map(|rows| rows.min(fewer.unwrap_or(rows)));
+    let demand = Demand { order: &[], rows, slots: above.slots };
     *limit.input = plan(take(&mut limit.input), demand, facts);
 
     super::search::nearest(&mut limit, facts);

@@ -102,6 +102,30 @@ pub(super) fn is_unique(node: &Node, slots: &[usize], facts: &Facts<'_>) -> bool
     })
 }
 
+/// True if the expression has equal values in all of a node's rows.
+pub(super) fn is_constant(expr: &Expr, node: &Node, facts: &Facts<'_>) -> bool {
+    let Expr::Slot(slot, ty) = *expr else {
+        return matches!(expr, Expr::Const(..) | Expr::Param(..));
+    };
+    grow_stack(|| match node {
+        Node::Scan(scan) => scan.types()[slot] == ty && has_one_value(scan, slot, facts),
+        Node::Filter(filter) => is_constant(expr, &filter.input, facts),
+        Node::Project(node::Project { input, exprs }) => {
+            exprs[slot].ty() == ty && is_constant(&exprs[slot], input, facts)
+        }
+        Node::Join(join) if join.kind != JoinKind::Full => {
+            match slot.checked_sub(join.left.types().len()) {
+                None => is_constant(expr, &join.left, facts),
+                Some(slot) => {
+                    join.kind == JoinKind::Inner
+                        && is_constant(&Expr::Slot(slot, ty), &join.right, facts)
+                }
+            }
+        }
+        _ => false,
+    })
+}
+
 fn is_distinct_by(distinct: &node::Distinct, slots: &[usize]) -> bool {
     match &distinct.on[..] {
         [] => (0..distinct.types().len()).all(|slot| slots.contains(&slot)),

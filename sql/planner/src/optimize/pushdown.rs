@@ -4,6 +4,7 @@
 
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
+use sql_values::types::{Form, SqlType};
 
 use super::disjunction::{factored, implied_for};
 use super::facts::{
@@ -57,8 +58,15 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             *window.input = push(super::take(&mut window.input), down, facts);
             filtered(Node::Window(window), up)
         }
-        Node::Distinct(node::Distinct { input, on }) if on.is_empty() => {
-            let (down, up) = steady(parts);
+        Node::Distinct(node::Distinct { input, on }) => {
+            // A condition on the keys of DISTINCT ON removes whole groups, if their keys are identical.
+            let is_key = |slot: &usize| {
+                on.iter()
+                    .any(|key| matches!(key, Expr::Slot(at, ty) if at == slot && has_one_form(*ty)))
+            };
+            let (down, up) = parts.into_iter().partition(|part| {
+                !part.is_volatile() && (on.is_empty() || part.slots().iter().all(is_key))
+            });
             let input = Box::new(push(*input, down, facts));
             filtered(Node::Distinct(node::Distinct { input, on }), up)
         }
@@ -92,17 +100,22 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             // EXCEPT may remove the very rows on which a condition would fail.
             let is_safe =
                 |part: &Expr| !except || is_leakproof(part, facts.functions, facts.catalog);
-            let (down, up) =
+            let (down, up): (Vec<_>, _) =
                 parts.into_iter().partition(|part| !part.is_volatile() && is_safe(part));
-            // Push only to the left. A condition may distinguish equal values, such as 1.0 and
-            // 1.00, that must still match.
+            // On the right, a condition must not distinguish equal values, such as 1.0 and 1.00.
+            let types = right.types();
+            let suits_right = |part: &&Expr| {
+                facts.never_fails(part) && part.slots().iter().all(|at| has_one_form(types[*at]))
+            };
+            let right =
+                Box::new(push(*right, down.iter().filter(suits_right).cloned().collect(), facts));
             let left = Box::new(push(*left, down, facts));
-            let right = Box::new(push(*right, Vec::new(), facts));
             filtered(Node::SetOp(node::SetOp { left, right, except, all }), up)
         }
         Node::Scan(scan @ node::Scan { limit: None, .. }) => {
             let mut all = scan.filter.map(conjuncts).unwrap_or_default();
             all.append(&mut parts);
+            add_implied(&mut all, facts);
             Node::Scan(node::Scan { filter: conjunction(all), ..scan })
         }
         Node::VirtualScan(node::VirtualScan { table, columns, filter }) => {
@@ -114,6 +127,17 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let node = super::over_inputs(node, &mut |input| push(input, Vec::new(), facts));
             filtered(node, parts)
         }
+    }
+}
+
+/// True if equal values of the type are identical.
+fn has_one_form(ty: SqlType) -> bool {
+    use Form as F;
+    match ty.form() {
+        F::Bool | F::Int2 | F::Int4 | F::Int8 | F::Oid | F::Uuid | F::Enum => true,
+        F::Date | F::Timestamp | F::TimestampTz => true,
+        F::Text => ty.text_order().is_none_or(|order| order.is_deterministic),
+        _ => false,
     }
 }
 
@@ -150,7 +174,16 @@ fn project(input: Node, exprs: Vec<Expr>, parts: Vec<Expr>, facts: &Facts<'_>) -
             && part.slots().iter().all(|slot| exprs.get(*slot).is_some_and(&movable))
             && size_over(part, &exprs) <= MAX_SUBSTITUTED
     });
-    let down = down.into_iter().map(|part| substitute(part, &exprs)).collect();
+    let below = |part: Expr| {
+        let is_constant = |slot: &usize| matches!(exprs[*slot], Expr::Const(..));
+        let may_fold = matches!(part, Expr::Or(_)) && part.slots().iter().any(is_constant);
+        let part = substitute(part, &exprs);
+        // An error is left for the rows that reach it.
+        let folded =
+            may_fold.then(|| super::simplify::simplify(part.clone(), &facts.environment()).ok());
+        folded.flatten().map_or_else(|| vec![part], conjuncts)
+    };
+    let down = down.into_iter().flat_map(below).collect();
     let input = Box::new(push(input, down, facts));
     filtered(Node::Project(node::Project { input, exprs }), up)
 }
@@ -179,6 +212,9 @@ fn join(
             }
             Side::Right if steady && kind != JoinKind::Full => {
                 into_right.push(to_right(part, width));
+            }
+            Side::Neither if kind == JoinKind::Left && facts.never_fails(&part) => {
+                into_right.push(part)
             }
             Side::Both => match equality(&part, width, facts) {
                 Some(pair) => equal.push(pair),
@@ -215,6 +251,25 @@ fn join(
     let right = Box::new(push(right, into_right, facts));
     let node = Node::Join(node::Join::new(kind, left, right, equal, conjunction(kept)));
     filtered(node, above)
+}
+
+/// Given `a = b` and `a = value` on one table, adds `b = value`.
+fn add_implied(parts: &mut Vec<Expr>, facts: &Facts<'_>) {
+    const MAX_PARTS: usize = 16;
+    let mut implied = Vec::new();
+    for part in parts.iter().filter(|_| parts.len() <= MAX_PARTS) {
+        if let Expr::Call { function, args, .. } = part
+            && let [a @ Expr::Slot(_, ty), b @ Expr::Slot(_, other)] = &args[..]
+            && ty == other
+            && has_one_form(*ty)
+            && facts.comparison(function) == Some(Comparison::Equal)
+        {
+            transfer((parts, a), (&mut implied, b), facts);
+            transfer((parts, b), (&mut implied, a), facts);
+        }
+    }
+    implied.retain(|part| !parts.contains(part));
+    parts.extend(implied);
 }
 
 /// Given `key = value` on one side of a join on `key = other`, adds `other = value` to the other.

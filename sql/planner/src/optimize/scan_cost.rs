@@ -54,7 +54,7 @@ pub(super) fn of_spans(
         if spans.is_empty() { (rows, cost::FULL_SCAN) } else { (0.0, 0.0) };
     let mut requests = 1.0;
     for span in spans {
-        let keys: f64 = span.prefix.iter().map(value_count).product();
+        let keys: f64 = span.prefix.iter().map(|values| value_count(values, facts)).product();
         if index.unique && span.equalities() == index.key.len() {
             entries += keys;
             seeks += keys * cost::FETCH;

@@ -337,6 +337,6 @@ fn nearest_search(
     })?;
     let all = facts.table(&scan.table).rows;
     let max_rows = (all * cost::SCAN_ROW / cost::FETCH).max(MIN_CANDIDATE_LIMIT) as usize;
-    let rows = clamp_rows(super::demand::row_count(Some(count))?.min(all));
+    let rows = clamp_rows(super::demand::row_count(Some(count), facts)?.min(all));
     Some(Box::new(IndexSearch { condition, rows, max_rows, max_keys: max_rows, output: None }))
 }

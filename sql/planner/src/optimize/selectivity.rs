@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use sql_plan::{Expr, JoinKind, KeyBound, KeyValues};
 use sql_values::stack::grow_stack;
+use sql_values::types::datetime::DAY;
 use sql_values::types::{Datum, Form};
 
 use super::constraint::{ColumnConstraint, KeyColumn};
 use super::cost::clamp_rows;
 use super::facts::{Comparison, Facts};
+use super::question::{Question, is_of_parameters};
 use super::statistics::{Column, Test, probability};
 use super::{correlation, expression_statistics, sampling};
 
@@ -34,37 +36,95 @@ const SAMPLED_VALUES: usize = 16;
 /// The most values assumed for an expression over columns.
 const MAX_COMPUTED_DISTINCT: f64 = 200.0;
 
-/// Returns an expression's value if it is known while planning.
+/// Returns an expression's value, or a typical one, if it is known while planning.
 pub(super) fn constant(expr: &Expr, facts: &Facts<'_>) -> Option<Datum> {
     match expr {
         Expr::Const(value, _) => Some(value.clone()),
+        _ if !facts.values.is_empty() && is_of_parameters(expr) => {
+            super::simplify::value(expr, facts.values, Some(&facts.environment()))
+        }
         // Such a literal is not folded, because it depends on the time zone.
         Expr::Cast { input, ty, .. }
-            if matches!(ty.form(), Form::Date | Form::Timestamp | Form::TimestampTz) =>
+            if matches!(
+                ty.form(),
+                Form::Date | Form::Interval | Form::Timestamp | Form::TimestampTz
+            ) =>
         {
             let Expr::Const(Datum::Text(text), _) = &**input else { return None };
             let is_absolute = text.starts_with(|first: char| first.is_ascii_digit());
             let text = is_absolute.then(|| Datum::Text(text.clone()))?;
             crate::bind::constant_cast(text, *ty, facts.functions, facts.catalog).ok()
         }
+        Expr::Call { ty, .. }
+            if matches!(ty.form(), Form::Date | Form::Timestamp | Form::TimestampTz) =>
+        {
+            grow_stack(|| rough_time(expr, facts)).map(Datum::TimestampTz)
+        }
         _ => None,
     }
 }
 
+/// Estimates the present time plus or minus constants, ignoring time zones and the lengths of months.
+fn rough_time(expr: &Expr, facts: &Facts<'_>) -> Option<i64> {
+    let Expr::Call { function, args, .. } = expr else { return None };
+    let time =
+        |arg| if let Datum::TimestampTz(time) = constant(arg, facts)? { Some(time) } else { None };
+    let name = &*function.name;
+    match (name, &args[..]) {
+        (
+            "now"
+            | "transaction_timestamp"
+            | "statement_timestamp"
+            | "current_timestamp"
+            | "localtimestamp",
+            [],
+        ) => facts.options.time,
+        ("current_date", []) => facts.options.time.map(|now| now - now.rem_euclid(DAY)),
+        ("date", [arg]) => time(arg).map(|time| time.saturating_sub(time.rem_euclid(DAY))),
+        ("timestamp" | "timestamptz", [arg]) | ("timezone", [_, arg]) => time(arg),
+        (_, [start, by])
+            if name.ends_with("_interval") || matches!(name, "date_mii" | "date_pli") =>
+        {
+            let (days, micros) = match constant(by, facts)? {
+                Datum::Interval { months, days, micros } => {
+                    (30 * i64::from(months) + i64::from(days), micros)
+                }
+                days => (days.as_i64()?, 0),
+            };
+            let by = days.checked_mul(DAY)?.checked_add(micros)?;
+            if name.contains("_mi") {
+                time(start)?.checked_sub(by)
+            } else {
+                time(start)?.checked_add(by)
+            }
+        }
+        _ => None,
+    }
+}
+
+/// Returns the typical value of a row count or an array that the parameters give.
+pub(super) fn size(expr: &Expr, facts: &Facts<'_>) -> Option<Datum> {
+    is_of_parameters(expr).then(|| facts.ask(Question::Size(expr.clone())))?;
+    constant(expr, facts)
+}
+
 /// Estimates the number of elements of an array.
-pub(super) fn array_length(array: &Expr) -> f64 {
+pub(super) fn array_length(array: &Expr, facts: &Facts<'_>) -> f64 {
     (match array {
         Expr::Array(list, _) => list.len(),
         Expr::Const(Datum::Array(list), _) => list.len(),
-        _ => DEFAULT_ELEMENTS,
+        _ => match size(array, facts) {
+            Some(Datum::Array(list)) => list.len(),
+            _ => DEFAULT_ELEMENTS,
+        },
     }) as f64
 }
 
-pub(super) fn value_count(values: &KeyValues) -> f64 {
+pub(super) fn value_count(values: &KeyValues, facts: &Facts<'_>) -> f64 {
     match values {
         KeyValues::One(_) | KeyValues::Null => 1.0,
         KeyValues::List(list) => list.len() as f64,
-        KeyValues::Elements(array) => array_length(array),
+        KeyValues::Elements(array) => array_length(array, facts),
     }
 }
 
@@ -83,10 +143,21 @@ pub(super) fn of_values(column: &mut Column, values: &KeyValues, facts: &Facts<'
         KeyValues::Elements(Expr::Const(Datum::Array(list), _)) => {
             list.iter().take(SAMPLED_VALUES).cloned().map(Some).collect()
         }
-        KeyValues::Elements(_) => vec![None],
+        KeyValues::Elements(array) => match constant(array, facts) {
+            Some(Datum::Array(list)) => {
+                list.iter().take(SAMPLED_VALUES).cloned().map(Some).collect()
+            }
+            _ => vec![None],
+        },
     };
+    // Each value of a longer list would multiply the number of plans.
+    if values.exprs().len() <= 3 && column.tells_values_apart() {
+        for value in values.exprs().iter().filter(|it| is_of_parameters(it) && column.is_skewed()) {
+            facts.ask(Question::Equal(Box::new(column.clone()), value.clone()));
+        }
+    }
     let sum: f64 = sample.iter().map(|value| column.equal(value.as_ref())).sum();
-    let count = value_count(values);
+    let count = value_count(values, facts);
     restrict(column, count);
     let share = probability(sum * count / sample.len() as f64);
     column.equality.get_or_insert(share);
@@ -127,6 +198,7 @@ fn within(bounds: &[KeyBound], facts: &Facts<'_>) -> Option<Test> {
 
 /// Returns the selectivity of bounds that must all hold, and restricts the column to them.
 pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<'_>) -> f64 {
+    ask_about_bounds(column, bounds, facts);
     let present = 1.0 - column.null_fraction;
     let (mut low, mut high) = (0.0, present);
     let (mut sides, mut is_known) = ([false; 2], true);
@@ -157,6 +229,20 @@ pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<
     restrict(column, column.distinct * probability(share / present));
     note_test(column, probability(share), facts, || within(bounds, facts));
     probability(share)
+}
+
+fn ask_about_bounds(column: &Column, bounds: &[KeyBound], facts: &Facts<'_>) {
+    let mut ends = [None, None];
+    for bound in bounds {
+        match bound {
+            KeyBound::Lower(value, _) => ends[0] = Some(value),
+            KeyBound::Upper(value, _) => ends[1] = Some(value),
+            KeyBound::NotNull | KeyBound::Prefix(..) => {}
+        }
+    }
+    if ends.into_iter().flatten().any(is_of_parameters) && column.tells_values_apart() {
+        facts.ask(Question::Between(Box::new(column.clone()), ends.map(|end| end.cloned())));
+    }
 }
 
 fn restrict(column: &mut Column, distinct: f64) {

@@ -14,29 +14,55 @@ use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
-use super::facts::Facts;
 use super::subquery::rows_only;
-use crate::bind::fold_call;
+use crate::bind::{Environment, fold_call};
 
 /// Simplifies all expressions of a plan.
-pub(crate) fn constants(node: &mut Node, facts: &Facts<'_>) -> SqlResult<()> {
+pub(crate) fn constants(node: &mut Node, env: &Environment<'_>) -> SqlResult<()> {
     if let Node::Filter(node::Filter { predicate: condition, .. }) = node {
         let taken = std::mem::replace(condition, Expr::Const(Datum::Null, SqlType::Bool));
-        *condition = condition_of(simplify(taken, facts)?);
+        *condition = condition_of(simplify(taken, env)?);
     }
     for expr in node.exprs_mut() {
         let taken = std::mem::replace(expr, Expr::Const(Datum::Null, SqlType::Unknown));
-        *expr = simplify(taken, facts)?;
-        subqueries(expr, facts)?;
+        *expr = simplify(taken, env)?;
+        subqueries(expr, env)?;
     }
     for (input, _) in node.inputs_mut() {
-        grow_stack(|| constants(input, facts))?;
+        grow_stack(|| constants(input, env))?;
     }
     Ok(())
 }
 
+/// Computes an expression over constants and parameters, unless that fails or depends on settings.
+/// Without `env`, only returns a constant or a parameter.
+pub(super) fn value(expr: &Expr, params: &[Datum], env: Option<&Environment<'_>>) -> Option<Datum> {
+    match expr {
+        Expr::Const(value, _) => return Some(value.clone()),
+        Expr::Param(at, _) => return params.get(*at).cloned(),
+        _ => {}
+    }
+    let mut expr = grow_stack(|| expr.clone());
+    expr.change(0, &mut |part, _| {
+        let known = match &*part {
+            Expr::Param(at, _) => params.get(*at),
+            // A field of a function's variable, such as NEW.
+            Expr::Field(row, field, _) if let Expr::Param(at, _) = **row => match params.get(at) {
+                Some(Datum::Record(fields)) => fields.get(*field),
+                _ => None,
+            },
+            _ => None,
+        };
+        if let Some(value) = known {
+            *part = Expr::Const(value.clone(), part.ty());
+        }
+        true
+    });
+    if let Expr::Const(value, _) = simplify(expr, env?).ok()? { Some(value) } else { None }
+}
+
 /// Simplifies the plans of the remaining subqueries.
-fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
+fn subqueries(expr: &mut Expr, env: &Environment<'_>) -> SqlResult<()> {
     if let Expr::Subquery { kind, plan, .. } = expr {
         let exists = matches!(kind, SubqueryKind::Exists);
         let below = match &**plan {
@@ -51,13 +77,13 @@ fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
         match &mut **plan {
             // EXISTS ignores the select list.
             Node::Project(node::Project { input, .. }) if exists => {
-                grow_stack(|| constants(input, facts))?
+                grow_stack(|| constants(input, env))?
             }
-            plan => grow_stack(|| constants(plan, facts))?,
+            plan => grow_stack(|| constants(plan, env))?,
         }
     }
     for part in expr.parts_mut() {
-        grow_stack(|| subqueries(part, facts))?;
+        grow_stack(|| subqueries(part, env))?;
     }
     Ok(())
 }
@@ -80,50 +106,85 @@ fn is_boolean(expr: &Expr, value: bool) -> bool {
     matches!(expr, Expr::Const(Datum::Bool(found), _) if *found == value)
 }
 
-fn simplify(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {
-    grow_stack(|| simplify_here(expr, facts))
+pub(super) fn simplify(expr: Expr, env: &Environment<'_>) -> SqlResult<Expr> {
+    grow_stack(|| simplify_here(expr, env))
 }
 
-fn simplify_here(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {
+fn simplify_here(expr: Expr, env: &Environment<'_>) -> SqlResult<Expr> {
     Ok(match expr {
-        Expr::And(parts) => connected(parts, false, facts)?,
-        Expr::Or(parts) => connected(parts, true, facts)?,
-        Expr::Not(input) => match simplify(*input, facts)? {
+        Expr::And(parts) => connected(parts, false, env)?,
+        Expr::Or(parts) => connected(parts, true, env)?,
+        Expr::Not(input) => match simplify(*input, env)? {
             Expr::Const(Datum::Bool(value), _) => boolean(!value),
             Expr::Const(Datum::Null, ty) => Expr::Const(Datum::Null, ty),
             input => Expr::Not(Box::new(input)),
         },
-        Expr::Case { branches, otherwise, ty } => case(branches, otherwise, ty, facts)?,
-        Expr::Coalesce(parts, ty) => coalesce(parts, ty, facts)?,
-        Expr::Extreme { args, beats, ty } => extreme(all(args, facts)?, beats, ty, facts)?,
-        Expr::IsNull(input) => match simplify(*input, facts)? {
+        Expr::Case { branches, otherwise, ty } => case(branches, otherwise, ty, env)?,
+        Expr::Coalesce(parts, ty) => coalesce(parts, ty, env)?,
+        Expr::Extreme { args, beats, ty } => extreme(all(args, env)?, beats, ty, env)?,
+        Expr::IsNull(input) => match simplify(*input, env)? {
             Expr::Const(value, _) => boolean(value.is_null()),
             input => Expr::IsNull(Box::new(input)),
         },
         Expr::Call { function, args, ty } => {
-            let args = all(args, facts)?;
+            let args = all(args, env)?;
             if function.strict && args.iter().any(|arg| matches!(arg, Expr::Const(Datum::Null, _)))
             {
                 return Ok(Expr::Const(Datum::Null, ty));
             }
-            fold_call(Expr::Call { function, args, ty }, facts.functions, facts.catalog, true)?
+            fold_call(Expr::Call { function, args, ty }, env.functions, env.catalog, true)?
         }
         Expr::Cast { input, ty, explicit } => {
-            let input = Box::new(simplify(*input, facts)?);
+            let input = Box::new(simplify(*input, env)?);
             let cast = Expr::Cast { input, ty, explicit };
-            fold_call(cast, facts.functions, facts.catalog, true)?
+            fold_call(cast, env.functions, env.catalog, true)?
         }
         Expr::Checked { input, rule: None, ty: ty @ SqlType::Collated(_) } => {
-            relabelled(simplify(*input, facts)?, ty)
+            relabelled(simplify(*input, env)?, ty)
         }
         mut other => {
             for part in other.parts_mut() {
                 let taken = std::mem::replace(part, Expr::Const(Datum::Null, SqlType::Unknown));
-                *part = simplify(taken, facts)?;
+                *part = simplify(taken, env)?;
             }
-            other
+            compared(&other, env).unwrap_or(other)
         }
     })
+}
+
+/// Folds IN, ANY and IS DISTINCT FROM over constants.
+fn compared(expr: &Expr, env: &Environment<'_>) -> Option<Expr> {
+    let call = |function: &'static Function, left: &Expr, right: Expr| Expr::Call {
+        function: function.into(),
+        args: vec![left.clone(), right],
+        ty: SqlType::Bool,
+    };
+    let mut is_constant = true;
+    // The executor has its own rules for the fields of rows.
+    expr.parts(&mut |part| {
+        is_constant &= matches!(part, Expr::Const(value, _) if !matches!(value, Datum::Record(_)))
+    });
+    let expanded = match expr {
+        _ if !is_constant => return None,
+        Expr::InList { input, list, equals } => {
+            Expr::Or(list.iter().map(|item| call(equals, input, item.clone())).collect())
+        }
+        Expr::Quantified { input, array, function, all: false } => {
+            let Expr::Const(Datum::Array(items), ty) = &**array else { return None };
+            let ty = ty.element()?;
+            Expr::Or(
+                items.iter().map(|it| call(function, input, Expr::Const(it.clone(), ty))).collect(),
+            )
+        }
+        Expr::IsDistinct { equals, sides } => match &**sides {
+            (Expr::Const(a, _), Expr::Const(b, _)) if a.is_null() || b.is_null() => {
+                boolean(a.is_null() != b.is_null())
+            }
+            (a, b) => Expr::Not(Box::new(call(equals, a, b.clone()))),
+        },
+        _ => return None,
+    };
+    simplify(expanded, env).ok().filter(|folded| matches!(folded, Expr::Const(..)))
 }
 
 /// Applies a collation label, or drops it if it does not change the order. Only the binder needs
@@ -141,7 +202,7 @@ fn extreme(
     args: Vec<Expr>,
     beats: &'static Function,
     ty: SqlType,
-    facts: &Facts<'_>,
+    env: &Environment<'_>,
 ) -> SqlResult<Expr> {
     let mut best = Expr::Const(Datum::Null, ty);
     for arg in &args {
@@ -151,7 +212,7 @@ fn extreme(
             (Expr::Const(..), _) => {
                 let args = vec![arg.clone(), best.clone()];
                 let call = Expr::Call { function: beats.into(), args, ty: SqlType::Bool };
-                fold_call(call, facts.functions, facts.catalog, true)?
+                fold_call(call, env.functions, env.catalog, true)?
             }
             _ => return Ok(Expr::Extreme { args, beats, ty }),
         };
@@ -164,15 +225,15 @@ fn extreme(
     Ok(best)
 }
 
-fn all(exprs: Vec<Expr>, facts: &Facts<'_>) -> SqlResult<Vec<Expr>> {
-    exprs.into_iter().map(|expr| simplify(expr, facts)).collect()
+fn all(exprs: Vec<Expr>, env: &Environment<'_>) -> SqlResult<Vec<Expr>> {
+    exprs.into_iter().map(|expr| simplify(expr, env)).collect()
 }
 
 /// Simplifies an OR if `decides` is true, and an AND otherwise.
-fn connected(parts: Vec<Expr>, decides: bool, facts: &Facts<'_>) -> SqlResult<Expr> {
+fn connected(parts: Vec<Expr>, decides: bool, env: &Environment<'_>) -> SqlResult<Expr> {
     let mut left = Vec::with_capacity(parts.len());
     for part in parts {
-        let part = simplify(part, facts)?;
+        let part = simplify(part, env)?;
         if is_boolean(&part, decides) {
             return Ok(part);
         }
@@ -202,24 +263,24 @@ fn case(
     branches: Vec<(Expr, Expr)>,
     otherwise: Option<Box<Expr>>,
     ty: SqlType,
-    facts: &Facts<'_>,
+    env: &Environment<'_>,
 ) -> SqlResult<Expr> {
     let mut left = Vec::with_capacity(branches.len());
     let mut last = None;
     let mut decided = false;
     for (condition, result) in branches {
-        match simplify(condition, facts)? {
+        match simplify(condition, env)? {
             Expr::Const(Datum::Bool(true), _) => {
-                last = Some(Box::new(simplify(result, facts)?));
+                last = Some(Box::new(simplify(result, env)?));
                 decided = true;
                 break;
             }
             Expr::Const(Datum::Bool(false) | Datum::Null, _) => {}
-            condition => left.push((condition, simplify(result, facts)?)),
+            condition => left.push((condition, simplify(result, env)?)),
         }
     }
     if !decided && let Some(otherwise) = otherwise {
-        last = Some(Box::new(simplify(*otherwise, facts)?));
+        last = Some(Box::new(simplify(*otherwise, env)?));
     }
     if left.is_empty() {
         return Ok(last.map_or(Expr::Const(Datum::Null, ty), |last| *last));
@@ -227,10 +288,10 @@ fn case(
     Ok(Expr::Case { branches: left, otherwise: last, ty })
 }
 
-fn coalesce(parts: Vec<Expr>, ty: SqlType, facts: &Facts<'_>) -> SqlResult<Expr> {
+fn coalesce(parts: Vec<Expr>, ty: SqlType, env: &Environment<'_>) -> SqlResult<Expr> {
     let mut left = Vec::with_capacity(parts.len());
     for part in parts {
-        match simplify(part, facts)? {
+        match simplify(part, env)? {
             Expr::Const(Datum::Null, _) => {}
             part @ Expr::Const(..) => {
                 left.push(part);

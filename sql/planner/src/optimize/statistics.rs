@@ -243,6 +243,20 @@ impl Column {
         (self.uncommon(found) / others).min(average)
     }
 
+    /// True if the table is large enough for a value to matter, and the statistics can place one.
+    pub(super) fn tells_values_apart(&self) -> bool {
+        self.statistics().is_some() && self.source.is_some_and(|(_, rows)| rows >= DEFAULT_ROWS)
+    }
+
+    /// True if some value is far more or far less frequent than the average one.
+    pub(super) fn is_skewed(&self) -> bool {
+        const FACTOR: f64 = 4.0;
+        let (average, Some(found)) = (self.equal(None), self.statistics()) else { return false };
+        let others = (self.distinct - found.common.len() as f64).max(1.0);
+        let mut shares = found.common.iter().map(|it| it.1).chain([self.uncommon(found) / others]);
+        shares.any(|share| share > average * FACTOR || share < average / FACTOR)
+    }
+
     /// Returns the values of `count` evenly spaced rows, without the NULLs.
     pub(super) fn sample(&self, count: usize) -> Option<Vec<&Datum>> {
         let found = self.statistics()?;

@@ -5,7 +5,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
 use super::demand::SlotSet;
-use super::facts::Facts;
+use super::facts::{Facts, slots};
 use super::properties::{extended_input, has_movable_exprs};
 use super::pushdown::substitute;
 use super::take;
@@ -27,10 +27,6 @@ fn right_side(node: &Node) -> Option<&Node> {
         | Node::Apply(node::Apply { kind: JoinKind::Left, inner: right, .. }) => Some(right),
         _ => None,
     }
-}
-
-fn slots(node: &Node) -> Vec<Expr> {
-    node.types().into_iter().enumerate().map(|(slot, ty)| Expr::Slot(slot, ty)).collect()
 }
 
 fn keeping_columns(node: &mut Node, read: SlotSet, facts: &Facts<'_>) {

@@ -3,10 +3,11 @@
 //!
 //! - I1. A CTE that writes, locks rows, is volatile or is declared MATERIALIZED runs once on its
 //!   own, if it is referenced or writes.
-//! - I2. A CTE is not inlined where it would run for each row or each recursive iteration.
+//! - I2. A CTE is not inlined where it would run for each row or each recursive iteration, unless
+//!   it only renames a table or is declared NOT MATERIALIZED.
 //! - I3. NOT MATERIALIZED allows inlining at multiple references, within [`MAX_COPIED`].
 
-use sql_plan::{Expr, Node, Plan, node};
+use sql_plan::{Expr, Node, Plan, SubqueryKind, node};
 use sql_values::stack::grow_stack;
 
 /// The plan and expression nodes that inlining may add to a statement. A chain of CTEs that each
@@ -58,14 +59,15 @@ fn choose(plan: &mut Plan) -> Vec<Option<usize>> {
     // CALL of a procedure without output runs as an unreferenced CTE.
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
     let mut all = vec![Uses::default(); plan.ctes.len()];
-    count_uses(&mut plan.root, 1, &mut all);
+    count_uses(&mut plan.root, 1, false, &mut all);
     let (mut copies, mut budget) = (vec![None; all.len()], MAX_COPIED);
     for (index, query) in plan.ctes.iter_mut().enumerate().rev() {
         let uses = all[index];
         let is_inlined = match (uses.count, uses.materialized) {
             // Remove an unreferenced CTE unless it writes.
             (0, _) => !is_call && !writes(query),
-            _ if uses.is_repeated || !is_free(query) => false,
+            _ if !is_free(query) => false,
+            (_, None) if uses.is_repeated && !is_table(query) => false,
             (_, Some(true)) | (2.., None) => false,
             (1, _) => true,
             (count, Some(false)) => {
@@ -75,15 +77,15 @@ fn choose(plan: &mut Plan) -> Vec<Option<usize>> {
         };
         copies[index] = is_inlined.then_some(uses.count);
         if let times @ 1.. = copies[index].unwrap_or(1) {
-            count_uses(query, times, &mut all);
+            count_uses(query, times, is_inlined && uses.is_repeated, &mut all);
         }
     }
     copies
 }
 
 /// Adds the references in a query that the plan will contain `times` times.
-fn count_uses(query: &mut Node, times: usize, all: &mut [Uses]) {
-    in_node(query, false, &mut |node, repeated| {
+fn count_uses(query: &mut Node, times: usize, is_repeated: bool, all: &mut [Uses]) {
+    in_node(query, is_repeated, &mut |node, repeated| {
         let Node::CteScan(scan) = node else { return };
         let uses = &mut all[scan.index];
         uses.count += times;
@@ -105,6 +107,11 @@ fn substitute(query: &mut Node, targets: &mut [Target]) {
         };
         grow_stack(|| substitute(node, targets));
     });
+}
+
+fn is_table(query: &Node) -> bool {
+    matches!(query, Node::Project(node::Project { input, exprs })
+        if matches!(**input, Node::Scan(_)) && exprs.iter().all(|it| matches!(it, Expr::Slot(..))))
 }
 
 /// True iff it is a statement that writes.
@@ -132,7 +139,7 @@ fn in_node(node: &mut Node, repeated: bool, see: &mut ScanVisitor<'_>) {
     }
     grow_stack(|| {
         for expr in node.exprs_mut() {
-            in_expr(expr, see);
+            in_expr(expr, repeated, see);
         }
         let is_recursion = matches!(node, Node::RecursiveUnion(_));
         for (input, further) in node.inputs_mut() {
@@ -141,11 +148,12 @@ fn in_node(node: &mut Node, repeated: bool, see: &mut ScanVisitor<'_>) {
     });
 }
 
-fn in_expr(expr: &mut Expr, see: &mut ScanVisitor<'_>) {
+fn in_expr(expr: &mut Expr, repeated: bool, see: &mut ScanVisitor<'_>) {
     grow_stack(|| {
-        if let Expr::Subquery { plan, .. } = expr {
-            in_node(plan, true, see);
+        if let Expr::Subquery { plan, kind, .. } = expr {
+            let runs_again = repeated || *kind == SubqueryKind::Any || plan.is_correlated();
+            in_node(plan, runs_again, see);
         }
-        expr.parts_mut().into_iter().for_each(|part| in_expr(part, see));
+        expr.parts_mut().into_iter().for_each(|part| in_expr(part, repeated, see));
     });
 }

@@ -43,7 +43,7 @@ pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
         let is_analyzed = |node: &Node| matches!(node, Node::Scan(scan) if catalog.statistics(&scan.table).is_some());
         if plan.root.contains(&is_analyzed) {
             let estimate =
-                sql_planner::estimates(&plan, catalog, functions).of(&plan.root).unwrap();
+                sql_planner::estimates(&plan, &[], catalog, functions).of(&plan.root).unwrap();
             lines.push(format!("rows: {}", estimate.rows));
         }
         lines.extend(sql_plan::explain::explain(&plan, functions));

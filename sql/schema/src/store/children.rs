@@ -76,18 +76,21 @@ impl TxnCatalog {
 
     /// Fails with 40001 if one of a plan's tables has other children in the snapshot (G1, G2).
     ///
+    /// The plan covers all children of `pruned_parents`, although `tables` omits some.
     /// A row call must have no read set. Its key selects the partition, so it needs no parent's marker.
     #[txn::boxed]
     pub async fn check_children(
         &self,
         txn: &mut Txn,
         tables: &[(TableId, u64)],
+        pruned_parents: &[TableId],
         is_row_call: bool,
     ) -> SqlResult<()> {
         let used_by_plan: BTreeSet<TableId> = tables.iter().map(|(id, _)| *id).collect();
         for used in used_by_plan.iter().filter_map(|id| self.used.get(id)) {
             let Some(table) = used.table.relation().filter(|_| is_exposed(used)) else { continue };
-            let has_all = table.family.present().all(|child| used_by_plan.contains(&child.table));
+            let has_all = pruned_parents.contains(&table.id)
+                || table.family.present().all(|child| used_by_plan.contains(&child.table));
             // The table only supplies the bound of a partition that is written directly.
             if used.is_glanced && !has_all {
                 continue;

@@ -20,7 +20,7 @@ use txn::db::{Isolation, Txn, TxnOptions};
 
 use super::short::{self, Caller};
 use super::transaction::{OpenTxn, of_txn};
-use super::{SessionContext, StatementContext, epoch, requirements};
+use super::{SessionContext, StatementContext, epoch, requirements, variants};
 use crate::boxed::pin_in_place;
 
 /// The proof that a session may run a plan, for as long as nothing changes (A1).
@@ -43,6 +43,7 @@ pub async fn issue(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Opti
     let catalog = &cx.open.catalog;
     // A session with `debug_plan_without` is the reference of a test.
     if !ShortQuery::suffices_for(plan)
+        || !variants::may_serve_alone(plan)
         || plan.looks_up > CatalogPreload::Nothing
         || present.without.is_some()
         || present.commit_wait
@@ -78,7 +79,10 @@ impl Permit {
         params: &[Datum],
     ) -> SqlResult<Option<RowList>> {
         let (engine, present) = (session.engine, session.settings.present());
-        if self.settings != present.epoch || !self.catalog.keeps_statistics(&plan.statistics) {
+        if self.settings != present.epoch
+            || !variants::is_known_to_serve(plan, params)
+            || !self.catalog.keeps_statistics(&plan.statistics)
+        {
             return Ok(None);
         }
         let query = self.approval.renew(plan).and_then(ShortQuery::of);

@@ -106,7 +106,10 @@ impl StatementContext<'_> {
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
             let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
-            self.open.catalog.check_children(&mut self.open.txn, &tables, is_row_call).await?;
+            self.open
+                .catalog
+                .check_children(&mut self.open.txn, &tables, &plan.pruned_parents, is_row_call)
+                .await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sql_exec::Execution;
 use sql_exec::profile::Profile;
 use sql_parse::{ExplainFormat, ExplainOptions, ExplainSerialize};
-use sql_plan::Plan;
+use sql_plan::{Node, Plan};
 use sql_planner::Estimates;
 use sql_rows::Row;
 use sql_system::settings::Settings;
@@ -72,11 +72,12 @@ async fn examine(
     {
         return Ok(Explained(None));
     }
-    let estimates = sql_planner::estimates(plan, &cx.view(&BTreeSet::new()), functions);
+    let estimates = sql_planner::estimates(plan, params, &cx.view(&BTreeSet::new()), functions);
     let env = &cx.session.engine.env;
     let mut profile = Profile::new(options.timing.then(|| env.clone()));
     let mut summary = Summary {
         settings: options.settings.then(|| planner_settings(cx.session.settings)).transpose()?,
+        hints: hints(plan),
         plan_bytes: options.memory.then(|| crate::plan_cache::plan_bytes(plan)),
         planning_time: options.summary.then_some(planning_time),
         ..Summary::default()
@@ -129,14 +130,32 @@ async fn analyze(
     Ok(measured)
 }
 
+/// Lists the statement's hints, and the indexes for which the plan does not follow them.
+fn hints(plan: &Plan) -> Vec<(&'static str, String)> {
+    let is_used = |name: &String| {
+        let reads = |node: &Node| matches!(node, Node::Scan(scan) if sql_exec::access::index_used(scan).is_some_and(|it| it.name == *name));
+        plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&reads))
+    };
+    let unmet =
+        plan.options.indexes.iter().filter(|(name, is_preferred)| is_used(name) != *is_preferred);
+    let unmet: Vec<_> = unmet
+        .map(|(name, is_preferred)| {
+            format!("{}index={name}", if *is_preferred { "" } else { "no_" })
+        })
+        .collect();
+    let all = [("Hints", plan.options.hints.join(", ")), ("Hints Not Applied", unmet.join(", "))];
+    all.into_iter().filter(|(_, list)| !list.is_empty()).collect()
+}
+
 /// Returns the settings that concern plans and differ from their built-in defaults.
 fn planner_settings(settings: &Settings) -> SqlResult<Vec<(String, String)>> {
     const PREFIXES: [&str; 5] = ["cpu_", "enable_", "geqo", "jit", "parallel_"];
-    const NAMES: [&str; 9] = [
+    const NAMES: [&str; 10] = [
         "debug_plan_without",
         "effective_cache_size",
         "from_collapse_limit",
         "join_collapse_limit",
+        "plan_cache_mode",
         "random_page_cost",
         "scan_pushdown",
         "search_path",

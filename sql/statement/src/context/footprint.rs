@@ -43,7 +43,13 @@ impl Footprint {
     }
 }
 
-/// Returns whether `StatementContext::acquire_leaves` has anything to do for the plan.
-pub fn has_leaves(plan: &Plan) -> bool {
-    Footprint::of(plan).is_none() && reached::has_leaves(plan)
+/// Returns whether `StatementContext::plan_for_values` has anything to do for the plan.
+pub fn needs_values(plan: &Plan) -> bool {
+    plan.variants.depends_on_values() || has_leaves(plan)
+}
+
+/// Returns whether planning may have deferred the acquisition of partitions.
+pub(super) fn has_leaves(plan: &Plan) -> bool {
+    plan.variants.common_tables.is_some()
+        || Footprint::of(plan).is_none() && reached::has_leaves(plan)
 }

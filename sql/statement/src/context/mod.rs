@@ -23,6 +23,7 @@ pub mod loads;
 mod lookup;
 pub mod monitoring;
 mod names;
+mod narrowed;
 pub mod nested;
 pub mod paused;
 mod plan_cache;
@@ -55,6 +56,7 @@ pub mod transaction;
 mod triggers;
 mod unattended;
 pub mod usage;
+mod variants;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -243,6 +243,8 @@ pub(crate) async fn run_allowed(
     let outer_timeout = cx.session.settings.present().lock_timeout;
     let timeout = settings.map_or(outer_timeout, |settings| settings.present().lock_timeout);
     let mut cx = set_config::using(cx, settings);
+    let plan =
+        if plan.variants.depends_on_values() { cx.custom_plan(plan, params).await? } else { plan };
     let needs_snapshot = cx.open.is_read_committed()
         && !cx.calls.is_read_only
         && cx.calls.pin.is_none()
@@ -458,6 +460,7 @@ async fn run_explain(
     let clock = &cx.session.engine.env.clock;
     let (started, trip) = (clock.monotonic(), txn::trips::Trip::begin());
     let plan = cx.plan(query, text, types).await?;
+    let plan = cx.custom_plan(plan, params).await?;
     let planning_time = clock.monotonic().saturating_sub(started);
     let arguments = called.as_ref().map(|(_, arguments)| arguments);
     let explained = explain::explain(cx, &plan, params, arguments, options, planning_time).await?;

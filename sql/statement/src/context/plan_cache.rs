@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_parse::{Literals, Query, Script, Statement};
-use sql_plan::Plan;
-use sql_planner::bind::{Environment, literal_type};
+use sql_plan::{Expr, Plan, PlanOptions};
+use sql_planner::bind::{Environment, literal_constants, literal_type};
 use sql_planner::template::{self, Sharing};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Held, SqlType};
 
-use super::{StatementContext, descriptors};
+use super::{StatementContext, descriptors, narrowed};
 use crate::plan_cache::{PlanKey, Shape};
 
 /// A template without a shared plan is tried at doubling intervals of up to this many statements.
@@ -24,10 +24,14 @@ pub(super) fn key(
     shape: Shape,
 ) -> PlanKey {
     let present = cx.session.settings.present();
+    // The binder checks `xml` literals. No statement's own text contains a NUL.
+    let mut text = [text, if present.style.xml_documents { "\0document" } else { "" }].concat();
+    if let stamp @ 1.. = present.planning.stamp() {
+        text += &format!("\0options {stamp}");
+    }
     PlanKey {
         database: cx.session.engine.database,
-        // The binder checks `xml` literals. No statement's own text contains a NUL.
-        text: [text, if present.style.xml_documents { "\0document" } else { "" }].concat(),
+        text,
         is_bound: false,
         search_path: present.search_path.clone(),
         shadows: present.shadows,
@@ -37,6 +41,13 @@ pub(super) fn key(
         parameters: parameters.to_vec(),
         arguments: cx.arguments.clone(),
     }
+}
+
+/// Returns the settings and hints for a statement.
+pub(super) fn options(cx: &StatementContext<'_>, text: &str) -> PlanOptions {
+    let query_id = || sql_auth::normalize::planned_query_id(text);
+    let options = cx.session.settings.present().planning.options(cx.session.database, &query_id);
+    PlanOptions { time: Some(cx.session.statement_time), ..options }
 }
 
 /// Binds a plan, and also returns the owner of its types and of those in its key.
@@ -98,7 +109,11 @@ pub(super) async fn plan_with_literals(
         if let Some(shared) = find(cx, &key).await? {
             return match instantiate(cx, &shared, sharing, query, text).await? {
                 Some(plan) => Ok(plan),
-                None => Box::pin(plan_original(cx, query, literals, None)).await,
+                None => {
+                    // Only an instance shows that one of the template's partitions has changed.
+                    let key = shared.variants.common_tables.is_some().then_some(key);
+                    Box::pin(plan_original(cx, query, literals, key)).await
+                }
             };
         }
     }
@@ -119,10 +134,26 @@ async fn instantiate(
     {
         return Ok(Some(plan));
     }
+    let engine = cx.session.engine;
     let instance = |environment: &Environment<'_>| {
         let (plan, types) = Held::collect(|| {
             shared.types.hold();
-            template::instantiate(shared, sharing, query, environment)
+            let mut variant = None;
+            if sharing == Sharing::Optimized && shared.variants.common_tables.is_some() {
+                let values = literal_constants(shared, query, environment)?.into_iter();
+                let values = values.map_while(|it| {
+                    if let Expr::Const(value, _) = it { Some(value) } else { None }
+                });
+                variant = narrowed::variant(engine, shared, &values.collect::<Vec<_>>());
+            }
+            let plan = template::instantiate(
+                variant.as_deref().unwrap_or(shared),
+                sharing,
+                query,
+                environment,
+            )?;
+            // An instance runs with these literals only, so it needs no other partition.
+            Some(narrowed::without_parameters(plan))
         });
         Ok(plan.map(|mut plan| {
             plan.types = types;
@@ -170,7 +201,8 @@ async fn plan_original(
         return Ok(plan);
     }
     let share = |environment: &Environment<'_>| {
-        let (shared, types) = Held::collect(|| template::plan(query, original, environment));
+        let (shared, types) =
+            Held::collect(|| template::plan(query, original, &plan.options, environment));
         Ok(shared.map(|(mut shared, sharing)| {
             shared.types = types;
             shared.statistics = environment.catalog.statistics_used();

@@ -6,7 +6,8 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::{Descriptor, Header, TableDescriptor};
 use sql_parse::{self as parse, Query};
-use sql_plan::{Expr, Plan};
+use sql_plan::{Expr, Plan, PlanOptions};
+use sql_planner::Output;
 use sql_planner::bind::{self, Environment};
 use sql_schema::store::concurrent_change;
 use sql_values::error::{SqlError, SqlResult};
@@ -69,8 +70,9 @@ impl StatementContext<'_> {
             };
             Box::pin(catalog.load(txn, what)).await?;
         }
+        let options = plan_cache::options(self, text);
         let (mut plan, is_cacheable) =
-            self.bind_shaped(query, parameters, &shape, names_objects).await?;
+            self.bind_shaped(query, parameters, &shape, &options, names_objects).await?;
         let shows_names = self.load_names(&plan, names_objects).await?;
         if shows_names {
             plan.looks_up = plan.looks_up.max(CatalogPreload::Objects);
@@ -96,7 +98,9 @@ impl StatementContext<'_> {
     /// Loads the catalog if the plan may display OIDs as names, and returns whether it may.
     pub(super) async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
         let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
-        for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
+        // Partitions have the columns of their parents.
+        let tables = plan.variants.common_tables.as_ref().unwrap_or(&plan.tables);
+        for (id, _) in tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
             // The plan has acquired the tables that it accesses.
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
             let table = catalog.glance(txn, *id).await?.and_then(Descriptor::into_relation);
@@ -122,8 +126,12 @@ impl StatementContext<'_> {
     /// has partitions or children.
     pub(super) async fn may_reuse_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
         Footprint::record(plan);
-        Ok(self.is_current_as(plan, is_template).await?
-            && self.open.catalog.statistics.are_current(&plan.statistics)
+        // The statistics of the partitions that a run uses are checked with its variant.
+        let is_deferred =
+            (self.defers_leaves || is_template) && plan.variants.common_tables.is_some();
+        Ok(plan.options.stamp == self.session.settings.present().planning.stamp()
+            && self.is_current_as(plan, is_template).await?
+            && (is_deferred || self.open.catalog.statistics.are_current(&plan.statistics))
             && self.resolves_alike(plan).await?)
     }
 
@@ -158,15 +166,19 @@ impl StatementContext<'_> {
     }
 
     /// Makes planning in this context acquire none of the partitions that the parameters decide
-    /// about. [`Self::acquire_leaves`] must precede the execution if [`super::footprint::has_leaves`] is true.
+    /// about. [`Self::plan_for_values`] must precede the execution if
+    /// [`super::footprint::needs_values`] is true.
     pub fn defer_leaves(&mut self) {
         self.defers_leaves = true;
     }
 
     /// Acquires the partitions that a run with these parameters uses. Returns false if the
     /// statement must be planned again.
-    #[txn::boxed]
-    pub async fn acquire_leaves(&mut self, plan: &Plan, params: &[Datum]) -> SqlResult<bool> {
+    pub(super) async fn acquire_leaves(
+        &mut self,
+        plan: &Plan,
+        params: &[Datum],
+    ) -> SqlResult<bool> {
         self.defers_leaves = false;
         self.acquire_tables(plan, &Reached::by(plan, params), Selection::By(params)).await
     }
@@ -178,8 +190,11 @@ impl StatementContext<'_> {
         written: &Reached,
         selection: Selection<'_>,
     ) -> SqlResult<bool> {
-        let mut acquisition = Acquisition::new(plan, written, selection);
-        for (id, version) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
+        let common = plan.variants.common_tables.as_ref();
+        let tables =
+            common.filter(|_| !matches!(selection, Selection::By(_))).unwrap_or(&plan.tables);
+        let mut acquisition = Acquisition::new(plan, tables, written, selection);
+        for (id, version) in tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_OID) {
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
             let table = acquisition.table(catalog, txn, (*id, *version)).await?;
             let is_same = |table: &Header| {
@@ -199,7 +214,10 @@ impl StatementContext<'_> {
 
     /// Binds a query.
     pub(super) async fn bind(&mut self, query: &Query, parameters: &[SqlType]) -> SqlResult<Plan> {
-        self.bind_shaped(query, parameters, &Shape::Plain, false).await.map(|(plan, _)| plan)
+        let options = PlanOptions::default();
+        self.bind_shaped(query, parameters, &Shape::Plain, &options, false)
+            .await
+            .map(|(plan, _)| plan)
     }
 
     /// Binds a query and returns whether `is_current` can validate its names later.
@@ -208,18 +226,23 @@ impl StatementContext<'_> {
         query: &Query,
         parameters: &[SqlType],
         shape: &Shape,
+        options: &PlanOptions,
         browses: bool,
     ) -> SqlResult<(Plan, bool)> {
-        let plan = |environment: &Environment<'_>| match shape {
-            Shape::Plain => sql_planner::plan(query, environment),
-            Shape::Without(what) => sql_planner::plan_without(query, *what, environment),
-            Shape::Template(_) | Shape::ForRole(..) => Err(SqlError::internal("only a cache key")),
-            Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
-            Shape::As(types) => sql_planner::plan_as(query, types, environment),
-            Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
+        let output = match shape {
+            Shape::Plain => Output::Plain,
+            Shape::Without(what) => Output::Without(*what),
+            Shape::Template(_) | Shape::ForRole(..) => {
+                return Err(SqlError::internal("only a cache key"));
+            }
+            Shape::WithKeys => Output::WithKeys,
+            Shape::As(types) => Output::As(types),
+            Shape::Value(ty) => Output::Value(*ty),
         };
         let plan = |environment: &Environment<'_>| {
-            let (plan, types) = plan_cache::owning(parameters, shape, || plan(environment));
+            let (plan, types) = plan_cache::owning(parameters, shape, || {
+                sql_planner::plan_with(query, output, options, environment)
+            });
             let mut plan = plan?;
             plan.types = types;
             plan.statistics = environment.catalog.statistics_used();

@@ -24,6 +24,9 @@ use txn::db::Txn;
 
 use super::reached::{Reached, restrictions};
 
+/// The longest list of tables that is searched for each partition.
+const FEW_TABLES: usize = 64;
+
 /// Which of the partitions that a plan scans are to be acquired.
 #[derive(Clone, Copy)]
 pub(super) enum Selection<'p> {
@@ -38,6 +41,8 @@ pub(super) enum Selection<'p> {
 /// Acquires the tables of one plan, in the order of [`Plan::tables`].
 pub(super) struct Acquisition<'p> {
     plan: &'p Plan,
+    /// The tables to acquire, if they are few and pruned partitions are not among them.
+    only: Option<&'p [(TableId, u64)]>,
     written: &'p Reached,
     selection: Selection<'p>,
     /// The partitions of the tables acquired so far.
@@ -49,9 +54,25 @@ pub(super) struct Acquisition<'p> {
 }
 
 impl<'p> Acquisition<'p> {
-    pub(super) fn new(plan: &'p Plan, written: &'p Reached, selection: Selection<'p>) -> Self {
+    pub(super) fn new(
+        plan: &'p Plan,
+        tables: &'p [(TableId, u64)],
+        written: &'p Reached,
+        selection: Selection<'p>,
+    ) -> Self {
         let partitions = BTreeSet::new();
-        Self { plan, written, selection, partitions, above: None, scanned: None, locked: None }
+        let is_partial = tables.len() < plan.tables.len() || !plan.pruned_parents.is_empty();
+        let only = (is_partial && tables.len() <= FEW_TABLES).then_some(tables);
+        Self {
+            plan,
+            only,
+            written,
+            selection,
+            partitions,
+            above: None,
+            scanned: None,
+            locked: None,
+        }
     }
 
     /// Returns the descriptor that the plan's version of a table must equal.
@@ -84,7 +105,7 @@ impl<'p> Acquisition<'p> {
         }
         if let Some(table) = found.as_ref().and_then(Descriptor::relation) {
             if table.is_partitioned() {
-                self.partitions.extend(table.family.present().map(|child| child.table));
+                self.partitions.extend(children(table, self.only));
             } else if table.family.is_partition && is_written && catalog.has_write_lease(id) {
                 self.above = table.family.parents.first().map(|parent| (*parent, id));
             }
@@ -125,8 +146,8 @@ impl<'p> Acquisition<'p> {
             }
             let Some(found) = catalog.glance(txn, next).await? else { return Ok(None) };
             if let Some(table) = found.relation() {
-                pending.extend(table.family.present().map(|child| child.table));
-                self.partitions.extend(table.family.present().map(|child| child.table));
+                pending.extend(children(table, self.only));
+                self.partitions.extend(children(table, self.only));
             }
             top.get_or_insert(found);
         }
@@ -134,15 +155,24 @@ impl<'p> Acquisition<'p> {
     }
 }
 
+fn children(
+    table: &TableDescriptor,
+    only: Option<&[(TableId, u64)]>,
+) -> impl Iterator<Item = TableId> {
+    let all = table.family.present().map(|child| child.table);
+    all.filter(move |id| only.is_none_or(|only| only.iter().any(|it| it.0 == *id)))
+}
+
 /// A plan that accesses the parent's rows depends on all of its partitions (Q2).
 fn supplies_only_bound(plan: &Plan, parent: &TableDescriptor, child: TableId) -> bool {
     let is_bound = |id: TableId| plan.tables.iter().any(|(table, _)| *table == id);
     parent.family.bound_of(child).is_some()
+        && !plan.pruned_parents.contains(&parent.id)
         && parent.family.default_partition() != Some(child)
         && parent.family.present().any(|sibling| !is_bound(sibling.table))
 }
 
-fn scanned_by(plan: &Plan, selection: Selection<'_>) -> BTreeSet<TableId> {
+pub(super) fn scanned_by(plan: &Plan, selection: Selection<'_>) -> BTreeSet<TableId> {
     let params = match selection {
         Selection::By(params) => Some(params),
         Selection::Fixed => None,

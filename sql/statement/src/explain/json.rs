@@ -92,6 +92,7 @@ impl Writer {
     }
 
     fn summary(&mut self, summary: &Summary, options: &ExplainOptions) {
+        summary.hints.iter().for_each(|(label, hints)| self.text(label, hints));
         if let Some(settings) = &summary.settings {
             self.key("Settings");
             self.open('{');

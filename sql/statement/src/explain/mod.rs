@@ -29,6 +29,8 @@ pub fn column(options: &ExplainOptions) -> OutputColumn {
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) settings: Option<Vec<(String, String)>>,
+    /// Labels with lists of hints.
+    pub(crate) hints: Vec<(&'static str, String)>,
     pub(crate) plan_bytes: Option<usize>,
     pub(crate) planning_time: Option<Duration>,
     pub(crate) serialization: Option<Serialization>,

@@ -9,6 +9,7 @@ use super::step::{MAX_INDENT, Step, Value, milliseconds};
 pub(super) fn lines(root: &Step, summary: &Summary, options: &ExplainOptions) -> Vec<String> {
     let mut lines = Vec::new();
     print(root, 0, options, &mut lines);
+    lines.extend(summary.hints.iter().map(|(label, hints)| format!("{label}: {hints}")));
     if let Some(settings) = summary.settings.as_ref().filter(|settings| !settings.is_empty()) {
         let all: Vec<_> =
             settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();

@@ -123,7 +123,7 @@ const LOG_LEVEL: Kind = Kind::OneOf(&[
 /// A PostgreSQL planner cost. `OR_NEVER` also allows -1.
 const COST: Kind = Kind::Real(0.0, f64::MAX);
 const OR_NEVER: Kind = Kind::Real(-1.0, f64::MAX);
-/// All settings, by lowercase name. PostgreSQL's planner settings (`enable_…`, costs, workers)
+/// All settings, by lowercase name. The planner settings that `planning` does not read
 /// never affect results, so Meridian stores and shows but ignores them. The same holds for those
 /// that tune its storage (`wal_…`, `temp_buffers`), its counters (`track_…`) and most of its log.
 pub(super) const KNOWN: &[SettingDef] = &[
@@ -284,6 +284,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
         "auto",
         Kind::OneOf(&["auto", "force_generic_plan", "force_custom_plan"]),
     ),
+    // Meridian-specific: steers single statements by their query IDs.
+    known("plan_hints", "", Kind::Text),
     // Meridian-specific: selects `server_version` and the columns of the system tables.
     known("postgres_version", "15", Kind::OneOf(&["15", "18"])),
     known("quote_all_identifiers", "off", Kind::Only(false)),

@@ -10,6 +10,7 @@ mod faults;
 mod keepalive;
 mod list;
 mod newer;
+mod planning;
 mod stored;
 mod value;
 mod values;
@@ -37,6 +38,7 @@ pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, i
 pub use epoch::SettingsEpoch;
 pub use faults::FaultRates;
 pub use keepalive::Keepalive;
+pub use planning::Planning;
 pub use value::{level_name, level_named};
 
 /// The setting that selects the reported version of PostgreSQL.
@@ -167,6 +169,8 @@ pub struct ParsedSettings {
     pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
+    /// The settings and hints that steer the optimizer.
+    pub planning: Planning,
     /// `scan_pushdown` is `off`.
     pub never_pushes_down: bool,
     /// `scan_pushdown` is `always`.
@@ -504,6 +508,9 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
+            planning: self.present.planning.updated(&|key| {
+                self.assigned(key).or_else(|| self.reset_value(key)).map(String::as_str)
+            }),
             never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
             always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             faults: self
@@ -770,6 +777,7 @@ fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     match find(key) {
+        Some(_) if key == planning::PLAN_HINTS => planning::parse(value).map(|_| value.into()),
         Some(known) => value::check(known, value, present.unwrap_or(known.default)),
         None if !key.contains('.') => Err(unrecognized(key)),
         // A dotted name is a custom setting.
