@@ -66,7 +66,7 @@ fn is_locked(node: &Node) -> bool {
 /// Returns whether a primary index scan reads only the requested rows. A secondary index does not
 /// qualify: its entries are read without locking, which would wait for concurrent writers.
 fn is_exact(limit: &Node, facts: &Facts<'_>) -> bool {
-    let node = super::limit::bound(super::physical::choose(limit.clone(), facts), facts);
+    let node = super::limit::bound(super::physical::choose(limit.clone(), None, facts), facts);
     let mut node = &node;
     while let Node::Limit(node::Limit { input, .. }) | Node::Project(node::Project { input, .. }) =
         node
