@@ -309,9 +309,10 @@ fn parse_isolation(text: &str) -> Result<&'static str, &'static str> {
 /// Range settings. Use the same values on all nodes.
 #[derive(Clone, Copy, Debug, ClapArgs)]
 pub(crate) struct RangeArgs {
-    /// Split ranges that grow beyond this size, such as 128MiB or 1GB.
-    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = parse_range_size)]
-    pub range_size_max: u64,
+    /// Split ranges that grow beyond this size, such as 128MiB or 1GB. [default: 128MiB, but 8GiB
+    /// within one database]
+    #[arg(long, value_name = "SIZE", value_parser = parse_range_size)]
+    pub range_size_max: Option<u64>,
     /// Split ranges that receive more requests per second than this, spread over several keys; 0
     /// disables this. A split helps once different nodes serve the halves, but transactions that
     /// span both need a second commit phase. [default: 2500, but only in a cluster of several nodes
@@ -375,8 +376,8 @@ impl EngineArgs {
     /// Combines these flags, the machine's defaults and the range settings.
     pub(crate) fn with_ranges(&self, ranges: RangeArgs) -> node::real::process::RangeOptions {
         let mut engine = node::real::machine::engine_options();
-        engine.cache_bytes = self.block_cache.unwrap_or(engine.cache_bytes);
-        engine.row_cache_bytes = self.row_cache.unwrap_or(engine.row_cache_bytes);
+        engine.caches.blocks = self.block_cache.unwrap_or(engine.caches.blocks);
+        engine.caches.rows = self.row_cache.unwrap_or(engine.caches.rows);
         engine.compaction_threads =
             self.compaction_threads.map_or(engine.compaction_threads, usize::from);
         node::real::process::RangeOptions { engine, ..ranges.into() }

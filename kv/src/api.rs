@@ -592,7 +592,7 @@ pub enum RangeEvent {
 pub struct LeaseTransferState {
     /// The read summary for the next leaseholder.
     pub summary: ReadSummary,
-    /// The transfer loses no state. If false, the lease is transferred only when necessary.
+    /// The transfer loses no state. If false, the lease is not transferred.
     pub is_whole: bool,
     /// Blocks all requests to the range until dropped.
     pub held: Box<dyn Send>,
@@ -606,7 +606,7 @@ pub trait RangeObserver: Send + Sync {
     /// keys are recorded, including those begun on another range.
     fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState>;
     /// Writes to a range what its summary would have no room for, before a transfer that cannot be
-    /// put off. The range still serves, and the future may be dropped.
+    /// put off. The range still serves. The future may be dropped, and ends if it makes no progress.
     fn persist_for_transfer(&self, _range: &RangeDescriptor) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }
@@ -629,8 +629,8 @@ pub trait Protocol: Send + Sync + 'static {
         false
     }
 
-    /// Returns a response's count of the cross-region round trips that its server waited for.
-    fn round_trips(_response: &mut Self::Response) -> Option<&mut u32> {
+    /// Returns a response's counts of its server's round trips to other nodes and to other regions.
+    fn round_trips(_response: &mut Self::Response) -> Option<[&mut u32; 2]> {
         None
     }
 
@@ -654,6 +654,8 @@ pub trait RangeService<P: Protocol>: Send + Sync {
 pub trait SplitKeyPolicy: Send + Sync {
     /// The greatest legal boundary at or before `key`, so that no row is divided. Pure.
     fn boundary(&self, key: &[u8]) -> Bytes;
+    /// The keys of the database that `key` belongs to, which stay together if they can. Pure.
+    fn database(&self, key: &[u8]) -> Option<Range<Bytes>>;
     /// Identifies the table that `key` belongs to, whose ranges placement spreads. Pure.
     fn table(&self, key: &[u8]) -> Option<u64>;
 }

@@ -42,7 +42,7 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::members::ReplicaTarget;
 use crate::range::nodes::{MembershipStatus, NodeDescriptor};
-use crate::regions::trips::Trip;
+use crate::regions::trips::{Trip, Trips};
 use crate::rpc::{
     AllocateIds, CommitSample, DirectoryLookup, MoveReplicas, NodesAnswer, NodesRequest,
     RangeError, RangeErrorReason, RangeRequest, RangeStatus, RequestBody, ResponseBody, RpcRequest,
@@ -174,6 +174,19 @@ enum Attempt<P: Protocol> {
     Unknown,
 }
 
+impl<P: Protocol> Attempt<P> {
+    /// Returns the attempt's round trips, given those of the call itself.
+    fn round_trips(&mut self, own: Trips) -> Trips {
+        let at_server = match self {
+            Attempt::NotSent => return Trips::default(),
+            Attempt::Answer(Answer::Batch(response)) => P::round_trips(response),
+            _ => None,
+        };
+        let [nodes, regions] = at_server.map_or([0; 2], |counts| counts.map(|it| u64::from(*it)));
+        own.then(Trips { nodes, regions })
+    }
+}
+
 impl<P: Protocol> Router<P> {
     /// Creates a router with an initial meta descriptor. Local batches require [`Router::serve`].
     pub fn new(env: Env, store: &StoreHandle, first_meta: RangeDescriptor) -> Self {
@@ -276,6 +289,12 @@ impl<P: Protocol> Router<P> {
             (Answer::Own(merged), _) => self.one_descriptor(merged),
             (Answer::Batch(_), _) => Err(SendError::Invalid("unexpected batch reply".into())),
         }
+    }
+
+    /// Asks a range's leaseholder to merge it with its neighbour, unless their boundary is needed.
+    pub(crate) async fn rejoin(&self, left: &RangeDescriptor) -> Result<(), SendError> {
+        let ask = NodeRequest::Own(RequestBody::Rejoin(left.range_id));
+        self.to_lease_holder(left, &ask, false, self.deadline()).await.map(drop)
     }
 
     /// Moves the range that starts at `start` to `places` and returns its descriptor. Idempotent.
@@ -603,12 +622,10 @@ impl<P: Protocol> Router<P> {
             let mut doubt =
                 EvictionGuard { router: self, range: range.id(), node, answered: false };
             let start = (is_measured && node != env.node_id).then(|| env.clock.monotonic());
-            let trip = env.regions.are_several().then(Trip::begin);
+            let trip = Trip::begin();
             let mut attempt = self.attempt_or_relay(node, ways, ask, deadline).await;
-            if let (Some(trip), Attempt::Answer(Answer::Batch(response))) = (trip, &mut attempt) {
-                let at_server = P::round_trips(response).map_or(0, |count| *count);
-                trip.end(u64::from(at_server) + u64::from(env.regions.is_remote(node)));
-            }
+            let own = Trips::one(node != env.node_id, env.regions.is_remote(node));
+            trip.end(attempt.round_trips(own));
             if let Some(start) = start {
                 self.note_distance(node, start, &attempt);
             }

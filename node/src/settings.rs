@@ -34,12 +34,13 @@ pub(crate) fn apply_to_store(
                 .map(|mode| if mode == "always" { LoadSplit::Always } else { LoadSplit::Auto }),
             range_requests_max: RANGE_REQUESTS.number(values),
             snapshot_bytes_per_second: SNAPSHOT_RATE.number(values),
-            dead_after: DEAD_AFTER.duration(values),
+            dead_after: DEAD_AFTER.duration(values).or(Some(dead_after)),
             check_interval: SCRUB_PERIOD.duration(values),
         };
         let zone = ResolvedZoneConfig {
             replicas: REPLICAS.number(values).map_or(zone.replicas, |count| count as usize),
             range_bytes_max: RANGE_SIZE.number(values).unwrap_or(zone.range_bytes_max),
+            segments_max: RANGE_SIZE.number(values).map_or(zone.segments_max, |_| 1),
             garbage_age: GC_AGE.duration(values).or(zone.garbage_age),
             ..zone.clone()
         };

@@ -22,13 +22,15 @@ const HEARTBEAT_TICKS: usize = 2;
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Append messages in flight to one follower. Each may hold a command of the largest size.
 const INFLIGHT_MESSAGES_MAX: usize = 64;
+/// The same for a follower that is far behind. The consensus loop reads those from the disk.
+const CATCH_UP_MESSAGES_MAX: usize = 4;
 /// Raft's limit on uncommitted bytes. Client proposals hit a lower limit first.
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Maximum backlog of withheld committed bytes with which a replica may campaign.
 pub const CAMPAIGN_BACKLOG_MAX: usize = 64 << 20;
 /// Approximate overhead per entry.
 pub const ENTRY_OVERHEAD: usize = 128;
-/// Maximum lag, in entries, for promotion to voter.
+/// Maximum lag, in entries, for promotion to voter. A busy range adds its recent entries.
 const PROMOTION_LAG_MAX: u64 = 100;
 /// Bytes of committed entries handed out in one turn.
 const COMMITTED_BYTES_PER_TURN_MAX: u64 = 4 << 20;
@@ -98,6 +100,8 @@ pub struct Group<W> {
     announce_until: u64,
     /// Replicas that were not in the last commit's quorum.
     spare: Vec<u64>,
+    /// The log's last index at each of the last ticks, oldest first.
+    recent_ends: [u64; 3],
 }
 
 /// Bytes that an entry counts for in a queue.
@@ -155,6 +159,7 @@ impl<W> Group<W> {
             notified_index: 0,
             announce_until: 0,
             spare: Vec::new(),
+            recent_ends: [u64::MAX; 3],
         };
         group.draw_election_timeout();
         Ok(group)
@@ -214,6 +219,8 @@ impl<W> Group<W> {
 
     /// Ticks the group, unless this is a follower that may not campaign.
     pub fn tick(&mut self) {
+        let end = if self.is_leader() { self.last_index() } else { u64::MAX };
+        self.recent_ends = [self.recent_ends[1], self.recent_ends[2], end];
         if !self.is_leader() && !self.may_campaign() {
             return;
         }
@@ -328,7 +335,7 @@ impl<W> Group<W> {
             let progress = raft.prs().get(*id);
             progress.is_some_and(|progress| {
                 progress.state == ProgressState::Replicate
-                    && progress.matched + PROMOTION_LAG_MAX >= last
+                    && progress.matched + PROMOTION_LAG_MAX >= last.min(self.recent_ends[0])
             })
         };
         let is_free =
@@ -481,6 +488,19 @@ impl<W> Group<W> {
             };
             (ReplicaId(*id), Follower { state, has })
         })
+    }
+
+    /// Sends few appends at a time to the followers that lack more than `lag_max` entries.
+    pub(crate) fn pace_laggards(&mut self, lag_max: u64) {
+        let (first, last) = (self.truncated_index(), self.node.raft.raft_log.committed);
+        for (_, progress) in self.node.raft.mut_prs().iter_mut() {
+            let lags = last.saturating_sub(progress.matched.max(first)) > lag_max;
+            progress.ins.set_cap(if lags { CATCH_UP_MESSAGES_MAX } else { INFLIGHT_MESSAGES_MAX });
+            // If these were lost, raft-rs would forget only one for each heartbeat.
+            if lags && progress.ins.count() > CATCH_UP_MESSAGES_MAX {
+                progress.ins.reset();
+            }
+        }
     }
 
     /// Estimates the log size, counting only entries written since the group was opened.

@@ -2,6 +2,8 @@
 
 mod joint;
 mod quorum;
+mod sizes;
+mod snapshots;
 
 use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
@@ -11,10 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use crate::api::{
-    Access, DiskShortage, DiskStatus, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
+    Access, DiskShortage, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
     RangeSnapshot, Ranges, Urgency, WriteBatch,
 };
 use crate::apply_signal::ApplySignal;
@@ -30,13 +32,12 @@ use crate::range::bootstrap::META_RANGE;
 use crate::range::command::{Batch, Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Holder, Lease};
+use crate::range::load::Traffic;
 use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 use crate::range::tracker::Slot;
-use crate::rpc::{
-    NodeReport, RaftMessage, RangeError, RangeErrorReason, RangeStatus, SnapshotPart,
-};
+use crate::rpc::{NodeReport, RaftMessage, RangeError, RangeErrorReason, RangeStatus};
 use crate::store::backpressure::QueuedBytes;
 use crate::store::core::Input;
 use crate::store::driver::{BACKGROUND_DELAY, CROWD, DriverLock};
@@ -160,30 +161,6 @@ impl StoreHandle {
         DriverLock::offer_turn(self.driver_lock.get(), &self.shared);
     }
 
-    /// Stages a snapshot part. For the last part, returns the result of installation.
-    pub(crate) async fn receive_snapshot_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
-        let (answer, taken) = oneshot::channel();
-        let refuse = |message: String| RangeError {
-            reason: RangeErrorReason::Unavailable as i32,
-            message,
-            ..RangeError::default()
-        };
-        if self.shared.room() == DiskStatus::Out {
-            // A full disk accepts no snapshots (O3 of `store::disk_reserve`).
-            return Err(refuse("the disk is full".into()));
-        }
-        if self.parts.try_send(Stage { part, answer }).is_err() {
-            return Err(refuse("snapshot queue is full".into()));
-        }
-        let ended = |_| Err("the store is stopping".into());
-        taken.await.unwrap_or_else(ended).map_err(refuse)
-    }
-
-    /// Counts the snapshots installed since the store was opened.
-    pub fn snapshots_installed(&self) -> u64 {
-        self.shared.installed.load(Ordering::Relaxed)
-    }
-
     /// Returns the sizes of the store's queues.
     pub fn queued_bytes(&self) -> QueuedBytes {
         QueuedBytes {
@@ -250,25 +227,18 @@ impl StoreHandle {
         self.all_held().iter().map(|published| (*published.descriptor).clone()).collect()
     }
 
+    /// Returns true if this node may serve some key of the span now.
+    pub fn holds_lease_in(&self, span: &Range<Bytes>) -> bool {
+        let ranges = self.shared.overlapping(&span.start, &span.end, usize::MAX);
+        ranges.iter().any(|range| self.held_range(range.id()).is_some())
+    }
+
     /// Returns the state of all ranges with a usable lease, reading the clock only once.
     pub(super) fn all_held(&self) -> Vec<Arc<Published>> {
         let reading = self.reading();
         let is_held =
             |replica: &&Arc<Published>| self.lease_at(replica, reading.0, reading).is_some();
         self.shared.table().iter().map(|(_, replica)| replica).filter(is_held).cloned().collect()
-    }
-
-    /// Returns the size and limit of each locally leased range in `among` that is uncounted or too
-    /// large. Skips the meta range, which has no keys.
-    pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
-        let (rules, base) = (self.shared.zone_configs(), self.shared.default_zone_config());
-        let large = |replica: &Published| {
-            let terms = rules.as_ref().map(|rules| rules.of(&replica.descriptor.start));
-            let (bytes, bytes_max) = (replica.size.total(), terms.unwrap_or(&base).range_bytes_max);
-            let is_due = !replica.is_counted || bytes > bytes_max;
-            is_due.then_some((replica.descriptor.id(), bytes, bytes_max))
-        };
-        self.held_with_keys(among).filter_map(large).collect()
     }
 
     /// Returns the locally leased ranges in `among` that cross a zone boundary, with the first such
@@ -284,7 +254,7 @@ impl StoreHandle {
     }
 
     /// Filters `among` to locally leased ranges other than the meta range.
-    pub(super) fn held_with_keys<'r>(
+    pub(crate) fn held_with_keys<'r>(
         &self,
         among: &'r [Arc<Published>],
     ) -> impl Iterator<Item = &'r Published> {
@@ -334,15 +304,16 @@ impl StoreHandle {
 
     /// Returns ranges with more than `requests_max` requests since the last call, with sampled
     /// spans.
-    pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Vec<(Bytes, Bytes)>)> {
+    pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Traffic)> {
         let table = self.shared.table();
         let loads: Vec<_> =
             table.iter().map(|(range, replica)| (range, replica.load.clone())).collect();
         drop(table);
         // Only the leaseholder counts requests, so no lease check is needed.
         let busy = loads.into_iter().filter_map(|(range, load)| {
-            let (requests, sample) = load.take();
-            (requests > requests_max && range != META_RANGE).then_some((range, sample))
+            let ((count, requests), (_, writes)) = (load.requests.take(), load.writes.take());
+            let traffic = Traffic { count, requests, writes };
+            (count > requests_max && range != META_RANGE).then_some((range, traffic))
         });
         busy.collect()
     }
@@ -377,6 +348,7 @@ impl StoreHandle {
             descriptor: (*held.descriptor).clone(),
             bytes: held.size.total(),
             lease_holder: self.env.node_id.0,
+            segments: self.segments(held).unwrap_or_default(),
         })
     }
 
@@ -707,7 +679,10 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         if !access.is_feed {
-            published.load.note(start, end);
+            published.load.requests.note(start, end);
+        }
+        if access.min_write_ts.is_some() {
+            published.load.writes.note(start, end);
         }
         self.shared.key_sample.note(start);
         self.env.observe(|| {
@@ -921,14 +896,13 @@ impl Ranges for StoreHandle {
     }
 
     fn shortage(&self, range: &RangeDescriptor) -> Option<DiskShortage> {
-        self.least_room(range)
+        self.shared.least_room(self.env.node_id, range)
     }
 
     fn is_split_overdue(&self, range: RangeId) -> bool {
         let Some(replica) = self.shared.published(range) else { return false };
-        let large = self.large_ranges(std::slice::from_ref(&replica));
-        large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
-            && !replica.load.is_unsplittable.load(Ordering::Relaxed)
+        replica.size.total() / 2 > self.size_limits(&replica.descriptor.start).range
+            && replica.load.unsplittable_bytes.load(Ordering::Relaxed) == 0
     }
 
     fn note_read(&self, range: RangeId, bytes: u64) {

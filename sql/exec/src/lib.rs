@@ -60,6 +60,7 @@ mod authorized;
 pub mod changes;
 mod context;
 mod eval;
+mod large;
 mod moves;
 pub mod scalar;
 mod spans;
@@ -78,7 +79,7 @@ mod tests;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::{Pool, Reservation};
+use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::stack::GrowStack;
 use txn::db::{StatementSnapshot, Txn, WriteView};
 
@@ -297,6 +298,8 @@ pub struct Execution {
     given: u64,
     /// Rows after which the statement ends early.
     wanted: Option<usize>,
+    /// See [`Execution::with_short_fetches`].
+    has_short_fetches: bool,
     /// The most rows that the current fetch wants.
     demand: u64,
     /// At READ COMMITTED, the snapshot that the caller must enter for each fetch.
@@ -311,9 +314,10 @@ impl Execution {
         let mut shared = Shared::new(memory.clone(), open_subplan);
         shared.has_ctes = !plan.ctes.is_empty();
         shared.in_batches = plan.in_batches;
-        shared.writes = plan.writes;
+        shared.writes = plan.writes || plan.root.is_modification();
         shared.hides_rows = plan.row_security.iter().any(|applied| applied.positions.is_some());
         shared.rereads_ctid = plan.rereads_ctid;
+        shared.unread.clone_from(&plan.unread);
         shared.pace = Program::of(plan).pace;
         Execution {
             state: State::New,
@@ -324,10 +328,23 @@ impl Execution {
             written: None,
             given: 0,
             wanted: None,
+            has_short_fetches: false,
             demand: u64::MAX,
             snapshot: None,
             view: None,
         }
+    }
+
+    /// Lets a fetch return fewer rows than it asks for, if they are large.
+    pub fn with_short_fetches(self) -> Self {
+        Execution { has_short_fetches: true, ..self }
+    }
+
+    /// Returns whether a fetch of `max` rows needs more.
+    fn lacks_rows(&self, max: usize) -> bool {
+        const FETCH_BYTES: usize = 16 << 20;
+        let bytes = || self.ready.iter().map(|row| row_bytes(row)).sum::<usize>();
+        self.ready.len() < max && !(self.has_short_fetches && bytes() >= FETCH_BYTES)
     }
 
     /// Ends the statement as soon as it has produced `rows` rows. Modifications still complete.
@@ -420,7 +437,7 @@ impl Execution {
         while !matches!(self.state, State::Ended)
             && (modifies
                 || self.shared.pending.has_written_through() && !is_paused
-                || self.ready.len() < max)
+                || self.lacks_rows(max))
         {
             self.demand = max
                 .checked_sub(self.ready.len())
@@ -515,6 +532,11 @@ impl Execution {
         let program = Program::of(plan);
         program.reference_tables.declare(txn);
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
+        // A program cannot spill.
+        if matches!(self.state, State::New) && !plan.in_batches {
+            let has_room = |_: &_| !self.shared.pool.should_spill(MAX_SHORT_BYTES - 1);
+            self.shared.subprograms = program.parts(plan).filter(has_room);
+        }
         if matches!(self.state, State::New) && program.assigns_keys && ctx.may_restart {
             self.shared.start = Some(txn.savepoint().or_sql()?);
         }
@@ -557,12 +579,6 @@ impl Execution {
         };
         moves::check_watched(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
-        // Exclusion checks wait only for intents (C2 of `exclusion`). Above READ COMMITTED, readers
-        // that pass those could fail the commit.
-        let is_read_committed = run.txn.isolation() == txn::db::Isolation::ReadCommitted;
-        if run.shared.frees_exclusion && is_read_committed && !ctx.may_repeat {
-            Box::pin(run.txn.write_through([])).await.or_sql()?;
-        }
         if let Some(start) = run.shared.start.take() {
             run.txn.release(start).or_sql()?;
         }
@@ -570,45 +586,29 @@ impl Execution {
     }
 }
 
-/// True if a plan has a LIMIT that does not follow a sort of all rows.
-fn has_row_limit(root: &Node) -> bool {
-    root.contains(&|node| {
-        matches!(node, Node::Limit(limit) if !limit.input.contains(&|it| matches!(it, Node::Sort(_))))
-    })
-}
-
-/// Runs the WITH queries and keeps their rows. A query is only opened, and its readers advance
-/// it, if it has side effects or they may stop early.
+/// Runs the WITH queries that write, and keeps their rows. The others are only opened, and their
+/// readers advance them.
 async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
     // CALL is planned as a WITH query without a reader.
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
-    let may_stop = !plan.ctes.is_empty() && has_row_limit(&plan.root);
-    for (index, node) in plan.ctes.iter().enumerate() {
+    for (index, node) in Program::of(plan).ctes.iter().enumerate() {
+        if let Some(profile) = &mut run.shared.profile {
+            profile.note_copy(node, &plan.ctes[index]);
+        }
+        run.trace_locks(node);
         let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
-        let is_lazy = !is_call
-            && (may_stop
-                || node.effects() > Effects::None
-                || run.shared.pace.reads_singly(node)
-                || node.contains(&|node| {
-                    lineage::locks_rows(node) || matches!(node, Node::RecursiveUnion(_))
-                }))
-            && !node.contains(&Node::is_modification);
+        let is_lazy = !is_call && !node.contains(&Node::is_modification);
         let writes_on_demand = run.shared.pace.has_effects()
             && node.is_modification()
             && batch_policy::writes_on_demand(plan, index);
         if is_lazy || writes_on_demand {
-            let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
-            if let Some(profile) = &mut run.shared.profile {
-                profile.note_copy(&node, &plan.ctes[index]);
-            }
-            run.trace_locks(&node);
+            let node = std::sync::Arc::clone(node);
             let op = Some(match writes_on_demand {
                 true => Box::pin(op::start_on_demand(&node, run)).await?,
                 false => open_subplan(&node),
             });
-            run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
+            run.shared.lazy_ctes.insert(index, context::LazyCte { node, op, failure: None });
         } else {
-            run.trace_locks(node);
             let mut op = Op::open(node);
             while let Some(batch) = op.next(node, run).await? {
                 rows.push(batch)?;

@@ -7,7 +7,7 @@
 //!   treating all keys as read until the lease's end would put writes ahead of every clock
 //!   (S10 of `kv::store::snapshot`). After a restart the node has no lease.
 //! - I4. Locks survive the transfer. If they do not fit, that is reported beforehand, and the lease
-//!   stays if possible. Otherwise they are stored first (`server::drain`).
+//!   stays. A draining node stores them first (`server::drain`).
 //!
 //! HAZARD: because of I3, a new summary version must not be sent until all nodes can decode it.
 
@@ -21,6 +21,7 @@ use prost::Message;
 
 use super::markers::{Creation, Markers};
 use super::plan::record_key;
+use super::stock::{Stock, Stocks};
 use crate::concurrency::{GrantHistory, LockTable, Marked, TimestampCache, TxnLocks};
 
 const VERSION: u8 = 1;
@@ -42,9 +43,11 @@ struct Summary {
     /// `server::markers`).
     #[prost(bytes = "bytes", repeated, tag = "4")]
     exempt: Vec<Bytes>,
-    /// Absent if the locks did not fit, whose loss then counts as a failover.
+    /// Absent before `Gate::StoredLocks`, when a transfer may lose locks like a failover.
     #[prost(message, optional, tag = "5")]
     history: Option<GrantHistory>,
+    #[prost(message, repeated, tag = "1210")]
+    stocks: Vec<Stock>,
 }
 
 /// The summary of a timestamp cache.
@@ -75,17 +78,20 @@ pub(super) fn of_range(
     range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
+    stocks: &Stocks,
     table: &LockTable,
     with_history: bool,
 ) -> (ReadSummary, bool) {
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
-    let (locks, is_whole) = table.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
+    let locks = table.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
+    let is_whole = locks.is_some();
     let mut summary = Summary {
         reads: memory(reads, &range.start, &range.end),
         markers: memory(markers.cache(), &records.start, &records.end),
-        locks,
+        locks: locks.unwrap_or_default(),
         exempt: Vec::new(),
-        history: (with_history && is_whole).then(|| table.history(&range.start, &range.end)),
+        stocks: stocks.within(&range.start, &range.end),
+        history: with_history.then(|| table.history(&range.start, &range.end)),
     };
     for TxnLocks { txn, .. } in &summary.locks {
         // The low-water mark would abort this transaction although its locks are transferred
@@ -108,6 +114,7 @@ pub(super) fn learn(
     range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
+    stocks: &Stocks,
 ) -> Result<(Vec<TxnLocks>, Option<GrantHistory>), EngineError> {
     let understood = match summary.0.split_first() {
         Some((&VERSION, body)) => Summary::decode(body).ok(),
@@ -120,6 +127,7 @@ pub(super) fn learn(
     remember(reads, summary.reads, &range.start, &range.end);
     remember(markers.cache(), summary.markers, &records.start, &records.end);
     markers.exempt(summary.exempt);
+    summary.stocks.into_iter().for_each(|stock| stocks.insert(stock));
     Ok((summary.locks, summary.history))
 }
 
@@ -161,11 +169,13 @@ mod tests {
         reads.add(&key("c"), &key("f"), ts, Some(&txn.id));
         markers.refuse(&txn.anchor, &txn.id, ts);
         locks.acquire(&key("k"), &txn, (1, LockStrength::Update), ts);
-        let (whole, _) = of_range(&range, &reads, &markers, &locks, true);
+        let (whole, _) = of_range(&range, &reads, &markers, &Stocks::default(), &locks, true);
         // Returns the resulting read timestamp of a key that was never read.
         let learned = |bytes: Bytes| {
             let (reads, markers, locks) = memory();
-            locks.take_over(&learn(&ReadSummary(bytes), &range, &reads, &markers).ok()?.0);
+            locks.take_over(
+                &learn(&ReadSummary(bytes), &range, &reads, &markers, &Stocks::default()).ok()?.0,
+            );
             Some(reads.max(b"x").0)
         };
         assert!(learned(whole.0.clone()).is_some_and(|read| read < ts));

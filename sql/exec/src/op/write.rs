@@ -47,12 +47,16 @@ impl Write {
             let (mut may_erase, mut may_defer) = (true, true);
             run.begin_write(node).await?;
             let singly = run.shared.pace.writes_singly(node, input_of(node)?);
-            let most = if singly { 1 } else { batch_rows(node) };
+            let most = if singly { 1 } else { run.txn.page_rows(batch_rows(node)) };
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
                 // These read at the transaction's timestamp, and cannot hide their writes from a cursor.
                 may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
-                if may_erase && written.affected >= run.txn.erases_from() as u64 {
+                let is_large = written.affected >= run.txn.erases_from() as u64;
+                if may_erase && is_large {
+                    may_erase = !Box::pin(bulk_change::meets_large_values(node, run)).await?;
+                }
+                if may_erase && is_large {
                     if try_delete_range(run, node, &mut written).await? {
                         break;
                     }

@@ -187,7 +187,7 @@ impl<'n> Matcher<'n> {
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let values = run.txn.get_many_locked(&keys, store::txn_lock(self.lock)).await;
+            let values = super::locking::seen_keys(&keys, self.lock, run).await;
             let values = values.or_sql()?;
             let is_as_tested = |(key, value): (&Bytes, &Option<Bytes>)| {
                 self.tested.get(key).map(|(old, _)| old) == value.as_ref()
@@ -229,7 +229,7 @@ impl<'n> Matcher<'n> {
         let node::Scan { table, columns, filter, .. } = self.scan;
         let matches = match filter {
             Some(filter) => {
-                let values = row::decode_wanted(table, columns, &row.value)?;
+                let values = run.decode_for(filter, (table, columns), &row.value).await?;
                 run.holds(filter, &values).await?
             }
             None => true,

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_plan::node;
-use sql_rows::row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -126,7 +125,7 @@ async fn first_passing<'e>(
             for (key, row) in untested.into_iter().zip(rows) {
                 run.step().await?;
                 let row = row.ok_or_else(|| store::missing_row(table, index))?;
-                let row = row::decode_wanted(table, &scan.columns, &row)?;
+                let row = run.decode_for(filter, (table, &scan.columns), &row).await?;
                 verdicts.insert(key.clone(), run.holds(filter, &row).await?);
             }
         }

@@ -9,7 +9,7 @@
 //! - C4. A `ctid` that the statement has read stands for one version, but encodes only the key. A
 //!   newer version therefore restarts the statement.
 //! - C5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version of such
-//!   a row.
+//!   a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -75,7 +75,7 @@ pub(crate) async fn follows(
     }
     accept_newer(scan.lock.or(scan.looks), run)?;
     let (table, index) = (&scan.table, index_of(scan)?);
-    let (old, new) = (row::decode_row(table, old)?, row::decode_row(table, new)?);
+    let (old, new) = (run.decode(table, None, old).await?, run.decode(table, None, new).await?);
     let has_moved = store::entry_key(table, index, &old)? != store::entry_key(table, index, &new)?;
     if has_moved && !is_in_spans(scan, &new, run).await? {
         return Ok(false);
@@ -105,10 +105,13 @@ pub(crate) fn keeps_old(
     (old, new): (&[u8], &[u8]),
     run: &Run<'_>,
 ) -> SqlResult<bool> {
-    if lock.strength != LockStrength::KeyShare || old == new || !run.txn.has_snapshot() {
+    // A single read may as well have begun after any wait.
+    let is_late = run.shared.has_waited || run.shared.is_single_read;
+    if lock.strength != LockStrength::KeyShare || is_late || old == new || !run.txn.has_snapshot() {
         return Ok(false);
     }
-    Ok(!store::changes_key(table, &row::decode_row(table, old)?, &row::decode_row(table, new)?))
+    let keys = |stored| row::decode_row(table, &row::without_large(stored)?);
+    Ok(!store::changes_key(table, &keys(old)?, &keys(new)?))
 }
 
 /// Call before using a newer version of a row than the snapshot has (C4).
@@ -126,10 +129,11 @@ pub(crate) async fn scanned(
     stored: &[u8],
     run: &mut Run<'_>,
 ) -> SqlResult<Option<Row>> {
-    if !is_in_spans(scan, &row::decode_row(&scan.table, stored)?, run).await? {
+    if !is_in_spans(scan, &row::decode_row(&scan.table, &row::without_large(stored)?)?, run).await?
+    {
         return Ok(None);
     }
-    let values = row::decode_wanted(&scan.table, &scan.columns, stored)?;
+    let values = run.decode(&scan.table, Some(&scan.columns), stored).await?;
     let holds = match &scan.filter {
         Some(filter) => run.holds(filter, &values).await?,
         None => true,

@@ -119,6 +119,12 @@ impl Run<'_> {
             if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
             }
+            if self.may_have_large((table, index), &entry.value) {
+                entry.value =
+                    Box::pin(self.store_large((table, index), (&claimed.key, entry.value), None))
+                        .await?;
+            }
+            self.write_copy((table, index), None, &row)?;
             self.shared.pending.set(claimed.key, Some(entry.value))?;
         }
         if !claims.is_empty() {
@@ -178,7 +184,7 @@ impl Run<'_> {
         };
         let there = leaves.find(place.table.id.0);
         let there = &leaves.all[there.ok_or_else(|| SqlError::internal("partition not found"))?];
-        let proposed = self.eval_all(&there.row, &shown(leaf, proposed)).await?;
+        let proposed = self.eval_all(&there.row, &shown(leaf, proposed, self)?).await?;
         let conflict = Conflict { clause: conflict.clause, leaf: Some((there, leaves)) };
         let (entry, rules) = ((place.key.clone(), value), (&there.rules, policies.in_leaf(there)));
         self.resolve(&there.table, place.index, entry, proposed, rules, &conflict).await
@@ -214,10 +220,12 @@ impl Run<'_> {
             ));
         }
         let value = value.ok_or_else(|| store::missing_row(table, index))?;
-        let existing = row::decode_row(table, &value)?;
+        let existing = self.decode(table, None, &value).await?;
         // The clause's expressions use the column layout of the statement's target table.
         let over: Row = match leaf {
-            Some((leaf, _)) => [shown(leaf, &existing), shown(leaf, &proposed)].concat(),
+            Some((leaf, _)) => {
+                [shown(leaf, &existing, self)?, shown(leaf, &proposed, self)?].concat()
+            }
             None => existing.iter().cloned().chain(proposed).collect(),
         };
         policies.at(PolicyStage::ConflictFound).check(&existing, self).await?;
@@ -244,7 +252,7 @@ impl Run<'_> {
         policies.at(PolicyStage::Updated).check(&row, self).await?;
         self.replace(table, &existing, &row, rules).await?;
         self.shared.upserted = Some(match leaf {
-            Some((leaf, _)) => shown(leaf, &existing),
+            Some((leaf, _)) => shown(leaf, &existing, self)?,
             None => existing,
         });
         Ok(Some(row))

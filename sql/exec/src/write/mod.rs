@@ -24,11 +24,13 @@
 //! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
 //! - W11. Every path that writes a row records its key in the table's change logs ([`ingest`]).
 
+mod ahead;
 mod constraint;
 mod delete_range;
 mod global_key;
 mod ingest;
 mod insert;
+mod large;
 mod leaves;
 mod lock;
 mod merge;
@@ -52,6 +54,7 @@ use sql_values::types::Datum;
 
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
+use crate::eval::Evaluator;
 use crate::spill::Spool;
 pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
@@ -98,6 +101,11 @@ impl WriteResult {
             }
         }
         run.shared.locks_for_removal = lock::locks_for_removal(node);
+        if let Node::Insert(insert) = node
+            && run.txn.may_lock_ahead()
+        {
+            Box::pin(ahead::lock_ahead(run, insert, &rows)).await.map_err(|error| (0, error))?;
+        }
         prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
@@ -271,10 +279,13 @@ async fn assign(
 }
 
 /// Converts a leaf's row to the target table's layout and appends the two extra slots.
-fn shown(leaf: &Leaf, row: &[Datum]) -> Row {
+fn shown(leaf: &Leaf, row: &[Datum], run: &Run<'_>) -> SqlResult<Row> {
     let value = |place: &Option<usize>| place.and_then(|at| row.get(at)).cloned();
     let mut shown: Row =
         leaf.places.iter().map(|place| value(place).unwrap_or(Datum::Null)).collect();
     shown.extend([Datum::Oid(leaf.table.id.0), Datum::Null]);
-    shown
+    for (at, value) in &leaf.virtual_columns {
+        shown[*at] = Evaluator::new(run.ctx, &[]).value(value, &shown)?;
+    }
+    Ok(shown)
 }

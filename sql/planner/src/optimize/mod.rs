@@ -7,6 +7,7 @@ mod computed;
 mod constraint;
 mod correlation;
 mod cost;
+mod covering;
 mod ctid;
 mod ctid_operands;
 mod custom;
@@ -56,6 +57,7 @@ mod statistics;
 mod steering;
 mod subquery;
 mod unmapped;
+mod unread;
 mod unused_join;
 mod window_limit;
 mod with;
@@ -120,6 +122,8 @@ fn optimize_with(
     }
     plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)?;
     computed::ask_about_arguments(plan, &facts);
+    plan.ctes.iter_mut().chain([&mut plan.root]).for_each(covering::read_copies);
+    plan.unread = unread::columns(plan);
     Ok(facts.questions.take())
 }
 

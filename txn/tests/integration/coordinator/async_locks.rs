@@ -18,13 +18,14 @@ use txn_testing::LocalCluster;
 
 use super::end_to_end::{bytes, db, get};
 
-const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Block };
+pub(super) const KEY_SHARE: RowLock =
+    RowLock { strength: LockStrength::KeyShare, policy: WaitPolicy::Block };
 const NOWAIT: RowLock = RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE };
 /// Time for a background round.
 const ROUND: Duration = Duration::from_millis(150);
 
 /// Returns two ranges, with a row `a` on the first and a row `n` on the second.
-async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
+pub(super) async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
     let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
     cluster.split("m");
     let db = db(&cluster);
@@ -33,7 +34,7 @@ async fn start(mutant: Option<Mutant>) -> (Arc<LocalCluster>, Db) {
     (cluster, db)
 }
 
-async fn set(db: &Db, key: &'static str, value: Option<i64>) {
+pub(super) async fn set(db: &Db, key: &'static str, value: Option<i64>) {
     let mut txn = db.begin(TxnOptions::default());
     match value {
         Some(value) => txn.put(key.into(), bytes(value)).expect("small"),
@@ -43,7 +44,7 @@ async fn set(db: &Db, key: &'static str, value: Option<i64>) {
 }
 
 /// Returns a READ COMMITTED block that has locked each key in a statement of its own.
-async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
+pub(super) async fn block(db: &Db, locks: &[(&'static str, RowLock)]) -> Txn {
     let mut txn =
         db.begin(TxnOptions { isolation: Isolation::ReadCommitted, ..Default::default() });
     txn.protect_locks(true);
@@ -58,14 +59,14 @@ async fn both_rows(db: &Db) -> Txn {
     block(db, &[("a", RowLock::UPDATE), ("n", RowLock::UPDATE)]).await
 }
 
-async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
+pub(super) async fn commit(mut txn: Txn, written: &[&'static str]) -> Result<(), TxnError> {
     for key in written {
         txn.put((*key).into(), bytes(2))?;
     }
     txn.commit().await.map(drop)
 }
 
-async fn is_locked(db: &Db, key: impl Into<Bytes>) -> bool {
+pub(super) async fn is_locked(db: &Db, key: impl Into<Bytes>) -> bool {
     let mut txn = db.begin(TxnOptions::default());
     let is_locked = txn.get_locked(key.into(), NOWAIT).await == Err(TxnError::Locked);
     txn.rollback();
@@ -350,7 +351,9 @@ async fn a_lost_lock_fails_the_commit_exactly_if_a_rival_has_held_it() {
                     let key = taken.as_bytes();
                     cluster.take_over(key, cluster.prepare_transfer(key).await);
                 }
-                sleep(ROUND).await;
+                if transfers || isolation == Isolation::ReadCommitted {
+                    sleep(ROUND).await;
+                }
                 let result = commit(txn, written).await;
                 assert_eq!(
                     (result.is_ok(), is_lost(&result)),
@@ -428,4 +431,88 @@ async fn a_later_lock_on_the_range_of_the_anchor_is_granted_after_a_lease_change
     txn.get_for_update("b".into()).await.unwrap();
     commit(txn, &["a", "b"]).await.unwrap();
     assert_eq!((get(&db, "a").await, get(&db, "b").await), (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lock_on_the_anchor_costs_no_request_and_admits_no_rival() {
+    for (fails, written) in [(false, &["b"][..]), (true, &["b"]), (true, &["n"]), (true, &[])] {
+        let (cluster, db) = start(None).await;
+        let mut txn = db.begin(TxnOptions::default());
+        txn.protect_locks(true);
+        txn.get_for_update("a".into()).await.unwrap();
+        if fails {
+            cluster.change_lease(b"a");
+            assert!(!is_locked(&db, "a").await);
+        }
+        let before = cluster.sent().len();
+        assert_eq!(commit(txn, written).await.is_err(), fails, "{written:?}");
+        assert!(fails || cluster.sent().len() == before + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_does_not_hide_the_rival_of_a_lost_key_share_lock() {
+    for case in 0..8 {
+        let [has_rival, locks_again, rolls_back] = [1, 2, 4].map(|bit| case & bit != 0);
+        let (cluster, db) = start(None).await;
+        let mut txn = block(&db, &[("a", RowLock::UPDATE), ("n", KEY_SHARE)]).await;
+        cluster.change_lease(b"n");
+        assert!(!has_rival || !is_locked(&db, "n").await);
+        txn.begin_statement().await.unwrap();
+        if locks_again {
+            txn.get_locked("n".into(), KEY_SHARE).await.unwrap();
+        }
+        let savepoint = txn.savepoint().unwrap();
+        txn.get_for_update("n".into()).await.unwrap();
+        txn.write_through([("n".into(), Some(bytes(5)))]).await.unwrap();
+        if rolls_back {
+            txn.rollback_to(savepoint).unwrap();
+            txn.released().await;
+        }
+        let result = commit(txn, &["a"]).await;
+        assert_eq!((is_lost(&result), result.is_ok()), (has_rival, !has_rival), "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_rule_of_the_grant_history_is_needed() {
+    for mutant in [None, Some(Mutant::SecondHolderIgnored), Some(Mutant::GrantsStayBehind)] {
+        for written in ["a", "n"] {
+            let (cluster, db) = start(mutant).await;
+            let txn = both_rows(&db).await;
+            cluster.change_lease(b"n");
+            assert!(!is_locked(&db, "n").await);
+            cluster.take_over(b"n", cluster.prepare_transfer(b"n").await);
+            assert_eq!(commit(txn, &[written]).await.is_ok(), mutant.is_some(), "{mutant:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_logs_only_the_session_locks_that_last() {
+    let (cluster, db) = start(None).await;
+    db.detect_single_node(|| true);
+    let (key, other) = (Bytes::from("b"), Bytes::from("c"));
+    cluster.take_work();
+    let session = db.session_locks(1);
+    session.lock(&key, RowLock::UPDATE, None, None).await.unwrap();
+    assert!(session.lasts().unwrap().get() > cluster.env.clock.now());
+    assert_eq!(db.session_locks(2).lock(&key, NOWAIT, None, None).await, Err(TxnError::Locked));
+    session.end().unwrap().await.unwrap();
+    sleep(10 * ROUND).await;
+    assert_eq!((cluster.take_work().log_bytes, cluster.server().locked_keys()), (0, 0));
+
+    let session = db.session_locks(1);
+    session.lock(&key, RowLock::UPDATE, None, None).await.unwrap();
+    let brief = session.lock(&other, RowLock::UPDATE, None, None).await.unwrap();
+    session.unlock(brief, &other).await.unwrap();
+    sleep(2 * ROUND).await;
+    cluster.change_lease(&key);
+    assert!(is_locked(&db, "b").await && !is_locked(&db, "c").await && !session.is_lost());
+
+    session.lock(&other, RowLock::UPDATE, None, None).await.unwrap();
+    cluster.change_lease(&key);
+    assert!(!is_locked(&db, "c").await);
+    sleep(2 * ROUND).await;
+    assert!(session.is_lost());
 }

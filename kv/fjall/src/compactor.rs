@@ -1,0 +1,255 @@
+//! The compaction threads.
+//!
+//! These threads compact until every level is within its size, and delete the files that no
+//! snapshot reads any more. fjall's worker only flushes, because a damaged block in one of its
+//! compactions would poison the database. Here it only delays compactions until it is repaired.
+//!
+//! Each ingestion adds two tables that overlap most of level 1. During a bulk load, the threads
+//! therefore wait for three times as many tables, and merge them into a level of their own if they
+//! can (`tiers`).
+//!
+//! HAZARD: with debug assertions, lsm-tree 3.1.10 panics if its leveled strategy picks a level above
+//! an empty one. This workspace turns them off, but a program that embeds a store has its own
+//! profiles. There, such compactions run one at a time, after the levels have been moved together.
+
+#![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
+
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use fjall::compaction::Leveled;
+use fjall::{AbstractTree, Database, Keyspace};
+use kv::engine::EngineError;
+use lsm_tree::compaction::MoveDown;
+
+use crate::manifest::IDLE;
+use crate::reclaim::{SnapshotEpochs, delete_obsolete};
+use crate::suspects::Suspects;
+use crate::tiers::{L1_BYTES, Shape};
+
+/// Tables in level 0 that start a compaction.
+const L0_TABLES: u8 = 4;
+/// Runs in level 0 at which bulk writers wait.
+const L0_RUNS_CONGESTED: usize = 21;
+/// A bulk load counts as finished this long after its last ingestion.
+const BULK_PAUSE: Duration = Duration::from_secs(2);
+/// How often an idle thread looks for work.
+const POLL: Duration = Duration::from_millis(500);
+/// Runs in level 0 up to which a step on the tiers waits for other compactions to end.
+const L0_RUNS_PATIENT: usize = 18;
+
+/// The strategy that compacts level 0 at `tables`. The level sizes do not depend on that number.
+fn strategy(tables: u8) -> Arc<Leveled> {
+    let strategy = Leveled::default().with_l0_threshold(tables);
+    Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
+}
+
+/// The strategy with the limits of [`IDLE`].
+pub(crate) fn idle_strategy() -> Arc<Leveled> {
+    Arc::new(Leveled::default().with_l0_threshold(IDLE.0).with_table_target_size(IDLE.1))
+}
+
+/// The running threads. Dropping this waits for their current compactions.
+pub(crate) struct Compactor {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+struct Shared {
+    space: Keyspace,
+    db: Database,
+    epochs: Arc<SnapshotEpochs>,
+    suspects: Arc<Suspects>,
+    last_ingestion: Mutex<Option<Instant>>,
+    /// The sequence number after the last ingestion of a run.
+    load_end: AtomicU64,
+    /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `tiers`).
+    turn: RwLock<()>,
+    /// Held by a leveled compaction, if lsm-tree has debug assertions.
+    serial: Option<Mutex<()>>,
+    running: AtomicUsize,
+    is_stopped: AtomicBool,
+    failure: OnceLock<EngineError>,
+}
+
+impl Compactor {
+    pub(crate) fn start(
+        db: &Database,
+        space: &Keyspace,
+        epochs: &Arc<SnapshotEpochs>,
+        suspects: &Arc<Suspects>,
+        threads: usize,
+        has_assertions: bool,
+    ) -> Result<Compactor, EngineError> {
+        let shared = Arc::new(Shared {
+            space: space.clone(),
+            db: db.clone(),
+            epochs: epochs.clone(),
+            suspects: suspects.clone(),
+            last_ingestion: Mutex::default(),
+            load_end: AtomicU64::new(0),
+            turn: RwLock::default(),
+            serial: has_assertions.then(Mutex::default),
+            running: AtomicUsize::new(0),
+            is_stopped: AtomicBool::new(false),
+            failure: OnceLock::new(),
+        });
+        let mut compactor = Compactor { shared, threads: Vec::new() };
+        for _ in 0..=threads.max(1) {
+            let shared = compactor.shared.clone();
+            let builder = thread::Builder::new().name("compaction".into());
+            compactor.threads.push(builder.spawn(move || shared.run())?);
+        }
+        Ok(compactor)
+    }
+
+    /// Wakes the threads after an ingestion.
+    pub(crate) fn note_ingestion(&self, has_run: bool) {
+        if has_run {
+            self.shared.load_end.store(self.shared.db.visible_seqno(), Ordering::SeqCst);
+        }
+        let last = &self.shared.last_ingestion;
+        *last.lock().expect("lock poisoned") = Some(Instant::now());
+        self.threads.iter().for_each(|handle| handle.thread().unpark());
+    }
+
+    /// Lets the caller run compactions of its own while it holds the guard.
+    pub(crate) fn share_turn(&self) -> RwLockReadGuard<'_, ()> {
+        self.shared.turn.read().expect("lock poisoned")
+    }
+
+    /// Runs at most one leveled compaction of the caller, which shares the turn.
+    pub(crate) fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
+        self.shared.leveled(run)
+    }
+
+    /// Returns true while one of the threads, or fjall's worker, compacts.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.shared.running.load(Ordering::SeqCst) + self.shared.db.active_compactions() > 0
+    }
+
+    /// Returns true if compactions are too far behind for further ingestions.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.level0_runs() >= L0_RUNS_CONGESTED
+    }
+
+    pub(crate) fn level0_runs(&self) -> usize {
+        self.shared.space.tree.l0_run_count()
+    }
+
+    /// Fails once a compaction has failed.
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
+        self.shared.failure.get().cloned().map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for Compactor {
+    fn drop(&mut self) {
+        self.shared.is_stopped.store(true, Ordering::SeqCst);
+        for handle in self.threads.drain(..) {
+            handle.thread().unpark();
+            // The panic hook has already reported a panic.
+            let _ = handle.join();
+        }
+    }
+}
+
+impl Shared {
+    fn run(&self) {
+        thread::park_timeout(POLL);
+        while !self.is_stopped.load(Ordering::SeqCst) {
+            if self.suspects.blocks_compaction() {
+                thread::park_timeout(POLL);
+                continue;
+            }
+            self.running.fetch_add(1, Ordering::SeqCst);
+            let result = self.compact().map_err(|error| self.suspects.compaction_failed(error));
+            self.running.fetch_sub(1, Ordering::SeqCst);
+            match result {
+                Ok(true) => {}
+                Ok(false) | Err(EngineError::Unreadable(_)) => thread::park_timeout(POLL),
+                Err(error) => {
+                    self.failure.get_or_init(|| error);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Runs at most one compaction. Returns true if the set of tables has changed.
+    fn compact(&self) -> fjall::Result<bool> {
+        let last = *self.last_ingestion.lock().expect("lock poisoned");
+        let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
+        let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
+        let tree = &self.space.tree;
+        let before = tree.current_version().id();
+        // Level 0 must not wait for the end of a long compaction, or writes would stall.
+        let is_left_to_tiers = self.shape().step(tables).is_some()
+            && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
+        // If the turn is taken, another thread works on the tiers, and compacts afterwards.
+        if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
+            let oldest = self.epochs.turn(self.db.visible_seqno());
+            self.leveled(|| Ok(tree.compact(strategy(tables), oldest)?))?;
+        }
+        delete_obsolete(&self.db, &self.space, &self.epochs)?;
+        Ok(tree.current_version().id() != before)
+    }
+
+    fn leveled<T>(&self, run: impl FnOnce() -> fjall::Result<T>) -> fjall::Result<T> {
+        let Some(serial) = &self.serial else { return run() };
+        let _alone = serial.lock().expect("lock poisoned");
+        close_gaps(&self.space)?;
+        run()
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::of(&self.space, self.load_end.load(Ordering::SeqCst))
+    }
+
+    /// Runs the step on the tiers that is due. Returns false if another compaction is running.
+    fn step_tiers(&self, tables: u8) -> fjall::Result<bool> {
+        let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
+        // The levels may have changed before the turn was taken.
+        if let Some(step) = self.shape().step(tables) {
+            self.space.tree.compact(Arc::new(step), self.epochs.turn(self.db.visible_seqno()))?;
+        }
+        Ok(true)
+    }
+}
+
+/// Moves levels down, in their order, until none but level 0 lies above an empty one.
+fn close_gaps(space: &Keyspace) -> fjall::Result<()> {
+    let version = space.tree.current_version();
+    let levels = (1..version.level_count() as u8).rev();
+    let is_used = |level: &u8| version.level((*level).into()).is_some_and(|it| !it.is_empty());
+    for (from, to) in levels.clone().filter(is_used).zip(levels).filter(|(from, to)| from != to) {
+        space.tree.compact(Arc::new(MoveDown(from, to)), 0)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use fjall::KeyspaceCreateOptions;
+
+    use super::*;
+
+    #[test]
+    fn closing_gaps_keeps_newer_levels_above_older_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Database::builder(dir.path()).open().unwrap();
+        let options = || KeyspaceCreateOptions::default().compaction_strategy(idle_strategy());
+        let space = db.keyspace("test", options).unwrap();
+        for level in [6, 3, 1] {
+            space.insert("key", [level]).unwrap();
+            space.tree.flush_active_memtable(0).unwrap();
+            space.tree.compact(Arc::new(MoveDown(0, level)), 0).unwrap();
+        }
+        close_gaps(&space).unwrap();
+        let tables: Vec<_> = (0..7).filter_map(|at| space.tree.level_table_count(at)).collect();
+        assert_eq!(tables, [0, 0, 0, 0, 1, 1, 1]);
+        assert_eq!(space.get("key").unwrap().unwrap()[0], 1);
+    }
+}

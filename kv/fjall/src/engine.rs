@@ -1,0 +1,846 @@
+//! `FjallEngine`: the production engine, a single keyspace in a fjall database.
+//!
+//! - F1. `apply` writes one fjall batch to the journal buffer without fsync. The Raft log makes
+//!   commands durable and replays any that the journal loses.
+//! - F2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
+//!   (`journal`).
+//! - F3. A torn journal tail is truncated on open (`repair`). Other damage to a journal or a
+//!   manifest (`manifest`) prevents opening. Tables are repaired in place (`table`).
+//! - F4. With one keyspace, batches become durable in order. The journal lock makes each memtable
+//!   end at a batch boundary, and flushes run one at a time and take all sealed memtables. Tables
+//!   therefore hold a prefix of the batches.
+//! - F5. While a batch is applied, readers get the preceding snapshot. fjall publishes a batch by
+//!   advancing a sequence number, but a flush or compaction can also advance it mid-batch.
+//! - F6. Memtables and journals are bounded (`pressure`).
+//! - F7. A large bulk load bypasses both and is durable at once (`ingest`).
+//!
+//! Hazards, from the source of fjall 3.1.13:
+//!
+//! - fjall syncs a journal (`SyncAll`) before sealing it, and the directory after creating the
+//!   next. Only the newest journal can have a torn tail, unless the disk was full (`repair`).
+//! - A flush first syncs the journal, or seals it above 64 MB. Both block `apply`. Recovery skips
+//!   batches at or below the tables' highest sequence number, and new numbers start above both, so
+//!   a truncated journal is consistent with newer tables.
+//! - The journal is buffered in the process, so even a process kill loses the last few KiB.
+//! - Closing syncs. To simulate a crash, copy the directory while the store is open.
+//! - `apply` may stall under backpressure. After a failed journal write, flush or compaction, every
+//!   call returns `Poisoned` without a cause. `FjallEngine::explain` finds the cause with a probe
+//!   write, and the node stops.
+//! - Blocks are verified when read from a file, but not when read from the cache.
+
+mod check;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Write};
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use fjall::config::{BlockSizePolicy, CompressionPolicy};
+use fjall::{
+    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode,
+    Readable, Slice,
+};
+use futures::future::BoxFuture;
+use kv::engine::{
+    CacheBudget, DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot,
+    EngineStats, FileCheck, FileChoice, FoundValue, RecordLoss, Visit,
+};
+use kv::keys::{Space, successor};
+use xxhash_rust::xxh3::xxh3_64;
+
+use self::check::Repairs;
+use crate::compactor::{self, Compactor};
+use crate::error::failure;
+use crate::hot::{HotKeys, Part};
+use crate::journal::JournalSync;
+use crate::links::LastBatch;
+use crate::pressure::{MEMTABLE_BYTES, Pressure};
+use crate::read_pool::{ReadPool, pooled, pooled_scan};
+use crate::reclaim::{self, SnapshotEpochs};
+use crate::repair::{LINK_KEY, repair, repair_tables};
+use crate::rows::RowCache;
+use crate::scan::Sources;
+use crate::spans::SpanCache;
+use crate::suspects::Suspects;
+use crate::{checkpoint, ingest};
+
+const KEYSPACE: &str = "meridian";
+/// Shorter values are copied, which is cheaper than reference counting and releases their block.
+const COPY_BELOW: usize = 1024;
+/// The most entries and bytes that a point read passes to fill the row cache.
+const NEIGHBOURS: usize = 256;
+const NEIGHBOUR_BYTES: usize = 32 << 10;
+
+/// Written and removed again to find out why the database is poisoned.
+const PROBE: &str = "probe";
+const PROBE_BYTES: usize = 4 << 20;
+
+/// Tuning options.
+#[derive(Clone, Debug)]
+pub struct FjallOptions {
+    /// The sizes of the caches.
+    pub caches: CacheBudget,
+    /// Runs the point reads and seeks that the row cache does not answer.
+    pub read_pool: Option<Arc<dyn ReadPool>>,
+    /// Total journal size at which fjall flushes so that it can delete the oldest journal.
+    pub journal_bytes: u64,
+    /// Size at which a memtable is sealed; at most 64 MiB.
+    pub memtable_bytes: u64,
+    /// Table files that fjall keeps open.
+    pub open_files: usize,
+    /// Compaction threads, besides the one that always runs.
+    pub compaction_threads: usize,
+    /// The smallest bulk load that bypasses the journal. A quarter suffices for a sorted run whose
+    /// compaction would rewrite little.
+    pub ingest_bytes_min: usize,
+    /// Uncompressed size of a data block. A store keeps the value that it was created with.
+    pub block_bytes: u32,
+    /// Whether data blocks are compressed with LZ4. Also fixed when a store is created.
+    pub is_compressed: bool,
+    /// lsm-tree may have been built with debug assertions (`compactor`).
+    pub has_assertions: bool,
+}
+
+impl Default for FjallOptions {
+    fn default() -> Self {
+        Self {
+            caches: CacheBudget::of(8 << 30),
+            read_pool: None,
+            journal_bytes: 512 << 20,
+            memtable_bytes: MEMTABLE_BYTES,
+            open_files: 900,
+            compaction_threads: 1,
+            ingest_bytes_min: 2 << 20,
+            block_bytes: 8 << 10,
+            is_compressed: true,
+            has_assertions: false,
+        }
+    }
+}
+
+/// An engine on a real disk.
+pub struct FjallEngine {
+    path: PathBuf,
+    compactor: Compactor,
+    ingest_bytes_min: usize,
+    db: Database,
+    space: Keyspace,
+    hot: Arc<HotKeys>,
+    ages: Arc<SnapshotEpochs>,
+    pressure: Pressure,
+    journal: JournalSync,
+    /// Held while applying a batch.
+    applying: Mutex<LastBatch>,
+    /// See [`Engine::progress`]. Only the holder of `applying` advances it.
+    progress: AtomicU64,
+    suspects: Arc<Suspects>,
+    repairs: Repairs,
+    rows: Arc<RowCache>,
+    spans: Arc<SpanCache>,
+    visible: Mutex<VisibleState>,
+    checkpoints: AtomicBool,
+    pool: Option<Arc<dyn ReadPool>>,
+}
+
+/// The state visible to readers.
+#[derive(Default)]
+struct VisibleState {
+    /// Batches that were applied since the engine was opened.
+    batches: u64,
+    /// Lazily created snapshot after those batches. Readers use it during the next batch (F5).
+    snapshot: Option<Arc<FjallSnapshot>>,
+}
+
+impl FjallEngine {
+    /// Opens or makes the store in the directory, with default options.
+    pub fn open(path: impl AsRef<Path>) -> Result<Self, EngineError> {
+        Self::open_with(path, &FjallOptions::default())
+    }
+
+    /// Opens or makes the store in the directory. Cuts a torn journal tail.
+    pub fn open_with(path: impl AsRef<Path>, options: &FjallOptions) -> Result<Self, EngineError> {
+        let path = path.as_ref().to_owned();
+        let (sequence, db) = match open_database(&path, options) {
+            Err(EngineError::Corrupt(what)) => {
+                tracing::warn!(what, "the store does not open: verifying its table files");
+                repair_tables(&path)?;
+                open_database(&path, options)?
+            }
+            opened => opened?,
+        };
+        let space = db.keyspace(KEYSPACE, || keyspace_options(options)).map_err(failure)?;
+        let (hot, ages, suspects) =
+            (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
+        let threads = options.compaction_threads;
+        let compactor =
+            Compactor::start(&db, &space, &ages, &suspects, threads, options.has_assertions)?;
+        let (applying, visible) = (Mutex::new(LastBatch::recovered(sequence)), Mutex::default());
+        let rows = Arc::new(RowCache::new(options.caches.rows / 4 * 3));
+        let pressure =
+            Pressure::new(&db, options.memtable_bytes, options.journal_bytes).map_err(failure)?;
+        let journal = JournalSync::default();
+        let engine = Self {
+            path,
+            compactor,
+            ingest_bytes_min: options.ingest_bytes_min,
+            db,
+            space,
+            hot,
+            ages,
+            pressure,
+            journal,
+            applying,
+            progress: AtomicU64::new(0),
+            suspects,
+            repairs: Repairs::default(),
+            rows,
+            spans: Arc::new(SpanCache::new(options.caches.rows / 4)),
+            visible,
+            checkpoints: AtomicBool::new(false),
+            pool: options.read_pool.clone(),
+        };
+        if engine.space.approximate_len() == 0 {
+            let last = EngineOp::Put(Bytes::from_static(reclaim::LAST_KEY), Bytes::new());
+            engine.commit(engine.journal_batch(&[last]), &mut engine.applying())?;
+        }
+        engine.correct_metadata()?;
+        Ok(engine)
+    }
+
+    /// Makes the engine empty a large journal when it is dropped (`checkpoint`).
+    pub fn checkpoint_on_close(&self) {
+        self.checkpoints.store(true, Ordering::Relaxed);
+    }
+
+    fn applying(&self) -> MutexGuard<'_, LastBatch> {
+        self.applying.lock().expect("lock poisoned")
+    }
+
+    fn journal_batch(&self, ops: &[EngineOp]) -> fjall::OwnedWriteBatch {
+        let mut writes = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), ops.len() + 1);
+        for op in ops {
+            match op {
+                EngineOp::Put(key, value) => writes.insert(&self.space, &key[..], &value[..]),
+                EngineOp::Delete(key) => writes.remove(&self.space, &key[..]),
+            }
+        }
+        writes
+    }
+
+    /// Appends a batch to the journal, with the link to its predecessor if that needs one.
+    fn commit(
+        &self,
+        mut writes: fjall::OwnedWriteBatch,
+        last: &mut LastBatch,
+    ) -> Result<(), EngineError> {
+        let next = self.db.seqno();
+        if writes.is_empty() || last.needs_link(next) {
+            let link = last.sequence.map(u64::to_le_bytes);
+            writes.insert(&self.space, LINK_KEY, link.as_ref().map_or(&[][..], |link| &link[..]));
+        }
+        writes.commit().map_err(|error| self.explain(error))?;
+        // fjall does not return the number. If a flush or a compaction has taken one too, the
+        // batch's is the highest in the tree, since there is no other writer.
+        let tree = &self.space.tree;
+        let sequence = match self.db.seqno() == next + 1 {
+            true => Some(next),
+            false => tree.get_highest_memtable_seqno().or_else(|| tree.get_highest_seqno()),
+        };
+        // A compaction may already have dropped a batch of deletions. Its number is then unknown.
+        let sequence = sequence.filter(|sequence| *sequence >= next);
+        last.advance(sequence, self.db.journal_count());
+        Ok(())
+    }
+
+    /// Appends a batch that has only the link, and returns its sequence number.
+    fn commit_empty(&self, last: &mut LastBatch) -> Result<Option<u64>, EngineError> {
+        self.commit(self.journal_batch(&[]), last)?;
+        last.is_empty = true;
+        Ok(last.sequence)
+    }
+
+    fn visible(&self) -> MutexGuard<'_, VisibleState> {
+        self.visible.lock().expect("lock poisoned")
+    }
+
+    /// Returns the snapshot shared by all readers between two batches.
+    fn present(&self) -> Arc<FjallSnapshot> {
+        let VisibleState { batches, snapshot } = &mut *self.visible();
+        let take = || {
+            // Enter the epoch first, so that the view is no older than it.
+            let _age = self.ages.enter();
+            let (space, hot, rows) = (self.space.clone(), self.hot.clone(), self.rows.clone());
+            let (view, batches) = (self.db.snapshot(), *batches);
+            Arc::new(FjallSnapshot {
+                sources: Sources::capture(&self.space, view.seqno()),
+                view,
+                batches,
+                space,
+                hot,
+                rows,
+                spans: self.spans.clone(),
+                pool: self.pool.clone(),
+                suspects: self.suspects.clone(),
+                _age,
+            })
+        };
+        snapshot.get_or_insert_with(take).clone()
+    }
+
+    fn note_progress(&self) {
+        // There is one writer, and an atomic addition for each key would be slow.
+        self.progress.store(self.progress.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
+
+    /// Applies a batch by ingestion if that is possible and worthwhile (F7).
+    fn try_ingest(&self, batch: &EngineBatch) -> Result<bool, EngineError> {
+        if !ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min) {
+            return Ok(false);
+        }
+        let Some(bulk) = batch.sorted_bulk() else { return Ok(false) };
+        ingest::await_room(&self.space, batch);
+        let mut last = self.applying();
+        if !last.is_empty {
+            // An ingestion is not in the journal, so no link would cover the batch before it.
+            self.commit_empty(&mut last)?;
+        }
+        // Unlike an ingestion, this call fails if the database is poisoned.
+        let ready = self.db.persist(PersistMode::Buffer);
+        let ready = ready.and_then(|()| ingest::prepare(&self.db, &self.space));
+        if !ready.map_err(|error| self.explain(error))? {
+            return Ok(false);
+        }
+        let before = self.present();
+        let batches = before.batches + 1;
+        self.rows.invalidate(batches, |invalidate| {
+            ingest::write(&self.space, &*before, batch, &bulk, |key| {
+                self.note_progress();
+                invalidate(key);
+            })
+        })?;
+        self.note_progress();
+        *self.visible() = VisibleState { batches, snapshot: None };
+        self.compactor.note_ingestion(batch.has_run());
+        Ok(true)
+    }
+
+    /// Starts a reclamation. Fills a journal that is large beside the tables, since fjall deletes
+    /// only full journals.
+    fn begin_reclaim(&self) -> Result<(), EngineError> {
+        self.fill_journal(reclaim::notable_journal_bytes(&self.space))?;
+        self.space.rotate_memtable().map(drop).map_err(|error| self.explain(error))
+    }
+
+    /// Makes the next flush seal the journal, if it has more than `used_min` bytes.
+    fn fill_journal(&self, used_min: u64) -> Result<(), EngineError> {
+        let free = self.space().map_or(0, |space| space.free);
+        let mut padding = reclaim::journal_padding(&self.path, used_min, free)?;
+        padding.try_for_each(|batch| self.apply(batch))
+    }
+
+    /// Drops the cached snapshot, which would pin obsolete tables indefinitely on an idle store.
+    fn release_snapshot(&self) {
+        if let Ok(_applying) = self.applying.try_lock() {
+            self.visible().snapshot = None;
+        }
+    }
+
+    /// Makes all applied batches durable. `fsync` runs without any of fjall's locks.
+    fn sync_with(&self, fsync: impl FnOnce(&File) -> io::Result<()>) -> Result<(), EngineError> {
+        self.release_snapshot();
+        let write_out =
+            || self.db.persist(PersistMode::Buffer).map_err(|error| self.explain(error));
+        write_out()?;
+        self.journal.sync(&self.path, fsync)?;
+        // Fails if fjall has meanwhile seen an I/O error on its own descriptor.
+        write_out()
+    }
+
+    /// Converts a write error, probing the disk for the cause if the database is poisoned.
+    fn explain(&self, error: fjall::Error) -> EngineError {
+        if !matches!(error, fjall::Error::Poisoned) {
+            return failure(error);
+        }
+        match self.probe() {
+            Err(error) => error.into(),
+            Ok(()) => EngineError::Io(
+                "flush or compaction failed; see the preceding log line for the cause".into(),
+            ),
+        }
+    }
+
+    /// Writes a file beside the tables, as a flush does, and removes it.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the real engine's directory is this module's subject"
+    )]
+    fn probe(&self) -> io::Result<()> {
+        let path = self.path.join(PROBE);
+        let written = File::create(&path).and_then(|mut file| {
+            file.write_all(&vec![1; PROBE_BYTES])?;
+            file.sync_all()
+        });
+        // The store stops anyway; a file that stays is overwritten the next time.
+        let _ = std::fs::remove_file(&path);
+        written
+    }
+}
+
+impl Drop for FjallEngine {
+    fn drop(&mut self) {
+        if !*self.checkpoints.get_mut() || !checkpoint::is_due(&self.path) {
+            return;
+        }
+        let Ok(mut last) = self.applying.lock() else { return };
+        // fjall would not flush an empty memtable, and so would keep its sealed journals.
+        let written = self.commit_empty(&mut last);
+        if let Err(error) =
+            written.and_then(|_| checkpoint::write(&self.path, &self.db, &self.space))
+        {
+            tracing::warn!(%error, "cannot empty the journal: the next start replays it");
+        }
+    }
+}
+
+impl Engine for FjallEngine {
+    fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
+        batch.check()?;
+        self.compactor.check()?;
+        if self.try_ingest(&batch)? {
+            return Ok(());
+        }
+        let has_run = batch.has_run();
+        let ops = last_of_each_key(batch.into_ops(self)?);
+        if ops.is_empty() {
+            return Ok(());
+        }
+        self.hot.note(&ops);
+        let writes = self.journal_batch(&ops);
+        self.pressure.throttle(&self.space, &ops);
+        let mut last = self.applying();
+        let before = self.present();
+        let batches = before.batches + 1;
+        self.rows.write(batches, &ops);
+        self.spans.write(batches, &ops);
+        if has_run {
+            self.note_progress();
+        }
+        self.commit(writes, &mut last)?;
+        *self.visible() = VisibleState { batches, snapshot: None };
+        self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
+    }
+
+    fn is_congested(&self) -> bool {
+        self.compactor.is_congested()
+    }
+
+    fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
+        self.present()
+    }
+
+    fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async { self.sync_with(File::sync_data) })
+    }
+
+    fn stats(&self) -> EngineStats {
+        EngineStats {
+            tables: self.space.table_count() as u64,
+            table_bytes: self.space.disk_space(),
+            level0_runs: self.compactor.level0_runs() as u64,
+            sealed_memtables: self.space.sealed_memtable_count() as u64,
+            cache_bytes: self.db.cache_size(),
+        }
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        let disk = fs2::statvfs(&self.path).ok()?;
+        let space = DiskSpace { free: disk.available_space(), total: disk.total_space() };
+        // Some file systems have no size.
+        (space.total > 0).then_some(space)
+    }
+
+    fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {
+        self.release_snapshot();
+        if begins {
+            return self.begin_reclaim().map(|()| true);
+        }
+        let free = self.space().map_or(u64::MAX, |space| space.free);
+        let is_busy = || self.compactor.is_busy();
+        let _turn = self.compactor.share_turn();
+        let step = || reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
+        let done = self.compactor.leveled(step);
+        let explain = |error| match error {
+            fjall::Error::Poisoned => self.explain(error),
+            error => self.suspects.compaction_failed(error),
+        };
+        match done.map_err(explain) {
+            // A compaction needs space before it frees any. The failure changed nothing.
+            Err(EngineError::Full(why)) => {
+                tracing::warn!(why, "not enough disk space to compact deleted data");
+                Ok(false)
+            }
+            done => done,
+        }
+    }
+
+    fn check_file(
+        &self,
+        choice: FileChoice,
+        record: &mut RecordLoss<'_>,
+    ) -> Result<Option<FileCheck>, EngineError> {
+        self.check(choice, record)
+    }
+}
+
+/// Verifies and opens the files. Also returns the sequence number of the journal's last batch.
+fn open_database(
+    path: &Path,
+    options: &FjallOptions,
+) -> Result<(Option<u64>, Database), EngineError> {
+    let sequence = repair(path)?;
+    let builder = Database::builder(path)
+        .cache_size(options.caches.blocks)
+        .max_journaling_size(options.journal_bytes)
+        .max_cached_files(Some(options.open_files))
+        // With more, the first worker spins on a core while the others compact.
+        .worker_threads(1);
+    Ok((sequence, builder.open().map_err(failure)?))
+}
+
+fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
+    let codec = if options.is_compressed { CompressionType::Lz4 } else { CompressionType::None };
+    KeyspaceCreateOptions::default()
+        .data_block_size_policy(BlockSizePolicy::all(options.block_bytes))
+        .data_block_compression_policy(CompressionPolicy::all(codec))
+        .compaction_strategy(compactor::idle_strategy())
+}
+
+/// Keeps only the last operation per key. Operations in a fjall batch share a sequence number and
+/// so have no order.
+fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
+    // Duplicates are rare, and sorting hashes is cheaper than sorting keys.
+    let mut hashes: Vec<u64> = ops.iter().map(|op| xxh3_64(op.key())).collect();
+    hashes.sort_unstable();
+    if hashes.windows(2).all(|pair| pair[0] != pair[1]) {
+        return ops;
+    }
+    let mut seen = BTreeSet::new();
+    let mut kept: Vec<EngineOp> =
+        ops.into_iter().rev().filter(|op| seen.insert(op.key().clone())).collect();
+    kept.reverse();
+    kept
+}
+
+struct FjallSnapshot {
+    /// Dropped before `view`, so that fjall's own thread frees an old memtable.
+    sources: Option<Sources>,
+    view: fjall::Snapshot,
+    /// See [`VisibleState::batches`].
+    batches: u64,
+    space: Keyspace,
+    hot: Arc<HotKeys>,
+    rows: Arc<RowCache>,
+    spans: Arc<SpanCache>,
+    pool: Option<Arc<dyn ReadPool>>,
+    suspects: Arc<Suspects>,
+    /// Dropped after `view`.
+    _age: Arc<()>,
+}
+
+type Entry = Result<(Bytes, Bytes), EngineError>;
+
+impl FjallSnapshot {
+    fn read(&self, key: &[u8]) -> Result<Option<Slice>, EngineError> {
+        let found = pooled(self.pool.as_deref(), || self.view.get(&self.space, key));
+        found.map_err(|error| self.suspects.read_failed(error, key, key))
+    }
+
+    fn read_span(
+        &self,
+        span: Range<Bytes>,
+        reverse: bool,
+    ) -> impl Iterator<Item = Result<(Slice, Slice), EngineError>> {
+        let mut entries = self.view.range::<&[u8], _>(&self.space, &span.start[..]..&span.end[..]);
+        let next = move || if reverse { entries.next_back() } else { entries.next() };
+        pooled_scan(self.pool.as_deref(), next).map(move |guard| {
+            guard
+                .into_inner()
+                .map_err(|error| self.suspects.read_failed(error, &span.start, &span.end))
+        })
+    }
+
+    /// Caches the rows after `key`, up to the first that is cached. A scan finds a row for a small
+    /// part of a lookup's cost, so an empty cache becomes useful much sooner.
+    fn cache_neighbours(&self, key: &[u8]) {
+        let Some(sources) = &self.sources else { return };
+        // A seek lists all tables of its span, so the span covers only keys that begin alike.
+        let span = successor(key)..Bytes::from([&key[..key.len().div_ceil(2)], &[0xff]].concat());
+        if span.is_empty() {
+            return;
+        }
+        let mut bytes = 0;
+        let mut add = |key: &[u8], value: &[u8]| {
+            bytes += key.len() + value.len();
+            let goes_on =
+                bytes <= NEIGHBOUR_BYTES && self.rows.add_neighbour(self.batches, key, value);
+            Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        };
+        let failed = |error: lsm_tree::Error| failure(error);
+        // A damaged block must fail only the reads that need it.
+        drop(sources.visit_first(&span, NEIGHBOURS, self.pool.as_deref(), failed, &mut add));
+    }
+
+    /// Looks up the entry for a `Part::Key`.
+    fn one(&self, key: Bytes) -> Option<Entry> {
+        let found = self.read(&key);
+        found.map(|value| value.map(|value| (key, to_bytes(value)))).transpose()
+    }
+
+    /// Visits a span without the span cache.
+    fn visit_stored(
+        &self,
+        range: Range<Bytes>,
+        reverse: bool,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        let mut parts = self.hot.parts(range);
+        if !reverse {
+            parts.reverse();
+        }
+        while let Some(part) = parts.pop() {
+            let span = match part {
+                Part::Span(span) => span,
+                Part::Key(key) => {
+                    let Some(value) = self.read(&key)? else { continue };
+                    if visit(&key, &value)?.is_break() {
+                        return Ok(());
+                    }
+                    continue;
+                }
+            };
+            if let Some(sources) = self.sources.as_ref().filter(|_| !reverse) {
+                let failed = |error: lsm_tree::Error| {
+                    self.suspects.read_failed(error.into(), &span.start, &span.end)
+                };
+                if sources.visit(&span, self.pool.as_deref(), failed, visit)?.is_break() {
+                    return Ok(());
+                }
+                continue;
+            }
+            for entry in self.read_span(span, reverse) {
+                let (key, value) = entry?;
+                if visit(&key, &value)?.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the ascending parts of a scan. One of intents begins at the first that it meets: most
+    /// spans have none, which the span cache can tell without passing tombstones.
+    fn parts_from_first_intent(
+        &self,
+        mut range: Range<Bytes>,
+        reverse: bool,
+    ) -> Result<Vec<Part>, EngineError> {
+        if range.start.first() == Some(&(Space::Lock as u8)) {
+            let mut first = None;
+            self.visit(range.clone(), reverse, &mut |key, _| {
+                first = Some(Bytes::copy_from_slice(key));
+                Ok(ControlFlow::Break(()))
+            })?;
+            match first {
+                None => return Ok(Vec::new()),
+                Some(key) if reverse => range.end = successor(&key),
+                Some(key) => range.start = key,
+            }
+        }
+        Ok(self.hot.parts(range))
+    }
+
+    fn entries(&self, part: Part, reverse: bool) -> EngineIter<'_> {
+        match part {
+            Part::Key(key) => Box::new(self.one(key).into_iter()),
+            Part::Span(span) => Box::new(self.read_span(span, reverse).map(entry)),
+        }
+    }
+}
+
+impl EngineSnapshot for FjallSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.rows.get(self.batches, key, || {
+            let value = self.read(key)?;
+            if value.as_ref().is_some_and(|it| self.rows.wants_neighbours(self.batches, key, it)) {
+                self.cache_neighbours(key);
+            }
+            Ok(value.map(to_bytes))
+        })
+    }
+
+    fn get_each(&self, keys: &[&[u8]], found: &mut FoundValue<'_>) -> Result<(), EngineError> {
+        let (values, places) = self.rows.get_cached(self.batches, keys);
+        for (at, (key, place)) in keys.iter().zip(places).enumerate() {
+            if let Some(place) = place {
+                found(at, &values[place])?;
+            } else if let Some(value) = self.get(key)? {
+                found(at, &value)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
+        let mut parts = match self.parts_from_first_intent(range, false) {
+            Ok(parts) => parts,
+            Err(error) => return Box::new(std::iter::once(Err(error))),
+        };
+        match (parts.pop(), parts.is_empty()) {
+            (Some(only), true) => self.entries(only, false),
+            (last, _) => {
+                let parts = parts.into_iter().chain(last);
+                Box::new(parts.flat_map(|part| self.entries(part, false)))
+            }
+        }
+    }
+
+    fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_> {
+        match self.parts_from_first_intent(range, true) {
+            Ok(parts) => Box::new(parts.into_iter().rev().flat_map(|it| self.entries(it, true))),
+            Err(error) => Box::new(std::iter::once(Err(error))),
+        }
+    }
+
+    fn visit(
+        &self,
+        range: Range<Bytes>,
+        reverse: bool,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        self.spans.visit(self.batches, range, reverse, visit, |part, visit| {
+            self.visit_stored(part, reverse, visit)
+        })
+    }
+}
+
+fn entry(found: Result<(Slice, Slice), EngineError>) -> Entry {
+    found.map(|(key, value)| (to_bytes(key), to_bytes(value)))
+}
+
+fn to_bytes(slice: Slice) -> Bytes {
+    if slice.len() < COPY_BELOW { Bytes::copy_from_slice(&slice) } else { Bytes::from_owner(slice) }
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "fjall's worker is a real thread")]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use super::*;
+
+    fn put(engine: &FjallEngine, key: u64, bytes: usize) -> Result<(), EngineError> {
+        let mut batch = EngineBatch::default();
+        batch.put(key.to_be_bytes().to_vec().into(), vec![7; bytes].into());
+        engine.apply(batch)
+    }
+
+    #[test]
+    fn a_busy_worker_neither_deadlocks_nor_lets_the_memtable_grow() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let tree = &engine.space.tree;
+        // The worker blocks in its next flush, as it would in a long compaction.
+        let busy = tree.get_flush_lock();
+        put(&engine, 0, 1).unwrap();
+        engine.space.rotate_memtable().unwrap();
+        // A full memtable, then more batches than the worker's queue has slots.
+        for key in 0..1_200 {
+            put(&engine, key, if key < 64 { 1 << 20 } else { 8 }).unwrap();
+        }
+        let size = tree.active_memtable().size();
+        drop(busy);
+        assert!(size <= MEMTABLE_BYTES, "the memtable has {size} bytes");
+        let is_flushed = |_| {
+            std::thread::sleep(Duration::from_millis(10));
+            tree.sealed_memtable_count() == 0
+        };
+        assert!((0..6_000).any(is_flushed));
+    }
+
+    #[test]
+    fn a_steady_batch_adds_only_its_own_entries() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let sizes = |keys: Range<u64>| {
+            keys.for_each(|key| put(&engine, key, 100).unwrap());
+            engine.sync_with(|_| Ok(())).unwrap();
+            let mut journal = vec![0; 64 << 10];
+            io::Read::read_exact(&mut File::open(dir.path().join("0.jnl")).unwrap(), &mut journal)
+                .unwrap();
+            (engine.space.approximate_len(), kv::torn::end_of_data(&journal))
+        };
+        let (before, after) = (sizes(0..10), sizes(10..110));
+        // fjall frames a batch with 26 bytes, and an entry with 21.
+        assert_eq!((after.0 - before.0, after.1 - before.1), (100, 100 * (26 + 21 + 8 + 100)));
+    }
+
+    #[test]
+    fn a_miss_caches_the_following_rows_as_its_snapshot_sees_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let number = |n: u64| ((Space::Data as u64) << 56) + n;
+        let key = |n: u64| number(n).to_be_bytes();
+        (0..600).for_each(|n| put(&engine, number(n), 1).unwrap());
+        let old = engine.present();
+        put(&engine, number(5), 2).unwrap();
+        engine.rows.invalidate_all(old.batches);
+        engine.rows.invalidate(old.batches + 1, |note| note(&key(5)));
+        let new = engine.present();
+        let is_cached = |n: u64| engine.rows.get_cached(new.batches, &[&key(n)]).1[0].is_some();
+        old.get(&key(0)).unwrap();
+        assert!(is_cached(4) && !is_cached(5));
+        assert_eq!(new.get(&key(5)).unwrap().unwrap().len(), 2);
+        assert_eq!((6..600).filter(|n| is_cached(*n)).count(), NEIGHBOURS);
+        assert_eq!(old.get(&key(5)).unwrap().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn journals_beyond_the_hard_limit_stop_the_engine() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = FjallOptions { memtable_bytes: 1 << 10, ..FjallOptions::default() };
+        let engine = FjallEngine::open_with(dir.path(), &options).unwrap();
+        put(&engine, 0, 2 << 10).unwrap();
+        let journal = File::options().write(true).open(dir.path().join("0.jnl")).unwrap();
+        journal.set_len(5 * options.journal_bytes).unwrap();
+        let error = put(&engine, 1, 2 << 10).unwrap_err().to_string();
+        assert!(error.contains("journals have grown to 2560 MiB"), "{error}");
+    }
+
+    #[test]
+    fn a_batch_is_applied_while_the_journal_is_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = &FjallEngine::open(dir.path()).unwrap();
+        put(engine, 0, 100).unwrap();
+        std::thread::scope(|threads| {
+            let slow_fsync = |_: &File| {
+                let journal = std::fs::read(dir.path().join("0.jnl"))?;
+                assert!(journal[..4096].windows(100).any(|bytes| bytes == [7; 100]));
+                let (done, applied) = mpsc::channel();
+                threads.spawn(move || done.send(put(engine, 1, 1)));
+                applied.recv_timeout(Duration::from_secs(60)).expect("apply is blocked").unwrap();
+                Err(io::Error::other("the disk failed"))
+            };
+            let error = engine.sync_with(slow_fsync).unwrap_err();
+            assert!(error.to_string().contains("the disk failed"), "{error}");
+        });
+    }
+}

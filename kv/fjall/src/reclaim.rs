@@ -1,0 +1,214 @@
+//! Reclaims the disk space of deleted keys.
+//!
+//! A deleted entry stays on disk until a compaction merges it with its tombstone, which never
+//! happens without further writes. This module compacts everything into the last level in steps,
+//! using fjall's leveled strategy with zero-capacity upper levels. Only tables that overlap writes
+//! or deletes are rewritten.
+//!
+//! That strategy cannot merge a table whose keys extend beyond those of the next level. Levels are
+//! therefore emptied from the bottom, and the last level ends with [`LAST_KEY`]. A store created
+//! without that key is compacted whole if it is small.
+//!
+//! An obsolete table is deleted once no snapshot can read it. fjall does not expose its oldest
+//! snapshot, so the engine approximates it with epochs (`SnapshotEpochs`), each with a first
+//! sequence number and a count of open snapshots.
+
+use std::collections::VecDeque;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use fjall::compaction::Leveled;
+use fjall::{AbstractTree, Database, Keyspace, SeqNo};
+use kv::engine::{EngineBatch, EngineError};
+use kv::keys;
+
+use crate::repair::journals;
+
+/// Sorts after every other key, and is never deleted.
+pub(crate) const LAST_KEY: &[u8] = &[0xff; 32];
+/// The size of the tables into which a reclamation cuts level 0.
+const L0_OUTPUT_BYTES: u64 = 1 << 20;
+/// The size of its other tables. One step reads at most 50 times as much.
+const TABLE_BYTES: u64 = 32 << 20;
+/// Replaces [`TABLE_BYTES`] for a table that overlaps more than that.
+const WIDE_TABLE_BYTES: u64 = 256 << 20;
+/// The largest store that is compacted whole. Other compactions and flushes wait meanwhile.
+const WHOLE_BYTES_MAX: u64 = 512 << 20;
+/// The fewest tombstones that justify it.
+const WHOLE_TOMBSTONES_MIN: u64 = 256;
+/// fjall seals a journal at the first flush after it has reached 64,000,000 bytes.
+const JOURNAL_FULL_BYTES: u64 = 64_200_000;
+/// A smaller journal is not worth filling.
+const JOURNAL_BYTES_MIN: u64 = 2 << 20;
+const PADDING_BYTES: usize = 60_000;
+
+/// Snapshot epochs. Each snapshot holds a reference to its epoch.
+pub(crate) struct SnapshotEpochs(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
+
+impl Default for SnapshotEpochs {
+    fn default() -> Self {
+        SnapshotEpochs(Mutex::new([(0, Arc::default())].into()))
+    }
+}
+
+impl SnapshotEpochs {
+    fn ages(&self) -> MutexGuard<'_, VecDeque<(SeqNo, Arc<()>)>> {
+        self.0.lock().expect("lock poisoned")
+    }
+
+    /// Pins the current epoch. Call this before taking a snapshot.
+    pub(crate) fn enter(&self) -> Arc<()> {
+        self.ages().back().map(|(_, age)| age.clone()).unwrap_or_default()
+    }
+
+    /// Starts an epoch. Returns the first sequence number of the oldest epoch still in use.
+    pub(crate) fn turn(&self, now: SeqNo) -> SeqNo {
+        let mut ages = self.ages();
+        ages.push_back((now, Arc::default()));
+        while ages.len() > 1 && ages.front().is_some_and(|(_, age)| Arc::strong_count(age) == 1) {
+            ages.pop_front();
+        }
+        ages.front().map_or(0, |(first, _)| *first)
+    }
+}
+
+/// The journal size that is a notable part of the store.
+pub(crate) fn notable_journal_bytes(space: &Keyspace) -> u64 {
+    JOURNAL_BYTES_MIN.max(space.disk_space() / 32)
+}
+
+/// Returns batches without effect that fill the journal, if it has more than `used_min` bytes.
+pub(crate) fn journal_padding(
+    dir: &Path,
+    used_min: u64,
+    free_bytes: u64,
+) -> Result<impl Iterator<Item = EngineBatch>, EngineError> {
+    // The file is sparse, so its blocks show how much was written.
+    let journal = journals(dir)?.pop().and_then(|(_, path)| path.metadata().ok());
+    let used = journal.map_or(0, |journal| journal.blocks() * 512);
+    let is_due = used > used_min && free_bytes > 8 * JOURNAL_FULL_BYTES;
+    let missing = if is_due { JOURNAL_FULL_BYTES.saturating_sub(used) } else { 0 };
+    // The journal would compress a value, but not a key.
+    let mut batch = EngineBatch::default();
+    batch.delete(keys::store_key(&vec![b'~'; PADDING_BYTES]));
+    Ok(std::iter::repeat_n(batch, missing as usize / PADDING_BYTES))
+}
+
+/// Runs one compaction step. Returns false when finished. `is_busy` reports other compactions,
+/// whose tables this step cannot use.
+pub(crate) fn step(
+    db: &Database,
+    space: &Keyspace,
+    ages: &SnapshotEpochs,
+    free_bytes: u64,
+    is_busy: impl Fn() -> bool,
+) -> Result<bool, fjall::Error> {
+    if space.sealed_memtable_count() > 0 {
+        return Ok(true);
+    }
+    let tree = &space.tree;
+    let before = tree.current_version().id();
+    let levels: Vec<usize> = (1..6).filter(|at| tree.level_table_count(*at) > Some(0)).collect();
+    let oldest = ages.turn(db.visible_seqno());
+    let has_room = free_bytes / 2 > space.disk_space().min(50 * WIDE_TABLE_BYTES);
+    for strategy in strategies(&levels, has_room) {
+        tree.compact(Arc::new(strategy), oldest)?;
+        if is_busy() || tree.current_version().id() != before {
+            return Ok(true);
+        }
+    }
+    let tombstones: u64 = tree.current_version().iter_tables().map(|it| it.tombstone_count()).sum();
+    if tombstones >= WHOLE_TOMBSTONES_MIN
+        && space.disk_space() <= WHOLE_BYTES_MAX.min(free_bytes / 2)
+    {
+        tracing::info!(tombstones, "compacting the whole store");
+        tree.major_compact(TABLE_BYTES, oldest)?;
+    }
+    // fjall deletes a sealed journal only at a later flush.
+    if db.journal_count() > 1 {
+        space.rotate_memtable()?;
+    }
+    delete_obsolete(db, space, ages)?;
+    Ok(false)
+}
+
+/// Returns strategies that each move tables out of one level, the deepest first. `levels` lists the
+/// levels between the first and the last that have tables.
+fn strategies(levels: &[usize], has_room: bool) -> Vec<Leveled> {
+    // No level may hold anything but the last.
+    let all_levels = Leveled::default().with_l0_threshold(0);
+    let Some((top, deeper)) = levels.split_first() else {
+        return vec![all_levels.with_table_target_size(L0_OUTPUT_BYTES)];
+    };
+    let one_level = |level: &usize| {
+        // Each ratio gives a level's capacity from that of the level above. Only one is tiny.
+        let mut ratios = vec![1e3; level - top - 1];
+        ratios.extend([1e-30, 1e36, 1.0]);
+        Leveled::default().with_l0_threshold(u8::MAX).with_level_ratio_policy(ratios)
+    };
+    let sizes = [Some(TABLE_BYTES), has_room.then_some(WIDE_TABLE_BYTES)];
+    let sized = |strategy: Leveled| {
+        sizes.into_iter().flatten().map(move |bytes| strategy.clone().with_table_target_size(bytes))
+    };
+    deeper.iter().rev().map(one_level).chain([all_levels]).flat_map(sized).collect()
+}
+
+/// Drops the tree's versions that no snapshot uses, and with them their tables and memtables.
+pub(crate) fn delete_obsolete(
+    db: &Database,
+    space: &Keyspace,
+    ages: &SnapshotEpochs,
+) -> Result<(), fjall::Error> {
+    let oldest = ages.turn(db.visible_seqno());
+    Ok(space.tree.get_version_history_lock().maintenance(space.path(), oldest)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_empty_all_upper_levels_without_a_whole_compaction() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Database::builder(dir.path()).open().unwrap();
+        let space = db.keyspace("test", Default::default).unwrap();
+        let (tree, ages) = (&space.tree, SnapshotEpochs::default());
+        // Each table above the last level extends beyond the table below it.
+        for (level, last) in [6, 5, 4, 0].into_iter().zip([LAST_KEY, b"x", b"y", b"z"]) {
+            space.insert("a", "").unwrap();
+            space.insert(last, "").unwrap();
+            tree.flush_active_memtable(0).unwrap();
+            if level > 0 {
+                // Level 0 scores highest if the others exceed their capacity only slightly.
+                let bytes =
+                    tree.current_version().iter_tables().map(|it| it.metadata.file_size).min();
+                let push =
+                    Leveled::default().with_l0_threshold(1).with_level_ratio_policy(vec![1.0]);
+                for _ in 0..2 {
+                    space.insert("a", "").unwrap();
+                    tree.flush_active_memtable(0).unwrap();
+                }
+                tree.compact(Arc::new(push.with_table_target_size(bytes.unwrap() * 2 / 3)), 0)
+                    .unwrap();
+            }
+            assert!(tree.level_table_count(level) > Some(0), "level {level} is empty");
+        }
+        while step(&db, &space, &ages, 0, || false).unwrap() {}
+        assert_eq!(tree.level_table_count(6), Some(tree.table_count()));
+        assert_eq!(space.len().unwrap(), 5);
+    }
+
+    #[test]
+    fn oldest_epoch_with_a_snapshot_counts() {
+        let ages = SnapshotEpochs::default();
+        let first = ages.enter();
+        assert_eq!(ages.turn(10), 0);
+        let second = ages.enter();
+        assert_eq!(ages.turn(20), 0);
+        drop(first);
+        assert_eq!(ages.turn(30), 10);
+        drop(second);
+        assert_eq!(ages.turn(40), 40);
+    }
+}
