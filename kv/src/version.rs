@@ -94,6 +94,7 @@ gates! {
     OneRoundCommits = 4, "commits that carry their checks, and sequence values from the leaseholder";
     MovedRows = 4, "locks that follow a row whose key changes";
     LargeValues = 4, "large values beside their rows";
+    PlanHistory = 4, "the history of statements' latencies and plans";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }

@@ -2,7 +2,7 @@
 
 import { get, now } from './api.js';
 import { el, patch, svg } from './dom.js';
-import { bytes, compact, latency, nodeName, percent, timeOfDay } from './format.js';
+import { bytes, compact, latency, nodeName, percent, plural, timeOfDay } from './format.js';
 import { linesOf, merge, stepOf } from './series.js';
 import { card, nodeColor } from './widgets.js';
 
@@ -73,6 +73,46 @@ function colorOf(lines, index) {
   const { id } = lines[index];
   if (id === null) return 'median';
   return nodeColor(lines.at(-1)?.id === null ? index + 1 : id);
+}
+
+/**
+ * Draws a statement's mean latency in each of the last `count` periods, and marks new plans.
+ * @param {StatementPeriod[]} periods
+ * @param {{title: string, seconds: number, count: number, changes: number[]}} options
+ */
+export function latencyBars(periods, { title, seconds, count, changes }) {
+  const width = 600;
+  const start = (Math.floor(now() / seconds) + 1 - count) * seconds;
+  const shown = periods.filter(({ time }) => time >= start);
+  const levels = ticks(Math.max(0.0001, ...shown.map(({ mean }) => mean)), false);
+  const scale = (HEIGHT - MARGIN.top - MARGIN.bottom) / levels[levels.length - 1];
+  const x = (/** @type {number} */ time) => MARGIN.left + ((time - start) / seconds / count) * width;
+  const y = (/** @type {number} */ value) => HEIGHT - MARGIN.bottom - value * scale;
+  const viewBox = `0 0 ${MARGIN.left + width + MARGIN.right} ${HEIGHT}`;
+  const times = Array.from({ length: 7 }, (_, index) => start + (index * seconds * count) / 6);
+  return [
+    el('h3', '', title),
+    svg(
+      'svg',
+      { class: 'plot', viewBox, role: 'img', 'aria-label': title },
+      levels.map((level) => [
+        svg('path', { class: 'grid', d: `M${MARGIN.left} ${y(level)}h${width}` }),
+        svg('text', { x: MARGIN.left - 8, y: y(level), dy: 4, 'text-anchor': 'end' }, latency(level)),
+      ]),
+      times.map((at) => svg('text', { x: x(at), y: HEIGHT - 6, 'text-anchor': 'middle' }, timeOfDay(at).slice(0, 5))),
+      shown.map(({ time, mean, calls }) =>
+        svg(
+          'path',
+          { class: 'period color-0', d: `M${x(time) + 1} ${y(0)}V${y(mean) - 1}h${width / count - 2}V${y(0)}z` },
+          svg('title', {}, `${timeOfDay(time)}: ${latency(mean)}, ${plural(calls, 'call')}`),
+        ),
+      ),
+      changes.filter((time) => time >= start).map((time) => [
+        svg('path', { class: 'cursor', d: `M${x(time)} 0V${y(0)}` }),
+        svg('text', { x: x(time) - 4, y: 20, 'text-anchor': 'end' }, 'New plan'),
+      ]),
+    ),
+  ];
 }
 
 /** A grid of charts that share their period and cursor. */

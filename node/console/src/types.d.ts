@@ -14,6 +14,7 @@ interface Api {
   databases: Gathered & Catalog & { databases: DatabaseRow[]; tables: TableRow[] };
   table: Catalog & { missing: number[]; table: TableDetails | null };
   ranges: Gathered & { ranges: RangeRow[]; heat: Heat; problem: string | null };
+  statement: { histories: StatementHistory[]; missing: number[] };
   statements: Gathered & { statements: Statement[] };
   sessions: Gathered & { sessions: Session[] };
   jobs: { jobs: Job[] | null; schedules: Schedule[] | null; problem: string | null };
@@ -156,11 +157,26 @@ interface Statement {
   database: string;
   query: string;
   plan: string;
+  planChanged: number | null;
   calls: number;
   rows: number;
   retries: number;
   time: number;
   max: number;
+}
+
+interface StatementPeriod {
+  time: number;
+  calls: number;
+  mean: number;
+}
+
+interface StatementHistory {
+  user: string;
+  database: string;
+  minutes: StatementPeriod[];
+  hours: StatementPeriod[];
+  plans: { plan: string; first: number; last: number }[];
 }
 
 interface Session {

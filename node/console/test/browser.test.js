@@ -206,6 +206,7 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await page.getByLabel('Filter').fill('select balance');
     await press('SELECT balance');
     assert.equal(await page.locator('tbody tr').count(), 1);
+    await page.locator('dialog .period').first().waitFor();
     await see('dialog pre:last-child', 'accounts');
     await capture('plan');
     await press('Close');

@@ -11,6 +11,7 @@ pub mod events;
 
 mod conflicts;
 mod counters;
+mod history;
 mod locks;
 mod metrics;
 mod plan_outline;
@@ -24,6 +25,7 @@ mod recorder;
 
 pub use conflicts::RoleConflicts;
 pub use counters::{Counter, CounterKey, Counters};
+pub use history::{History, Period, SeenPlan};
 pub use locks::LockEntry;
 pub use metrics::{BUCKET_MICROS, Histogram, SqlMetrics};
 pub use monitor::{Gathered, Monitor};

@@ -14,6 +14,7 @@ use sql_schema::slots::Slot;
 use txn::Env;
 use txn::db::Db;
 use txn::report::ReportError;
+use txn::version::Gate;
 
 use crate::activity::{Activities, ActivityState, PID_BLOCK, PID_BLOCKS};
 use crate::conflicts::{ConflictTable, RoleConflicts};
@@ -160,6 +161,13 @@ impl Monitor {
         Gathered::new(all.statements.into_values().collect(), &all.missing)
     }
 
+    /// Lists the statistics of one query ID with their history, once all nodes keep one.
+    pub async fn statement_history(&self, query_id: i64) -> Gathered<StatementInfo> {
+        let history_of = self.env.version.is_active(Gate::PlanHistory).then_some(query_id);
+        let all = self.gather(Request { history_of, ..Request::default() }).await;
+        Gathered::new(all.statements.into_values().collect(), &all.missing)
+    }
+
     /// Sends a request to the nodes that it concerns, and combines the answers that arrive in time.
     pub async fn gather(&self, request: Request) -> Snapshot {
         let is_view = request.pid.is_none() && request.command.is_none();
@@ -209,12 +217,21 @@ impl Monitor {
             answer.locks.extend(table_locks.take(MAX_TABLE_LOCKS));
             answer.locks.extend(self.db.contended_locks().into_iter().map(LockEntry::of_key));
         }
-        if request.statements {
+        if request.statements || request.history_of.is_some() {
             let table = lock(&self.statements);
             (answer.evictions, answer.statements_reset_at) = (table.evictions, table.reset_at);
-            let entries: Vec<_> = table.entries.values().cloned().collect();
+            let wanted = table
+                .entries
+                .iter()
+                .filter(|(key, _)| request.history_of.is_none_or(|id| id == key.2));
+            let entries: Vec<_> = wanted.map(|(_, entry)| entry.clone()).collect();
             drop(table);
-            let all = entries.into_iter().map(|entry| entry.info());
+            let has_history = self.env.version.is_active(Gate::PlanHistory);
+            let all = entries.into_iter().map(|entry| StatementInfo {
+                plan_changed: if has_history { entry.plan_changed() } else { 0 },
+                history: request.history_of.map(|_| Box::new(entry.history())),
+                ..entry.info()
+            });
             answer.statements = all.filter(|info| info.calls > 0).collect();
         }
         if request.counters {

@@ -18,6 +18,31 @@ pub(crate) fn outline(plan: &Plan) -> String {
     text.trim_end().to_owned()
 }
 
+/// Hashes a plan's methods and indexes. One partition stands for all that an Append reads.
+pub(crate) fn hash(plan: &Plan) -> i64 {
+    let mut text = String::new();
+    plan.ctes.iter().chain([&plan.root]).for_each(|root| add_shape(&mut text, root));
+    // The quotes make it one word, in which numbers count.
+    sql_auth::normalize::query_id(&format!("\"{}\"", text.replace('"', "")))
+}
+
+fn add_shape(text: &mut String, node: &Node) {
+    grow_stack(|| match node {
+        Node::Append(append) if append.choice.is_some() => {
+            append.inputs.iter().take(1).for_each(|input| add_shape(text, input))
+        }
+        Node::Scan(scan) if scan.table.family.is_partition => {
+            let index = sql_exec::access::index_used(scan).map(|it| it.parent.unwrap_or(it.oid));
+            text.push_str(&format!("{index:?}"));
+        }
+        node => {
+            text.extend(title(node));
+            node.inputs(&mut |input, _| add_shape(text, input));
+            node.subplans().into_iter().for_each(|plan| add_shape(text, plan));
+        }
+    });
+}
+
 fn add_node(text: &mut String, node: &Node, mut depth: usize) {
     if text.len() > MAX_BYTES {
         return;

@@ -119,6 +119,11 @@ impl Recorder {
             !matches!(default, IsolationLevel::Serializable | IsolationLevel::RepeatableRead);
     }
 
+    /// The time at which a statement has last read the node's clock.
+    fn unix_seconds(&self) -> u64 {
+        self.monitor.env.clock.latest().wall_ms() / 1_000
+    }
+
     fn counts_round_trips(&self) -> bool {
         self.pid != 0 && (self.has_peers || self.monitor.env.regions.are_several())
     }
@@ -224,7 +229,7 @@ impl Recorder {
     /// Offers the running statement's plan as a sample.
     pub fn note_plan(&self, plan: &Plan) {
         if let Some(Running { entry: Some(entry), started, .. }) = &self.running {
-            entry.sample_plan(plan, *started);
+            entry.sample_plan(plan, *started, || self.unix_seconds());
         }
     }
 
@@ -310,6 +315,7 @@ impl Recorder {
         let micros = duration.as_micros() as u64;
         self.last_duration = Some(duration);
         if let (Some(entry), None) = (&running.entry, error) {
+            entry.advance(now, || self.unix_seconds());
             entry.record(micros, running.rows, running.resumes);
         }
         if self.counts_round_trips() {

@@ -12,15 +12,16 @@ use std::time::Duration;
 use sql_plan::Plan;
 use sql_schema::share;
 
+use crate::history::{History, MINUTES, Period, SeenPlan};
 use crate::lock;
-use crate::plan_outline::outline;
+use crate::plan_outline::{hash, outline};
 
 /// The most entries on a node. With [`MAX_QUERY_BYTES`] and plans, they fit into one report.
 const MAX_ENTRIES: usize = 4_000;
 /// Bytes that are kept of a statement's text.
 pub(crate) const MAX_QUERY_BYTES: usize = 2_048;
 /// Seconds between two samples of a statement's plan.
-const PLAN_SECONDS: u64 = 10;
+const PLAN_SECONDS: u64 = 2;
 
 /// The statistics of the statements that share a role, a database and a normalized text.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -70,6 +71,12 @@ pub struct StatementInfo {
     /// Cross-region round trips. Requires `Gate::Regions`.
     #[prost(uint64, tag = "15")]
     pub round_trips: u64,
+    /// When a new plan last appeared, in Unix seconds, or zero. Requires `Gate::PlanHistory`.
+    #[prost(uint64, tag = "16")]
+    pub plan_changed: u64,
+    /// Set if the request has asked for it.
+    #[prost(message, optional, boxed, tag = "17")]
+    pub history: Option<Box<History>>,
     /// Round trips between nodes. An earlier node does not show them.
     #[prost(uint64, tag = "30")]
     pub node_trips: u64,
@@ -92,6 +99,10 @@ impl StatementInfo {
         self.min_micros = self.min_micros.min(other.min_micros);
         self.max_micros = self.max_micros.max(other.max_micros);
         self.squared_micros += other.squared_micros;
+        self.plan_changed = self.plan_changed.max(other.plan_changed);
+        if let Some(other) = &other.history {
+            self.history.get_or_insert_default().merge(other);
+        }
     }
 }
 
@@ -127,6 +138,10 @@ pub(crate) struct Entry {
     /// When the next plan is sampled, in monotonic seconds.
     plan_due: AtomicU64,
     is_removed: AtomicBool,
+    /// The finished minutes, and the time and the counters at the start of the open one.
+    history: Mutex<(History, Period)>,
+    /// When the open minute ends, in monotonic seconds.
+    minute_due: AtomicU64,
 }
 
 impl Entry {
@@ -163,10 +178,47 @@ impl Entry {
         self.node_trips.fetch_add(count.nodes, Relaxed);
     }
 
-    pub(crate) fn sample_plan(&self, plan: &Plan, now: Duration) {
+    /// Closes the open minute if it is over. Executions in between only add to the counters.
+    pub(crate) fn advance(&self, now: Duration, unix_seconds: impl FnOnce() -> u64) {
+        if now.as_secs() >= self.minute_due.load(Relaxed) {
+            let ((history, open), start) = (&mut *lock(&self.history), unix_seconds());
+            self.minute_due.store(now.as_secs() + MINUTES.0 - start % MINUTES.0, Relaxed);
+            let closed = self.since(*open);
+            history.add_calls(closed);
+            *open = Period {
+                start,
+                calls: open.calls + closed.calls,
+                micros: open.micros + closed.micros,
+            };
+        }
+    }
+
+    fn since(&self, open: Period) -> Period {
+        let (calls, micros) = (self.calls.load(Relaxed), self.total.load(Relaxed));
+        Period { start: open.start, calls: calls - open.calls, micros: micros - open.micros }
+    }
+
+    pub(crate) fn history(&self) -> History {
+        let (mut history, open) = lock(&self.history).clone();
+        history.add_calls(self.since(open));
+        history
+    }
+
+    pub(crate) fn plan_changed(&self) -> u64 {
+        lock(&self.history).0.plan_changed()
+    }
+
+    pub(crate) fn sample_plan(
+        &self,
+        plan: &Plan,
+        now: Duration,
+        unix_seconds: impl FnOnce() -> u64,
+    ) {
         if now.as_secs() >= self.plan_due.load(Relaxed) {
             self.plan_due.store(now.as_secs() + PLAN_SECONDS, Relaxed);
-            lock(&self.description).plan = outline(plan);
+            let (hash, outline, time) = (hash(plan), outline(plan), unix_seconds());
+            lock(&self.description).plan.clone_from(&outline);
+            lock(&self.history).0.add_plan(SeenPlan { hash, outline, first: time, last: time });
         }
     }
 

@@ -4,6 +4,7 @@ mod catalog;
 mod conditions;
 mod long_lists;
 mod partial;
+mod plans;
 mod searches;
 
 use super::schema::large;

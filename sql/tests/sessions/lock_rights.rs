@@ -38,6 +38,26 @@ async fn naming_a_table_does_not_lock_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn naming_a_table_in_a_write_a_function_or_a_parameter_does_not_lock_it() {
+    let setup = "create table own.t (a text); create function own.f() returns int language plpgsql \
+        as 'declare r secret; x secret.a%type; begin perform null::secret; return 1; end'";
+    let mut blocking = Vec::new();
+    for statement in [
+        "prepare p (secret) as select 1; execute p (null); deallocate p",
+        "insert into own.t values (null::secret::text)",
+        "insert into own.t select nextval('counter') where false",
+        "select own.f()",
+    ] {
+        let (mut root, mut bob) = root_and_bob().await;
+        ok(&mut bob, setup).await;
+        ok(&mut bob, &format!("begin; {statement}; {statement}")).await;
+        let change = "alter table secret alter a type bigint; drop sequence counter";
+        blocking.extend((outcome(&mut root, change, 5_000).await != "00000").then_some(statement));
+    }
+    assert!(blocking.is_empty(), "{blocking:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn naming_a_table_keeps_the_lock_of_an_earlier_read() {
     let (mut root, mut reader) = root_and_bob().await;
     ok(&mut reader, "reset role; begin; table secret; select pg_relation_size('secret')").await;

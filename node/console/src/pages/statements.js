@@ -1,8 +1,34 @@
-import { get } from '../api.js';
+import { explain, get } from '../api.js';
+import { latencyBars } from '../chart.js';
 import { el, patch } from '../dom.js';
-import { compact, count, latency } from '../format.js';
+import { compact, count, dateTime, latency } from '../format.js';
 import { Table, numeric } from '../table.js';
-import { codeBlock, facts, meter, omissions } from '../widgets.js';
+import { codeBlock, facts, meter, notice, omissions } from '../widgets.js';
+
+/**
+ * Shows the sampled plan, and replaces it with the statement's history once that has loaded.
+ * @param {Statement} row
+ */
+function history(row) {
+  const sample = () => codeBlock('Sampled plan', row.plan || 'No plan was recorded for this statement.');
+  const element = el('div', 'stack', sample());
+  get('statement', `?id=${row.id}`).then(
+    ({ histories, missing }) => {
+      const own = histories.find(({ user, database }) => user === row.user && database === row.database);
+      if (!own) return;
+      const changes = own.plans.map(({ first }) => first).sort((a, b) => a - b).slice(1);
+      patch(
+        element,
+        omissions({ missing, total: 1 }, 1),
+        latencyBars(own.minutes, { title: 'Mean time by minute', seconds: 60, count: 60, changes }),
+        latencyBars(own.hours, { title: 'Mean time by hour', seconds: 3600, count: 24, changes }),
+        own.plans.map(({ plan, first, last }) => codeBlock(`Plan seen from ${dateTime(first)} to ${dateTime(last)}`, plan)),
+      );
+    },
+    (error) => patch(element, notice('warning', explain(error)), sample()),
+  );
+  return element;
+}
 
 /** @type {TableOptions<Statement & {share: number}>} */
 const STATEMENTS = {
@@ -27,6 +53,7 @@ const STATEMENTS = {
     numeric('Max', (row) => row.max, latency),
     numeric('Rows/call', (row) => row.rows / row.calls, compact),
     numeric('Retries', (row) => row.retries),
+    numeric('New plan', (row) => row.planChanged, dateTime),
   ],
   details: (row) => [
     facts({
@@ -38,7 +65,7 @@ const STATEMENTS = {
       'Query ID': row.id,
     }),
     codeBlock('Statement', row.query),
-    codeBlock('Sampled plan', row.plan || 'No plan was recorded for this statement.'),
+    history(row),
   ],
 };
 

@@ -28,6 +28,7 @@ pub(super) async fn statements(console: &Console, viewer: &Viewer) -> Value {
             "database": item.database,
             "query": item.query,
             "plan": item.plan,
+            "planChanged": (item.plan_changed > 0).then_some(item.plan_changed),
             "calls": item.calls,
             "rows": item.rows,
             "retries": item.retries,
@@ -36,6 +37,31 @@ pub(super) async fn statements(console: &Console, viewer: &Viewer) -> Value {
         })
     });
     json!({ "statements": Value::from_iter(rows), "total": all.items.len(), "missing": all.missing })
+}
+
+pub(super) async fn statement_history(console: &Console, viewer: &Viewer, query_id: i64) -> Value {
+    let all = console.monitor.engine.monitor.statement_history(query_id).await;
+    let shown = all.items.iter().filter(|item| viewer.sees_activity_of(item.role));
+    let rows = shown.filter_map(|item| {
+        let history = item.history.as_ref()?;
+        let [minutes, hours] = [&history.minutes, &history.hours].map(|periods| {
+            Value::from_iter(periods.iter().map(|period| {
+                let mean = period.micros as f64 / 1e6 / period.calls as f64;
+                json!({ "time": period.start, "calls": period.calls, "mean": mean })
+            }))
+        });
+        let plans = history.plans.iter();
+        let plans =
+            plans.map(|it| json!({ "plan": it.outline, "first": it.first, "last": it.last }));
+        Some(json!({
+            "user": item.user,
+            "database": item.database,
+            "minutes": minutes,
+            "hours": hours,
+            "plans": Value::from_iter(plans),
+        }))
+    });
+    json!({ "histories": Value::from_iter(rows), "missing": all.missing })
 }
 
 pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {

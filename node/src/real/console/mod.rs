@@ -272,6 +272,11 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
             "node": env.node_id.0,
         }),
         "/api/statements" => Box::pin(lists::statements(&console, &viewer)).await,
+        "/api/statement" => {
+            let id = parameter(&uri, "id").and_then(|id| id.parse().ok());
+            let id = id.ok_or((StatusCode::BAD_REQUEST, "the parameter id must be a query ID"))?;
+            Box::pin(lists::statement_history(&console, &viewer, id)).await
+        }
         "/api/sessions" => Box::pin(lists::sessions(&console, &viewer)).await,
         "/api/jobs" => lists::jobs(&console, &viewer).await,
         _ if !viewer.authority.has_role(MONITOR) => {

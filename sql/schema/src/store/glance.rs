@@ -125,6 +125,18 @@ impl TxnCatalog {
         }
     }
 
+    /// Gives up the leases on the relations that have joined [`Self::looked_up`] since `before`.
+    pub fn release_looked_up_since(&mut self, before: &BTreeSet<TableId>) {
+        (&self.looked_up() - before).into_iter().for_each(|id| self.release_looked_up(id));
+    }
+
+    /// Keeps the running statement's writes from acquiring a browsed table (N1).
+    pub fn do_without(&mut self, id: TableId) {
+        if let Some(used) = self.used.get_mut(&id) {
+            used.is_glanced = used.is_browsed;
+        }
+    }
+
     /// Forgets what earlier statements have glanced at, which may no longer match its relatives.
     pub(super) fn forget_glances(&mut self) {
         let count = self.used.len();

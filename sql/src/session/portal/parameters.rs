@@ -159,7 +159,7 @@ async fn versions(
     cx: &mut StatementContext<'_>,
     tables: &[(TableId, u64)],
 ) -> SqlResult<Vec<(TableId, u64)>> {
-    let mut current = Vec::new();
+    let (mut current, before) = (Vec::new(), cx.open.catalog.looked_up());
     for &(id, version) in tables {
         if id.0 < FIRST_USER_OID {
             current.push((id, version));
@@ -167,6 +167,8 @@ async fn versions(
             current.push((id, table.version));
         }
     }
+    // The plan acquires those that the role may use.
+    cx.open.catalog.release_looked_up_since(&before);
     Ok(current)
 }
 
@@ -184,7 +186,10 @@ pub(super) async fn type_with_oid(
 ) -> SqlResult<Option<SqlType>> {
     let open = &mut *cx.open;
     if let Some((table, is_array)) = system::table_of_row_type(oid) {
+        let before = open.catalog.looked_up();
         let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;
+        // Naming a row type needs no privilege, and so must block nobody.
+        open.catalog.release_looked_up_since(&before);
         let row = table.map(|table| system::type_of_rows(&table)).transpose()?;
         return Ok(row.and_then(|row| if is_array { row.array() } else { Some(row) }));
     }

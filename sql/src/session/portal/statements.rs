@@ -125,12 +125,15 @@ async fn declared_types(
     prepare: &Prepare,
 ) -> SqlResult<Vec<SqlType>> {
     let mut types = Vec::with_capacity(prepare.types.len());
+    let before = cx.open.catalog.looked_up();
     for (ty, named) in &prepare.types {
         types.push(match named {
             Some(named) => sql_ddl::type_named(cx, named).await?,
             None => *ty,
         });
     }
+    // Naming a row type needs no privilege, and so must block nobody.
+    cx.open.catalog.release_looked_up_since(&before);
     Ok(types)
 }
 

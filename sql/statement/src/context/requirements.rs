@@ -8,7 +8,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Securable};
 use sql_catalog::descriptor::roles::{Authority, READ_ALL_DATA};
-use sql_catalog::descriptor::{Descriptor, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_exec::{Authorized, PrivilegeCheck};
 use sql_plan::{Plan, RequiredPrivilege};
@@ -35,7 +35,7 @@ pub(super) async fn authorize<'p>(
         Box::pin(history::check_later_grants(cx.open, plan, bound.role, is_met)).await?;
     }
     if let Some(bound) = &bound
-        && !(plan.writes || cx.calls.is_nested())
+        && !((plan.writes || cx.calls.is_nested()) && cx.open.catalog.is_changing())
         && cx.exemption == Exemption::None
     {
         release_named(cx, plan, bound);
@@ -43,24 +43,42 @@ pub(super) async fn authorize<'p>(
     Ok((authorized, bound))
 }
 
-/// Gives up the leases on relations that a query names only as a type or in a `regclass` literal,
+/// Gives up the leases on relations that a plan names only as a type or in a `regclass` literal,
 /// if the role has no privilege on them.
 fn release_named(cx: &mut StatementContext<'_>, plan: &Plan, role: &Authority) {
     let (needs, catalog) = (plan.required_privileges(), &mut cx.open.catalog);
     for id in needs.iter().filter(|need| need.rights.is_empty()).map(|need| need.table) {
-        let is_foreign = catalog.known_by_id(id).and_then(Descriptor::relation).is_some_and(|it| {
-            // A query of a parent reads its children without any privilege on them.
-            it.family
-                .parents
+        let is_referenced = |id: TableId| {
+            let others = plan
+                .tables
                 .iter()
-                .all(|parent| plan.tables.iter().all(|(used, _)| used != parent))
-                && role.privileges(&it.rights.own, it.securable()).is_empty()
+                .filter(|it| it.0 != id)
+                .filter_map(|it| catalog.known_by_id(it.0)?.relation());
+            others.flat_map(|it| &it.foreign_keys).any(|key| key.target == id)
+        };
+        let is_foreign = catalog.known_by_id(id).and_then(Descriptor::relation).is_some_and(|it| {
+            // A write also relies on the tables at the other end of its foreign keys.
+            let is_used = |other: &TableId| plan.tables.iter().any(|(used, _)| used == other);
+            if plan.writes
+                && (it.foreign_keys.iter().any(|key| key.target != id && is_used(&key.target))
+                    || is_referenced(id))
+            {
+                return false;
+            }
+            // A statement reaches a table's relatives and identity sequences without any privilege on them.
+            let owner = it.sequence().and_then(|it| it.owner.as_ref()).map(|owner| &owner.table);
+            let children = it.family.children.iter().map(|child| &child.table);
+            let mut related = it.family.parents.iter().chain(children).chain(owner);
+            !related.any(is_used) && role.privileges(&it.rights.own, it.securable()).is_empty()
         });
         if is_foreign
             && needs.iter().all(|need| need.table != id || need.rights.is_empty())
             && catalog.looked_up().contains(&id)
         {
             catalog.release_looked_up(id);
+            if plan.writes {
+                catalog.do_without(id);
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::{new_session, ok};
 
 /// Sums the keys that the nodes of an analyzed plan have read.
-fn keys_read(plan: &[String]) -> u64 {
+pub(super) fn keys_read(plan: &[String]) -> u64 {
     let words = plan.iter().flat_map(|line| line.split(' '));
     words.filter_map(|word| word.strip_prefix("keys=")?.parse::<u64>().ok()).sum()
 }

@@ -1,0 +1,252 @@
+//! Plans by the keys that they read. Each must also return the rows of an unoptimized plan.
+
+use sql::session::Session;
+use txn_testing::LocalCluster;
+
+use super::partial::keys_read;
+use crate::support::{engine, first, ok, pause, session, state};
+
+const BLOG: &str = "
+    create table author (id int primary key, name varchar(9) not null);
+    create table post (id int primary key, author int, at int not null, state text, doc jsonb);
+    create index by_author on post (author, at); create index by_at on post (at);
+    create index by_state on post (state); create index on post ((doc ->> 'k'));
+    insert into author select g, 'n' || g from generate_series(0, 19) g;
+    insert into post select g, g % 200, g / 3, case when g > 997 then 'new' else 'done' end,
+        jsonb_build_object('k', g) from generate_series(1, 1000) g";
+
+const LOG: &str = "
+    create table log (id int primary key, at int, n int) partition by range (id);
+    do $$ begin for i in 0..9 loop
+        execute format('create table log%s partition of log for values from (%s) to (%s)', i, i * 50, i * 50 + 50);
+    end loop; end $$;
+    create index on log (at);
+    insert into log select g, nullif(g * 7 % 500, 3), 0 from generate_series(0, 499) g";
+
+struct Pair {
+    optimized: Session,
+    plain: Session,
+}
+
+impl Pair {
+    async fn new(setup: &str) -> Pair {
+        let engine = engine(&LocalCluster::new());
+        let mut pair = Pair { optimized: session(&engine), plain: session(&engine) };
+        ok(&mut pair.plain, "set debug_plan_without = rules").await;
+        ok(&mut pair.optimized, setup).await;
+        ok(&mut pair.optimized, "analyze").await;
+        pair
+    }
+
+    async fn same(&mut self, text: &str) {
+        assert_eq!(ok(&mut self.optimized, text).await, ok(&mut self.plain, text).await, "{text}");
+    }
+
+    async fn plan(&mut self, query: &str) -> String {
+        ok(&mut self.optimized, &format!("explain {query}")).await.join("\n")
+    }
+
+    async fn read_at_most(&mut self, cases: &[(u64, &str)]) {
+        let mut failures = Vec::new();
+        for (most, query) in cases {
+            self.same(query).await;
+            let plan = ok(&mut self.optimized, &format!("explain analyze {query}")).await;
+            failures.extend((keys_read(&plan) > *most).then_some((query, plan)));
+        }
+        assert!(failures.is_empty(), "{failures:#?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_stops_windows_sorts_and_groups() {
+    let cases = [
+        (
+            5,
+            "select * from (select id, row_number() over (order by id) r from post) x where r between 3 and 5",
+        ),
+        (
+            0,
+            "select * from (select id, row_number() over (order by id) r from post) x where r < -1",
+        ),
+        (50, "select * from (select at, rank() over (order by at) r from post) x where r <= 4"),
+        (
+            50,
+            "select * from (select at, dense_rank() over (order by at desc) r from post) x where 4 > r",
+        ),
+        (
+            50,
+            "select id, lead(id, 2) over w, sum(id) over w from post window w as (order by id) order by id limit 15",
+        ),
+        (
+            50,
+            "select author, count(*) over (partition by author) from post order by author limit 7",
+        ),
+        (
+            1000,
+            "select * from (select row_number() over w r, ntile(9) over w from post window w as (order by id)) x where r < 4",
+        ),
+        (50, "select id from post order by at, id desc limit 20"),
+        (50, "select author, sum(at) from post group by author order by author desc limit 5"),
+        (50, "select distinct at from post order by at limit 7"),
+        (50, "select distinct on (author) author, at from post order by author, at desc limit 5"),
+        (5, "select id, 1 k from post order by k, id limit 5"),
+        (
+            20,
+            "select * from (select id from post union all select id from author) x order by id limit 7 offset 3",
+        ),
+    ];
+    Pair::new(BLOG).await.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unused_joins_disappear_and_conditions_reach_indexes() {
+    let cases = [
+        (
+            20,
+            "select count(*) from author a left join (select author, max(at) from post group by 1) x on x.author = a.id",
+        ),
+        (
+            20,
+            "select sum(a.id) from author a left join post p using (id) left join post q on q.id = p.at",
+        ),
+        (1020, "select count(*) from author a left join post p on p.author = a.id"),
+        (
+            10,
+            "select id from (select distinct on (author) * from post order by author, at desc) x where author = 5",
+        ),
+        (10, "select * from (select id from author intersect select at from post) x where id = 5"),
+        (5, "select id from post where not (id > 5 or at > 0)"),
+        (5, "select id from post where 'c' in ('a', 'b') or id = 5"),
+        (
+            10,
+            "select p.id from post p, lateral (select * from author a where a.id = p.author) a where a.id = 5 order by 1",
+        ),
+        (10, "select id from post, lateral (values (author)) x (a) where a = 5 order by 1"),
+        (
+            10,
+            "select id from post, (select null::int a, 5 b) v where (a is null or id = a) and (b is null or at = b) order by 1",
+        ),
+        (1, "with x as (select * from post) select (select at from x where id = 5)"),
+    ];
+    Pair::new(BLOG).await.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn plans_follow_parameter_values() {
+    let mut pair = Pair::new(BLOG).await;
+    pair.same(
+        "prepare optional (int) as select id from post where $1 is null or author = $1 order by at desc, id desc limit 3;
+         prepare defaulted (int) as select count(*) from post where author = coalesce($1, author);
+         prepare skewed (text) as select id from post where state = $1 and at > 300 order by id;
+         prepare keyed (text, text) as select id from post where doc ->> $1 = $2",
+    )
+    .await;
+    let cases = [
+        (10, "execute optional (5)"),
+        (10, "execute optional (null)"),
+        (10, "execute optional (6)"),
+        (5, "execute defaulted (5)"),
+        (1000, "execute defaulted (null)"),
+        (6, "execute skewed ('new')"),
+        (200, "execute skewed ('done')"),
+        (2, "execute keyed ('k', '7')"),
+        (1000, "execute keyed ('other', '7')"),
+    ];
+    pair.read_at_most(&cases).await;
+    let function = "create function posts (a int) returns int language plpgsql as
+        'begin return (select count(*) from post where a is null or author = a); end'";
+    ok(&mut pair.optimized, function).await;
+    pair.read_at_most(&[(1010, "select posts(null)"), (20, "select posts(5), posts(6)")]).await;
+    pair.same("set plan_cache_mode = force_generic_plan").await;
+    assert!(pair.plan("execute optional (5)").await.contains("$1 IS NULL"));
+    pair.same("set plan_cache_mode = force_custom_plan").await;
+    assert!(pair.plan("execute optional (5)").await.contains("author = 5"));
+    pair.read_at_most(&cases[..3]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn partitions_are_read_in_order() {
+    let cases = [
+        (10, "select * from log order by id desc limit 10"),
+        (15, "select * from log where id > 45 order by id limit 10"),
+        (50, "select at from log order by at desc limit 5"),
+        (500, "select at from log where id % 2 = 0 order by at limit 240"),
+        (11, "select max(id), min(at) from log"),
+    ];
+    Pair::new(LOG).await.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn plans_for_one_partition_follow_schema_changes() {
+    let Pair { optimized: mut one, plain: mut other } = Pair::new(LOG).await;
+    let prepare = "prepare get (int) as select sum(n) from log where id = $1;
+        prepare bump (int) as update log set n = n + 1 where id = $1;
+        prepare put (int) as insert into log values ($1, 0, 7)";
+    ok(&mut one, prepare).await;
+    for round in ["1", "2", "3"] {
+        for id in [5, 170] {
+            assert_eq!(first(&mut one, &format!("execute bump ({id})")).await, "UPDATE 1");
+            assert_eq!(first(&mut one, &format!("execute get ({id})")).await, round);
+            assert_eq!(first(&mut one, &format!("select n from log where id = {id}")).await, round);
+        }
+    }
+    assert_eq!(first(&mut one, "execute bump (500)").await, "UPDATE 0");
+    assert_eq!(state(&mut one, "execute put (500)").await, "23514");
+    ok(&mut other, "alter table log3 add check (n < 4)").await;
+    assert_eq!(state(&mut one, "execute bump (170)").await, "23514");
+    ok(&mut other, "truncate log0").await;
+    assert_eq!(first(&mut one, "select n from log where id = 6").await, "SELECT 0");
+    ok(&mut other, "create table log10 partition of log default").await;
+    ok(&mut one, "execute put (500); execute bump (500)").await;
+    assert_eq!(first(&mut one, "execute get (500)").await, "8");
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_steer_plans_but_fail_no_statement() {
+    let mut pair = Pair::new(BLOG).await;
+    let join = "select count(*) from author a join post p on p.author = a.id where a.name = 'n5'";
+    for (settings, expected) in [
+        ("enable_nestloop = off", "Hash Join"),
+        ("enable_hashjoin = off", "Nested Loop"),
+        ("enable_indexscan = off; set enable_bitmapscan = off", "Seq Scan on post"),
+    ] {
+        ok(&mut pair.optimized, &format!("reset all; set {settings}")).await;
+        let plan = pair.plan(join).await;
+        assert!(plan.contains(expected), "{settings}: {plan}");
+        pair.same(join).await;
+        assert_eq!(
+            first(&mut pair.optimized, "select at from post where 9 / at = 3 and id = 9").await,
+            "3"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hint_steers_a_prepared_statement_and_the_history_shows_it() {
+    let engine = engine(&LocalCluster::new());
+    let (mut one, mut admin) = (session(&engine).with_connection_id(1), session(&engine));
+    let query = "select id from t where a = 1 and b > 1";
+    let setup = "create table t (id int primary key, a int, b int); insert into t values (7, 1, 2);
+        create index by_a on t (a); create index by_b on t (b)";
+    ok(&mut admin, setup).await;
+    ok(&mut admin, "create extension pg_stat_statements").await;
+    ok(&mut one, &format!("prepare p as {query}")).await;
+    ok(&mut one, "execute p").await;
+    let id =
+        first(&mut admin, "select queryid from pg_stat_statements where query like 'select id%'")
+            .await;
+    for bad in ["index=by_b", "1: enable_magic=off", "1: index="] {
+        assert_eq!(state(&mut admin, &format!("set plan_hints = '{bad}'")).await, "22023");
+    }
+    let hints = format!("{id}: index=by_b, index=gone; elsewhere/{id}: no_index=by_b");
+    ok(&mut admin, &format!("set cluster setting plan_hints = '{hints}'")).await;
+    pause(61_000).await;
+    assert_eq!(first(&mut one, "execute p").await, "7");
+    let plan = ok(&mut one, &format!("explain (costs off) {query}")).await.join("\n");
+    assert!(plan.contains("using by_b") && plan.contains("Not Applied: index=gone\n"), "{plan}");
+    let found = engine.monitor.statement_history(id.parse().unwrap()).await.items.remove(0);
+    let history = found.history.unwrap();
+    assert_eq!(history.minutes.iter().map(|it| it.calls).collect::<Vec<_>>(), [1, 1]);
+    assert!(history.plans[0].outline.contains("by_b") && history.plans[1].outline.contains("by_a"));
+    assert_eq!(found.plan_changed, history.plans[0].first);
+}
