@@ -2,23 +2,21 @@
 //! sort is removed if an index or an earlier sort provides its order, also through joins.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::node::{self, JoinMethod};
+use sql_plan::node::{self, JoinMethod, SortMethod};
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, SortKey};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
-use super::properties::{is_reorderable, reads_queue};
+use super::properties::{is_constant, is_reorderable, reads_queue};
 
 /// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
     while let Node::Sort(sort) = &mut node
-        && let Some(is_backward) = needs_reversal(&sort.input, &sort.keys, facts)
+        && sort.is_whole()
+        && provide_order(&mut sort.input, &sort.keys, facts)
     {
         node = super::take(&mut sort.input);
-        if is_backward {
-            reverse(&mut node);
-        }
     }
     let mut node = super::over_inputs(node, &mut |input| bound(input, facts));
     if let Node::Limit(limit) = &mut node
@@ -28,6 +26,19 @@ pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
         push_limit(&mut limit.input, &rows);
     }
     node
+}
+
+/// Removes the sort keys that have one value in all rows, so that an index can provide the others.
+pub(super) fn drop_constant_keys(node: &mut Node, facts: &Facts<'_>) {
+    if let Node::Sort(node::Sort { input, keys, method: SortMethod::Whole, .. }) = node
+        && keys.len() > 1
+        && keys.iter().any(|key| !is_constant(&key.expr, input, facts))
+    {
+        keys.retain(|key| !is_constant(&key.expr, input, facts));
+    }
+    for (input, _) in node.inputs_mut() {
+        grow_stack(|| drop_constant_keys(input, facts));
+    }
 }
 
 /// Returns an expression for LIMIT plus OFFSET, or for NULL (no bound) where the sum is too large.
@@ -74,12 +85,22 @@ fn push_limit(node: &mut Node, rows: &Expr) {
         Node::Scan(node::Scan { limit, .. }) => {
             *limit = limit.iter().copied().chain(total(rows, None)).min();
         }
-        Node::Sort(node::Sort { limit, .. }) => *limit = Some(rows.clone()),
+        Node::Sort(sort) if sort.merged().is_some() => push_limit(&mut sort.input, rows),
+        Node::Sort(sort) if sort.method != SortMethod::Grouped => sort.limit = Some(rows.clone()),
         Node::Append(node::Append { inputs, .. }) => {
             inputs.iter_mut().for_each(|input| push_limit(input, rows))
         }
         _ => {}
     });
+}
+
+/// Gives a node this order and returns true, unless that would take a sort.
+pub(super) fn provide_order(node: &mut Node, keys: &[SortKey], facts: &Facts<'_>) -> bool {
+    let is_backward = needs_reversal(node, keys, facts);
+    if is_backward == Some(true) {
+        reverse(node);
+    }
+    is_backward.is_some()
 }
 
 /// Returns whether the node's first scan must be reversed for the node to have this order, or
@@ -99,6 +120,18 @@ pub(super) fn needs_reversal(node: &Node, keys: &[SortKey], facts: &Facts<'_>) -
         }
         // A reversal would select other rows.
         Node::Limit(limit) => needs_reversal(&limit.input, keys, facts).filter(|needs| !needs),
+        Node::Window(node::Window { input, .. })
+            if reads_only(input, keys) && is_reorderable(node, facts) =>
+        {
+            needs_reversal(input, keys, facts).filter(|needs| !needs)
+        }
+        // Both yield their groups in the order in which they first appear.
+        Node::Distinct(node::Distinct { input, .. }) if matches!(**input, Node::Sort(_)) => {
+            needs_reversal(input, keys, facts)
+        }
+        Node::Aggregate(all) => {
+            all.input_order()?.starts_with(&through(&all.keys, keys)?).then_some(false)
+        }
         Node::Join(join) if join.kind == JoinKind::Full || join.method == JoinMethod::BuildLeft => {
             None
         }
@@ -131,7 +164,15 @@ fn reverse(node: &mut Node) {
 pub(super) fn through(exprs: &[Expr], keys: &[SortKey]) -> Option<Vec<SortKey>> {
     let before = |key: &SortKey| {
         let Expr::Slot(slot, _) = key.expr else { return None };
-        let Some(Expr::Slot(from, ty)) = exprs.get(slot) else { return None };
+        let column = match exprs.get(slot)? {
+            Expr::Cast { input, ty: SqlType::Text, .. }
+                if matches!(input.ty(), SqlType::Varchar(_)) =>
+            {
+                &**input
+            }
+            column => column,
+        };
+        let Expr::Slot(from, ty) = column else { return None };
         Some(SortKey { expr: Expr::Slot(*from, *ty), ..key.clone() })
     };
     keys.iter().map(before).collect()

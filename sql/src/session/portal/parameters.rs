@@ -159,7 +159,7 @@ async fn versions(
     cx: &mut StatementContext<'_>,
     tables: &[(TableId, u64)],
 ) -> SqlResult<Vec<(TableId, u64)>> {
-    let mut current = Vec::new();
+    let (mut current, before) = (Vec::new(), cx.open.catalog.looked_up());
     for &(id, version) in tables {
         if id.0 < FIRST_USER_OID {
             current.push((id, version));
@@ -167,6 +167,8 @@ async fn versions(
             current.push((id, table.version));
         }
     }
+    // The plan acquires those that the role may use.
+    cx.open.catalog.release_looked_up_since(&before);
     Ok(current)
 }
 

@@ -106,7 +106,10 @@ impl StatementContext<'_> {
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
             let tables = needing_children(plan);
-            self.open.catalog.check_children(&mut self.open.txn, &tables).await?;
+            self.open
+                .catalog
+                .check_children(&mut self.open.txn, &tables, &plan.pruned_parents)
+                .await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;

@@ -235,7 +235,10 @@ pub(super) fn show(cx: &mut StatementContext<'_>, plan: &Plan) {
 pub async fn type_with_oid(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<Option<SqlType>> {
     let open = &mut *cx.open;
     if let Some((table, is_array)) = system::table_of_row_type(oid) {
+        let before = open.catalog.looked_up();
         let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;
+        // Naming a row type needs no privilege, and so must block nobody.
+        open.catalog.release_looked_up_since(&before);
         let row = table.map(|table| system::type_of_rows(&table)).transpose()?;
         return Ok(row.and_then(|row| if is_array { row.array() } else { Some(row) }));
     }

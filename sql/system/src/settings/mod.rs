@@ -10,6 +10,7 @@ mod faults;
 mod keepalive;
 mod list;
 mod newer;
+mod planning;
 mod stored;
 mod transfer;
 mod value;
@@ -38,6 +39,7 @@ pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, Substitution, i
 pub use epoch::SettingsEpoch;
 pub use faults::FaultRates;
 pub use keepalive::Keepalive;
+pub use planning::Planning;
 pub use value::{level_name, level_named};
 
 /// The setting that selects the reported version of PostgreSQL.
@@ -172,6 +174,8 @@ pub struct ParsedSettings {
     pub never_runs_remotely: bool,
     /// `remote_execution` is `always`.
     pub always_runs_remotely: bool,
+    /// The settings and hints that steer the optimizer.
+    pub planning: Planning,
     /// `scan_pushdown` is `always`.
     pub always_pushes_down: bool,
     /// `inject_faults`, unless it is off.
@@ -513,6 +517,9 @@ impl Settings {
             always_runs_remotely: self
                 .configured("remote_execution")
                 .is_some_and(|value| value == "always"),
+            planning: self.present.planning.updated(&|key| {
+                self.assigned(key).or_else(|| self.reset_value(key)).map(String::as_str)
+            }),
             always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             faults: self
                 .configured(faults::INJECT_FAULTS)
@@ -778,6 +785,7 @@ fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     match find(key) {
+        Some(_) if key == planning::PLAN_HINTS => planning::parse(value).map(|_| value.into()),
         Some(known) => value::check(known, value, present.unwrap_or(known.default)),
         None if !key.contains('.') => Err(unrecognized(key)),
         // A dotted name is a custom setting.

@@ -272,10 +272,14 @@ impl Host {
         let params = wire::decode_values(&call.params, &types).ok()?;
         cx.defer_leaves();
         let mut plan = cx.plan(query, &parsed.text, &types).await.ok()?;
-        if crate::context::footprint::has_leaves(&plan)
-            && !cx.acquire_leaves(&plan, &params).await.ok()?
-        {
-            plan = cx.plan(query, &parsed.text, &types).await.ok()?;
+        if crate::context::footprint::needs_values(&plan) {
+            plan = match cx.plan_for_values(plan, &params).await.ok()? {
+                Some(plan) => plan,
+                None => {
+                    let plan = cx.plan(query, &parsed.text, &types).await.ok()?;
+                    cx.custom_plan(plan, &params).await.ok()?
+                }
+            };
         }
         cx.defers_leaves = false;
         let agrees =
