@@ -75,7 +75,7 @@ pub struct ConstraintChanges {
 impl ConstraintChanges {
     /// Collects changes whose memory `held` covers.
     pub fn new(concern: AffectedConstraint, changes: Vec<KeyChange>, held: Reservation) -> Self {
-        ConstraintChanges { concern, changes, held: Arc::new(held) }
+        ConstraintChanges { concern, changes, spooled: None, held: Arc::new(held) }
     }
 
     /// Returns a block of the references that precede `changes`, or `None` after the last one.

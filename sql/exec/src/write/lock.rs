@@ -132,7 +132,7 @@ impl Run<'_> {
     async fn will_keep_keys(&mut self, update: &node::Update) -> SqlResult<bool> {
         let (table, Node::Scan(scan)) = (&*update.table, &*update.input) else { return Ok(false) };
         let is_predictable =
-            scan.spans.iter().all(|span| span.exprs().into_iter().all(sql_plan::Expr::is_pure));
+            scan.spans.iter().all(|span| span.exprs().into_iter().all(Expr::is_pure));
         let index = table.index(scan.index).filter(|it| is_predictable && it.is_ordered());
         let (Some(index), Some(set)) = (index, key_assignments(table, &update.assignments)) else {
             return Ok(false);

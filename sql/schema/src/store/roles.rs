@@ -41,7 +41,7 @@ pub const MAX_ROLES: usize = 10_000;
 /// value.
 #[derive(Clone, Default)]
 pub struct RoleChanges {
-    edit: Option<Edit>,
+    pub(super) edit: Option<Edit>,
     /// The roles that the transaction refers to and has not locked yet.
     pub(super) named: BTreeSet<u32>,
     /// The roles that no other transaction can drop.
@@ -54,7 +54,7 @@ pub struct RoleChanges {
 
 /// The changes, as the difference between two versions of the descriptor.
 #[derive(Clone)]
-struct Edit {
+pub(super) struct Edit {
     /// A committed version, or `None` if there was none.
     base: Option<Descriptor>,
     /// That version with the transaction's changes.
