@@ -1,16 +1,16 @@
 //! The operator for INSERT, UPDATE, DELETE and MERGE. It writes its input in batches.
 
 use sql_catalog::descriptor::IndexDescriptor;
-use sql_plan::{Node, node};
+use sql_plan::{Expr, Node, node};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
 use sql_values::stack::GrowStack;
 
 use super::{Input, bulk_change};
-use crate::batch::Batch;
+use crate::batch::{Batch, next_batch};
 use crate::bulk::{Load, SortedWriter};
-use crate::context::{Run, Subplan};
+use crate::context::{AHEAD_ROWS, Run, Subplan};
 use crate::write::{WriteResult, input_of, try_delete_range};
 
 /// Row and byte limits of a write batch. The last row may exceed the byte limit.
@@ -114,6 +114,8 @@ impl Write {
         let first = run.shared.load.as_ref().and_then(|load| load.first_batch());
         let (most, most_bytes) =
             first.map_or((most, BATCH_BYTES), |rows| (rows, Load::THRESHOLD_BYTES));
+        let lookups = assigned_lookups(node, run);
+        let most = if lookups.is_empty() { most } else { most.min(AHEAD_ROWS) };
         while rows.len() < most && bytes < most_bytes {
             match self.input.next(input, run).await {
                 Ok(Some(row)) => {
@@ -131,8 +133,27 @@ impl Write {
                 }
             }
         }
+        if !lookups.is_empty() {
+            let batch =
+                next_batch(&input.types(), &mut rows.clone().into_iter(), &run.shared.pool)?;
+            if let Some(batch) = batch {
+                Box::pin(run.run_ahead(&lookups, &batch, 0)).await?;
+            }
+        }
         written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
         end
+    }
+}
+
+/// Returns the new values of an UPDATE, if their subqueries should run for many rows at once.
+fn assigned_lookups<'n>(node: &'n Node, run: &Run<'_>) -> Vec<&'n Expr> {
+    match (node, run.batched_subprograms()) {
+        (Node::Update(update), Some(programs))
+            if node.subplans().into_iter().any(|plan| programs.reads_for_each_row(plan)) =>
+        {
+            update.assignments.iter().map(|(_, value)| value).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -91,6 +91,10 @@ pub(super) fn write_json(
             }
             out.push('}');
         }
+        Datum::Text(text) => {
+            ctx.reserve_piece(6 * text.len())?;
+            write_string(text, out);
+        }
         value => {
             let (text, is_bare) = scalar_text(ctx, value)?;
             ctx.reserve_piece(if is_bare { text.len() } else { 6 * text.len() })?;
@@ -142,6 +146,14 @@ pub(super) fn write_jsonb(
                 write_jsonb(ctx, value, writer)?;
             }
             writer.end();
+        }
+        Datum::Text(text) => {
+            ctx.reserve_piece(text.len() + 16)?;
+            writer.string(text);
+        }
+        Datum::Int4(_) | Datum::Int8(_) => {
+            ctx.reserve_piece(32)?;
+            writer.number(&Numeric::from_i128(value.as_i64().unwrap_or_default().into()));
         }
         value => {
             let (text, is_number) = scalar_text(ctx, value)?;

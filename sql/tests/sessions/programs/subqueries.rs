@@ -107,9 +107,10 @@ async fn requests_follow_the_depth_of_the_plan() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cascade_sends_fewer_requests_than_it_has_keys() {
+async fn a_write_sends_fewer_requests_than_it_has_keys() {
     let (cluster, mut client) = client(false).await;
     for (statement, moved) in [
+        ("update p set name = (select max(n) from c where c.p = p.id)", "0"),
         ("update p set id = id + 100 where id <= 50", "120"),
         ("delete from p where id > 100", "0"),
     ] {
