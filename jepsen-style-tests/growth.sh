@@ -25,7 +25,7 @@ WITH updated AS (UPDATE pgbench_accounts SET abalance = abalance + :delta WHERE 
 INSERT INTO pgbench_history (aid, delta, mtime) SELECT aid, :delta, CURRENT_TIMESTAMP FROM updated;
 SQL
 to_three() { start 2 && start 3 && await has_replicas 3 && await are_whole_without 0; }
-split() { ask 'ALTER RANGE default CONFIGURE ZONE DISCARD' && await are_split 2; }
+split() { ask 'ALTER RANGE default CONFIGURE ZONE USING range_max_bytes = 134217728' && await are_split 2; }
 # The clients' tables are to be served by this node.
 prefer() {
     for table in accounts history; do

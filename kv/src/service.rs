@@ -242,6 +242,9 @@ impl<P: Protocol> Service<P> {
                     return Err(self.store.not_holder(range));
                 }
                 if to != self.store.node() {
+                    if self.store.shared().is_streaming(range) {
+                        return Err(invalid(&format!("{range} stays: it is sending a snapshot")));
+                    }
                     let given = self.store.transfer_lease_to(range, Some(to)).await;
                     given.map_err(|why| invalid(&format!("{range} stays: {why}")))?;
                 }

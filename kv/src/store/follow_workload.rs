@@ -58,7 +58,8 @@ pub(crate) async fn follow_loop(env: Env, handle: StoreHandle, config: StoreConf
             let moves = seen.entry(range).or_default().look(favourite, begun);
             let rank = |node| shared.rank(&published.descriptor, node);
             let is_liked = || rank(favourite.node) <= rank(env.node_id);
-            if !moves || shared.draining.load(Ordering::SeqCst) || !is_liked() {
+            let is_busy = shared.draining.load(Ordering::SeqCst) || shared.is_streaming(range);
+            if !moves || is_busy || !is_liked() {
                 continue;
             }
             seen.remove(&range);

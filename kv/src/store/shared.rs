@@ -76,6 +76,8 @@ pub struct Shared {
     /// The small and the large snapshot that are to be sent next.
     orders: Mutex<[Option<SnapshotRequest>; 2]>,
     ordered: Notify,
+    /// The range whose large snapshot is being sent, or zero.
+    pub(super) streaming: AtomicU64,
     /// Counts unpublished ranges, so that readers can detect a stale table lookup.
     hidden: AtomicU64,
     /// How many snapshots were installed.
@@ -315,6 +317,12 @@ impl Shared {
         let slot = usize::from(order.is_large);
         self.orders.lock().expect("lock poisoned")[slot] = Some(order);
         self.ordered.notify_waiters();
+    }
+
+    /// Returns true if a range's lease should not move for balance now, because the next leader
+    /// would start its large snapshot again.
+    pub(crate) fn is_streaming(&self, range: RangeId) -> bool {
+        self.streaming.load(Ordering::Relaxed) == range.0
     }
 
     /// Takes the request for a snapshot, if there is one.

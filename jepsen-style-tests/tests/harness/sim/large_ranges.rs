@@ -152,6 +152,11 @@ async fn a_large_range_moves_under_writes_and_a_small_one_overtakes_it() {
             for row in 0..200 {
                 write(&gateway, FIRST, [row], 10).await;
                 sleep(SECOND / 30).await;
+                if row == 50 {
+                    let other = NODES.into_iter().find(|id| *id != gateway.env().node_id).unwrap();
+                    let refusal = gateway.router().give_lease(&sides[0], other).await.unwrap_err();
+                    assert!(refusal.to_string().contains("sending a snapshot"), "{refusal}");
+                }
             }
         };
         let ((large, small), ()) = Box::pin(join(join(grow(0), grow(1)), load)).await;

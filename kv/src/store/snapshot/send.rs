@@ -1,6 +1,7 @@
 //! The sender's side: one view of the engine, part by part.
 
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -77,6 +78,9 @@ async fn run_slot(sender: &Sender, is_large: bool) {
                 false
             }
         };
+        if is_large {
+            shared.streaming.store(0, Ordering::Relaxed);
+        }
         shared.notify(|notices| notices.sent.push((range, to, sent)));
     }
 }
@@ -156,6 +160,10 @@ async fn send(sender: &Sender, order: &SnapshotRequest) -> Result<usize, Snapsho
             drop(sending);
             let installed = install(env, order, last, is_streamed).await;
             return installed.map(|()| bytes).map_err(SnapshotSendError::Otherwise);
+        }
+        // Only now, so that a receiver that keeps refusing does not pin the lease.
+        if order.is_large {
+            shared.streaming.store(order.range.0, Ordering::Relaxed);
         }
         window = if is_streamed { WINDOW } else { 1 };
         let now = env.clock.monotonic();
