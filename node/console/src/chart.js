@@ -86,7 +86,8 @@ export function latencyBars(periods, { title, seconds, count, changes }) {
   const shown = periods.filter(({ time }) => time >= start);
   const levels = ticks(Math.max(0.0001, ...shown.map(({ mean }) => mean)), false);
   const scale = (HEIGHT - MARGIN.top - MARGIN.bottom) / levels[levels.length - 1];
-  const x = (/** @type {number} */ time) => MARGIN.left + ((time - start) / seconds / count) * width;
+  const x = (/** @type {number} */ time) =>
+    MARGIN.left + ((time - start) / seconds / count) * width;
   const y = (/** @type {number} */ value) => HEIGHT - MARGIN.bottom - value * scale;
   const viewBox = `0 0 ${MARGIN.left + width + MARGIN.right} ${HEIGHT}`;
   const times = Array.from({ length: 7 }, (_, index) => start + (index * seconds * count) / 6);
@@ -97,20 +98,35 @@ export function latencyBars(periods, { title, seconds, count, changes }) {
       { class: 'plot', viewBox, role: 'img', 'aria-label': title },
       levels.map((level) => [
         svg('path', { class: 'grid', d: `M${MARGIN.left} ${y(level)}h${width}` }),
-        svg('text', { x: MARGIN.left - 8, y: y(level), dy: 4, 'text-anchor': 'end' }, latency(level)),
+        svg(
+          'text',
+          { x: MARGIN.left - 8, y: y(level), dy: 4, 'text-anchor': 'end' },
+          latency(level),
+        ),
       ]),
-      times.map((at) => svg('text', { x: x(at), y: HEIGHT - 6, 'text-anchor': 'middle' }, timeOfDay(at).slice(0, 5))),
+      times.map((at) =>
+        svg(
+          'text',
+          { x: x(at), y: HEIGHT - 6, 'text-anchor': 'middle' },
+          timeOfDay(at).slice(0, 5),
+        ),
+      ),
       shown.map(({ time, mean, calls }) =>
         svg(
           'path',
-          { class: 'period color-0', d: `M${x(time) + 1} ${y(0)}V${y(mean) - 1}h${width / count - 2}V${y(0)}z` },
+          {
+            class: 'period color-0',
+            d: `M${x(time) + 1} ${y(0)}V${y(mean) - 1}h${width / count - 2}V${y(0)}z`,
+          },
           svg('title', {}, `${timeOfDay(time)}: ${latency(mean)}, ${plural(calls, 'call')}`),
         ),
       ),
-      changes.filter((time) => time >= start).map((time) => [
-        svg('path', { class: 'cursor', d: `M${x(time)} 0V${y(0)}` }),
-        svg('text', { x: x(time) - 4, y: 20, 'text-anchor': 'end' }, 'New plan'),
-      ]),
+      changes
+        .filter((time) => time >= start)
+        .map((time) => [
+          svg('path', { class: 'cursor', d: `M${x(time)} 0V${y(0)}` }),
+          svg('text', { x: x(time) - 4, y: 20, 'text-anchor': 'end' }, 'New plan'),
+        ]),
     ),
   ];
 }

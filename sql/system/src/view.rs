@@ -4,7 +4,7 @@
 //! again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
@@ -58,6 +58,9 @@ pub struct Identity<'a> {
     pub version: system::PostgresVersion,
 }
 
+/// About this many searches of all descriptors cost as much as building a map of them.
+const MAX_SEARCHES: usize = 32;
+
 /// Tables by schema and name.
 type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Descriptor>;
 
@@ -96,6 +99,10 @@ pub struct StatementCatalog<'a> {
     by_index: OnceLock<ByName<'a>>,
     /// Descriptors by the OIDs of their indexes and constraints, made on first use.
     by_part: OnceLock<BTreeMap<u32, &'a Descriptor>>,
+    /// The lookups that have searched all descriptors instead of those maps.
+    searches: AtomicUsize,
+    /// Column defaults as printed, by their text and whether they are pretty.
+    defaults: Mutex<BTreeMap<(String, bool), String>>,
     /// Known not to exist.
     absent: &'a BTreeSet<Missing>,
     missing: Mutex<BTreeSet<Missing>>,
@@ -125,6 +132,8 @@ impl<'a> StatementCatalog<'a> {
             by_name,
             by_index: OnceLock::new(),
             by_part: OnceLock::new(),
+            searches: AtomicUsize::new(0),
+            defaults: Mutex::default(),
             absent,
             missing,
             is_shadowable,
@@ -171,7 +180,7 @@ impl<'a> StatementCatalog<'a> {
     fn overloads_on_path(&self, name: &str) -> Vec<Descriptor> {
         let mut found = Vec::new();
         for schema in resolve::search_order(self.identity.search_path, name) {
-            let is_known = self.by_name().contains_key(&(schema.as_str(), name));
+            let is_known = self.named(schema, name).is_some();
             let may_exist = is_known || !self.catalog.lacks_overloads(schema, name);
             match may_exist.then(|| self.in_schema(schema, name)).flatten() {
                 Some(group) if self.may_use_schema(schema) => found.push(group),
@@ -206,6 +215,20 @@ impl<'a> StatementCatalog<'a> {
             let tables = self.catalog.known();
             tables.map(|table| ((table.schema.as_str(), table.name.as_str()), table)).collect()
         })
+    }
+
+    /// Searches all descriptors, unless the statement has done so often enough for a map to pay.
+    fn search_known(&self, is_it: impl Fn(&Descriptor) -> bool) -> Option<Option<&'a Descriptor>> {
+        let catalog = self.catalog;
+        (self.searches.fetch_add(1, Ordering::Relaxed) < MAX_SEARCHES)
+            .then(|| catalog.known().filter(|it| is_it(it)).last())
+    }
+
+    fn named(&self, schema: &str, name: &str) -> Option<Descriptor> {
+        match self.search_known(|it| it.name == name && it.schema == schema) {
+            Some(found) => found.cloned(),
+            None => self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table)),
+        }
     }
 
     fn miss(&self, what: Missing) {
@@ -268,7 +291,7 @@ impl<'a> StatementCatalog<'a> {
     }
 
     fn stored_in(&self, schema: &str, name: &str) -> Option<Descriptor> {
-        let found = self.by_name().get(&(schema, name)).map(|table| Descriptor::clone(table));
+        let found = self.named(schema, name);
         match &found {
             Some(table) if !self.catalog.must_acquire(table.id) => {}
             // The name may lead to another object by now, and this one would stay known.
@@ -347,7 +370,7 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn unscoped(&self, name: &str) -> Option<Descriptor> {
-        let is_known = self.by_name().contains_key(&(NO_SCHEMA, name));
+        let is_known = self.named(NO_SCHEMA, name).is_some();
         let may_exist = is_known || !self.catalog.lacks_overloads(NO_SCHEMA, name);
         let found = may_exist.then(|| self.in_schema(NO_SCHEMA, name)).flatten();
         if found.is_none() {
@@ -467,18 +490,26 @@ impl CatalogView for StatementCatalog<'_> {
         if system::is_virtual_schema(schema) && !is_descriptor_name(name) {
             return Ok(self.identity.version.table(schema, name).map(Descriptor::from));
         }
-        let by_index = self.by_index.get_or_init(|| {
-            let mut all = BTreeMap::new();
-            for table in self.catalog.known() {
-                for index in table.indexes() {
-                    all.insert((table.schema.as_str(), index.name.as_str()), table);
+        if let found @ Some(_) = self.named(schema, name) {
+            return Ok(found);
+        }
+        let by_index = || {
+            self.by_index.get_or_init(|| {
+                let mut all = BTreeMap::new();
+                for table in self.catalog.known() {
+                    for index in table.indexes() {
+                        all.insert((table.schema.as_str(), index.name.as_str()), table);
+                    }
                 }
-            }
-            all
-        });
-        let key = (schema, name);
-        let found =
-            self.by_name().get(&key).or(by_index.get(&key)).map(|table| Descriptor::clone(table));
+                all
+            })
+        };
+        let has_index =
+            |it: &Descriptor| it.schema == schema && it.indexes().iter().any(|it| it.name == name);
+        let found = match self.search_known(has_index) {
+            Some(found) => found.cloned(),
+            None => by_index().get(&(schema, name)).map(|table| Descriptor::clone(table)),
+        };
         if found.is_none() {
             self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
         }
@@ -486,6 +517,16 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
+        let is_owner = |it: &Descriptor| {
+            it.indexes().iter().any(|index| index.oid == oid)
+                || it.relation().is_some_and(|table| {
+                    table.declared_foreign_keys().any(|key| key.oid == oid)
+                        || table.checks.iter().any(|check| check.oid == Some(oid))
+                })
+        };
+        if let Some(Some(found)) = self.search_known(is_owner) {
+            return Ok(Some(found.clone()));
+        }
         let by_part = self.by_part.get_or_init(|| {
             let mut all = BTreeMap::new();
             for table in self.catalog.known() {
@@ -653,8 +694,19 @@ impl CatalogView for StatementCatalog<'_> {
             // Never NULL, which would read as a policy without a condition.
             return Some(self.with_names(printed.as_ref().unwrap_or(&condition.query)));
         }
+        // Many tables have the same defaults. These name no column, and only a row depends on its type.
+        let columns = || owner.columns().iter().filter(|it| it.default.as_deref() == Some(text));
+        let is_shared = columns().next().is_some()
+            && columns().all(|it| it.ty.oid() < sql_rows::row::FIRST_USER_TABLE.0);
+        let defaults = || self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = is_shared.then(|| (text.to_owned(), pretty));
+        if let known @ Some(_) = key.as_ref().and_then(|key| defaults().get(key).cloned()) {
+            return known;
+        }
         let shown = sql_planner::deparse_expression(owner, text, pretty, &for_definitions(self));
-        Some(self.with_names(&shown.ok()?))
+        let shown = self.with_names(&shown.ok()?);
+        defaults().extend(key.map(|key| (key, shown.clone())));
+        Some(shown)
     }
 
     fn type_named(&self, text: &str) -> SqlResult<SqlType> {

@@ -28,7 +28,7 @@ mod view_rules;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use sql_catalog::descriptor::roles::READ_ALL_STATS;
 use sql_catalog::descriptor::{
@@ -199,7 +199,22 @@ impl<'t> Builder<'t> {
         })
     }
 
+    /// Returns false if the scan asks for another OID in this column.
+    fn may_have(&self, column: &str, oid: u32) -> bool {
+        let mut equal = self.wanted.equal.iter();
+        !equal.any(|(name, value)| {
+            matches!(value, Datum::Oid(other) if *other != oid) && name == column
+        })
+    }
+
     fn add(&mut self, values: &[(&str, Datum)]) {
+        let differs = |(name, wanted): &(String, Datum)| {
+            let given = values.iter().find(|it| it.0 == name.as_str()).map(|it| &it.1);
+            matches!((given, wanted), (Some(Datum::Oid(one)), Datum::Oid(other)) if one != other)
+        };
+        if self.version == PostgresVersion::V15 && self.wanted.equal.iter().any(differs) {
+            return;
+        }
         let row = self.table.columns.iter().zip(&self.wanted.reads).map(|(column, is_read)| {
             if !is_read {
                 return Datum::Null;
@@ -248,7 +263,9 @@ fn column_text(table: &TableDescriptor, id: ColumnId) -> Datum {
 
 /// `"char"`.
 fn letter(value: char) -> Datum {
-    Datum::text(value.to_string())
+    static ASCII: LazyLock<Vec<Datum>> =
+        LazyLock::new(|| ('\0'..='\x7f').map(|it| text(it.to_string())).collect());
+    ASCII.get(value as usize).cloned().unwrap_or_else(|| text(value.to_string()))
 }
 
 /// Returns the requested rows of a system table, with all columns in descriptor order.

@@ -85,7 +85,7 @@ fn by_key(
         (
             _,
             "adrelid" | "indrelid" | "conrelid" | "tgrelid" | "partrelid" | "ev_class" | "typrelid"
-            | "enumtypid",
+            | "enumtypid" | "seqrelid",
             Datum::Oid(oid),
         ) => found.extend(by_id(*oid)?),
         // The name of an array type may have lost its last character, of up to four bytes.

@@ -274,6 +274,9 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
 
 fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalContext<'_>) {
     for index in named_indexes(table) {
+        if !rows.may_have("oid", index.oid) {
+            continue;
+        }
         let options = index_options(index, ctx.catalog.comment(index.oid, ZONE_LABEL));
         rows.add(&[
             ("oid", Datum::Oid(index.oid)),
@@ -364,8 +367,8 @@ fn dropped_attribute(rows: &mut Builder<'_>, table: &TableDescriptor, number: u1
 
 fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let parents = rows.parents(table);
-    let mut next = 1;
-    for column in visible(table) {
+    let (mut next, is_wanted) = (1, rows.may_have("attrelid", table.id.0));
+    for column in visible(table).filter(|_| is_wanted) {
         // Clients expect a row for every number. Hidden columns leave gaps too.
         (next..column.id.0).for_each(|number| dropped_attribute(rows, table, number));
         next = column.id.0 + 1;
@@ -374,6 +377,9 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         attribute(rows, table.id.0, column.id.0 as i16, column, above, rights);
     }
     for index in named_indexes(table) {
+        if !rows.may_have("attrelid", index.oid) {
+            continue;
+        }
         let mut names = Vec::new();
         for (id, number) in index.declared().iter().map(|(id, _)| id).chain(&index.include).zip(1..)
         {

@@ -95,7 +95,10 @@ impl SystemTables<'_> {
     ) -> SqlResult<bool> {
         match rows.table.name.as_str() {
             "pg_sequence" => {
-                for (table, sequence) in sequences(ctx)? {
+                for table in
+                    super::without_others_temporary(super::lookup::relations(rows, ctx)?, ctx)
+                {
+                    let Some(sequence) = table.sequence() else { continue };
                     rows.add(&[
                         ("seqrelid", Datum::Oid(table.id.0)),
                         ("seqtypid", Datum::Oid(sequence.ty.oid())),

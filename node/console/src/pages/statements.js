@@ -10,19 +10,27 @@ import { codeBlock, facts, meter, notice, omissions } from '../widgets.js';
  * @param {Statement} row
  */
 function history(row) {
-  const sample = () => codeBlock('Sampled plan', row.plan || 'No plan was recorded for this statement.');
+  const sample = () =>
+    codeBlock('Sampled plan', row.plan || 'No plan was recorded for this statement.');
   const element = el('div', 'stack', sample());
   get('statement', `?id=${row.id}`).then(
     ({ histories, missing }) => {
-      const own = histories.find(({ user, database }) => user === row.user && database === row.database);
+      const own = histories.find(
+        ({ user, database }) => user === row.user && database === row.database,
+      );
       if (!own) return;
-      const changes = own.plans.map(({ first }) => first).sort((a, b) => a - b).slice(1);
+      const changes = own.plans
+        .map(({ first }) => first)
+        .sort((a, b) => a - b)
+        .slice(1);
       patch(
         element,
         omissions({ missing, total: 1 }, 1),
         latencyBars(own.minutes, { title: 'Mean time by minute', seconds: 60, count: 60, changes }),
         latencyBars(own.hours, { title: 'Mean time by hour', seconds: 3600, count: 24, changes }),
-        own.plans.map(({ plan, first, last }) => codeBlock(`Plan seen from ${dateTime(first)} to ${dateTime(last)}`, plan)),
+        own.plans.map(({ plan, first, last }) =>
+          codeBlock(`Plan seen from ${dateTime(first)} to ${dateTime(last)}`, plan),
+        ),
       );
     },
     (error) => patch(element, notice('warning', explain(error)), sample()),

@@ -65,8 +65,7 @@ struct ViewMapping {
     checks: Vec<(String, Expr)>,
     /// View defaults by table column position, outermost first.
     defaults: Vec<(usize, String)>,
-    /// How many of the innermost `conditions` are behind a security barrier.
-    barred: usize,
+
     /// The updatable columns of the views behind this one, each with its position in the table.
     inner_columns: Vec<(TableId, ColumnId, usize)>,
 }
@@ -138,20 +137,17 @@ impl Target {
         written.map(|(_, column, _)| *column).collect()
     }
 
-    /// Returns the conditions that the existing row of an upsert must meet: those of views with a
-    /// security barrier or a check option. As in PostgreSQL, other views do not limit that row.
+    /// Returns the conditions that the existing row of an upsert must meet, innermost view first.
     pub(crate) fn conflict_checks(&self) -> Vec<PolicyCheck> {
         let Some(seen) = &self.view else { return Vec::new() };
-        let check = |stage, (view, condition): &(String, Expr)| PolicyCheck {
-            stage,
+        let check = |(view, condition): &(String, Expr)| PolicyCheck {
+            // Even the outcome of the clause's WHERE would reveal a hidden row's values.
+            stage: PolicyStage::ConflictFound,
             policy: None,
             view: Some(view.clone()),
             condition: condition.clone(),
         };
-        // Even the outcome of the clause's WHERE would reveal the values behind a barrier.
-        let barred = seen.conditions.iter().rev().take(seen.barred);
-        let checked = seen.checks.iter().map(|it| check(PolicyStage::ConflictUpdate, it));
-        barred.map(|it| check(PolicyStage::ConflictFound, it)).chain(checked).collect()
+        seen.conditions.iter().rev().map(check).collect()
     }
 
     /// Returns the view default that overrides a table column's default in INSERT.
@@ -554,13 +550,12 @@ impl Binder<'_> {
             Ok(found) => found,
             Err(reason) => return Ok(Err(reason)),
         };
-        let (mut barred, mut inner_columns) = (0, Vec::new());
+        let mut inner_columns = Vec::new();
         if let Some(seen) = &inner.view {
             let own = seen.view.columns.iter().zip(&seen.columns).filter_map(|(column, expr)| {
                 Some((seen.view.id, column.id, written_as(expr, &inner.table)?))
             });
             inner_columns.extend(own.chain(seen.inner_columns.iter().copied()));
-            barred = seen.barred;
         }
         let (known, demanded, behind) = inner
             .view
@@ -581,12 +576,9 @@ impl Binder<'_> {
             Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
             Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
         };
-        if definition.is_barrier() {
-            barred = conditions.len();
-        }
+
         let view = view.clone();
-        let seen =
-            ViewMapping { view, columns, conditions, checks, defaults, barred, inner_columns };
+        let seen = ViewMapping { view, columns, conditions, checks, defaults, inner_columns };
         let mut through = inner.through;
         through.push(named);
         let (table, family) = (inner.table, inner.family);

@@ -52,8 +52,8 @@ impl Binder<'_> {
         let reads = conflict.is_some_and(|conflict| conflict.index.is_some())
             || returning.into_iter().flatten().any(|expr| !expr.slots().is_empty());
         let condition = conflict.and_then(|conflict| conflict.condition.as_ref());
-        let early = of_views.iter().filter(|check| check.stage == PolicyStage::ConflictFound);
-        let may_leak = early
+        let may_leak = of_views
+            .iter()
             .map(|check| &check.condition)
             .chain(condition)
             .any(|it| !is_leakproof(it, self.resolver.functions, self.resolver.catalog));

@@ -24,6 +24,8 @@ pub(super) const LOCKING_SCAN: f64 = 10_000.0;
 pub(super) const OPEN_LOCKING_SCAN: f64 = 1e9;
 /// Added for a method that a setting or a hint turns off.
 pub(super) const DISABLED: f64 = 1e10;
+/// Generating one object's rows of a system table.
+pub(super) const CATALOG_LOOKUP: f64 = 20.0;
 /// Evaluating one operator, comparing two rows, or passing a row on.
 pub(super) const OPERATION: f64 = 0.02;
 /// Adding a row to a hash table.

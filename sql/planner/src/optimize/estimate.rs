@@ -151,7 +151,9 @@ fn combine(
             return of_apply(apply, outer, others.next().unwrap_or_default(), facts);
         }
         Node::Values(values) => generated(values.rows.len() as f64),
-        Node::VirtualScan(scan) if scan.object_keys().next().is_some() => generated(1.0),
+        Node::VirtualScan(scan) if scan.object_keys().next().is_some() => {
+            Cost { startup: cost::CATALOG_LOOKUP, ..generated(1.0) }
+        }
         // Without a key, the scan may have to load every descriptor.
         Node::VirtualScan(_) => Cost { startup: cost::FULL_SCAN, ..generated(DEFAULT_ROWS) },
         Node::TableFunction(node) => {

@@ -154,7 +154,7 @@ pub(crate) async fn run(
     };
     let settings = set_config::current(cx).await?;
     let mut planner = set_config::using(cx, settings.as_deref());
-    let plan = planner.plan_shaped(query, &statement.text, types, shape).await?.0;
+    let plan = planner.plan_run((query, &statement.text), (types, params), shape).await?;
     run_plan(cx, settings.as_deref(), query, plan, params, wanted).await
 }
 

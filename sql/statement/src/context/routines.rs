@@ -526,13 +526,13 @@ impl StatementContext<'_> {
     ) -> SqlResult<(Arc<Plan>, Option<Names>)> {
         let query = query_of(statement)?;
         let function = &call.function;
+        let (source, args) = ((query, statement.text.as_str()), (&call.types[..], &call.args[..]));
         let result = self.result_type(call).await?;
         if !is_row(result) {
             let shape = Shape::As(vec![result.uncollated()]);
-            let plan = self.plan_shaped(query, &statement.text, &call.types, shape);
-            return Ok((plan.await?.0, None));
+            return Ok((self.plan_run(source, args, shape).await?, None));
         }
-        let plan = self.plan(query, &statement.text, &call.types).await?;
+        let plan = self.plan_run(source, args, Shape::Plain).await?;
         let is_whole = matches!(plan.columns.as_slice(), [only] if is_row(only.ty));
         if is_whole {
             return Ok((plan, None));
@@ -551,7 +551,7 @@ impl StatementContext<'_> {
         match columns_of(call, result) {
             Some(types) => {
                 let shape = Shape::As(types);
-                let plan = self.plan_shaped(query, &statement.text, &call.types, shape).await?.0;
+                let plan = self.plan_run(source, args, shape).await?;
                 Ok((plan, Some(names)))
             }
             None => Ok((plan, Some(names))),

@@ -6,16 +6,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use sql_parse::Query;
 use sql_plan::{Plan, PlanCacheMode, VariantKey};
 use sql_planner::CustomPlans;
 use sql_planner::bind::Environment;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, Held};
+use sql_values::types::{Datum, Held, SqlType};
 
 use super::footprint::{Footprint, has_leaves};
 use super::{StatementContext, narrowed};
-use crate::plan_cache::plan_bytes;
+use crate::plan_cache::{Shape, plan_bytes};
 
 /// The estimated size of a variant's key and entry.
 const ENTRY_BYTES: usize = 128;
@@ -33,6 +34,26 @@ pub(super) fn is_known_to_serve(plan: &Plan, params: &[Datum]) -> bool {
 }
 
 impl StatementContext<'_> {
+    /// Plans a query for a run with these parameters, and acquires only the partitions that it uses.
+    pub(super) async fn plan_run(
+        &mut self,
+        (query, text): (&Query, &str),
+        (types, params): (&[SqlType], &[Datum]),
+        shape: Shape,
+    ) -> SqlResult<Arc<Plan>> {
+        self.defer_leaves();
+        let planned = self.plan_shaped(query, text, types, shape.clone()).await;
+        self.defers_leaves = false;
+        let (plan, _) = planned?;
+        if !has_leaves(&plan) {
+            return Ok(plan);
+        }
+        match self.plan_for_values(plan, params).await? {
+            Some(plan) => Ok(plan),
+            None => Ok(self.plan_shaped(query, text, types, shape).await?.0),
+        }
+    }
+
     /// Completes planning after [`Self::defer_leaves`]: chooses the variant and acquires its
     /// partitions. Returns `None` if the statement must be planned again.
     #[txn::boxed]

@@ -78,6 +78,10 @@ async fn is_valid(
         bound.clock.as_ref().zip(function).is_some_and(|((text, time), function)| {
             first_time(cx, clock_key(cx, function, text)) != *time
         });
+    if plan.variants.common_tables.is_some() && !is_evaluated {
+        // `run_plan` acquires the partitions that the variables select.
+        cx.defer_leaves();
+    }
     if !may_last || has_other_time || !cx.may_reuse(plan).await? {
         return Ok(false);
     }
@@ -319,10 +323,25 @@ impl Interpreter<'_, '_> {
         let params =
             &self.state.variables.parameters()[..self.instance.program.width(source.scope)];
         let (cx, settings) = (&mut *self.cx, self.settings.as_deref());
-        let outcome =
-            pin_in_place(|| nested::run_allowed(cx, settings, plan, params, wanted)).await;
+        let chosen = match plan.variants.common_tables.is_some() {
+            true => set_config::using(cx, settings).plan_for_values(plan, params).await.transpose(),
+            false => Some(Ok(plan)),
+        };
+        let outcome = match chosen {
+            Some(Ok(plan)) => {
+                Some(pin_in_place(|| nested::run_allowed(cx, settings, plan, params, wanted)).await)
+            }
+            Some(Err(error)) => Some(Err(error)),
+            None => None,
+        };
         self.state.variables.hide(&bound.inputs);
-        outcome
+        if let Some(outcome) = outcome {
+            return outcome;
+        }
+        // One of those partitions has changed.
+        self.instance.bindings.sites[source.site].bound = None;
+        Box::pin(self.bind(Fragment::Source(source), &shape)).await?;
+        Box::pin(self.run_parsed(source, shape, wanted)).await
     }
 
     /// Runs a source from its syntax tree.

@@ -294,6 +294,11 @@ async fn enter(
     let (resumed, mut plan) = (call.resuming.take(), None);
     if let (None, Statement::Query(_)) = (&resumed, statement) {
         plan = call.plan(Fragment::Source(&sql.source), &Shape::Plain).await?;
+        if plan.as_ref().is_some_and(|plan| plan.variants.common_tables.is_some()) {
+            // Checking a bound plan leaves its partitions to `run_plan`, whereas binding acquires them.
+            call.instance.bindings.sites[sql.source.site].bound = None;
+            plan = call.plan(Fragment::Source(&sql.source), &Shape::Plain).await?;
+        }
     }
     let cx = &mut call.cx.as_role(None);
     cx.calls = cx.calls.deeper(false)?;

@@ -181,9 +181,12 @@ async fn plans_for_one_partition_follow_schema_changes() {
     let Pair { optimized: mut one, plain: mut other } = Pair::new(LOG).await;
     let prepare = "prepare get (int) as select sum(n) from log where id = $1;
         prepare bump (int) as update log set n = n + 1 where id = $1;
-        prepare put (int) as insert into log values ($1, 0, 7)";
+        prepare put (int) as insert into log values ($1, 0, 7);
+        create function bump (k int) returns int language plpgsql as
+            'begin update log set n = n + 1 where id = k; return (select n from log where id = k); end'";
     ok(&mut one, prepare).await;
     for round in ["1", "2", "3"] {
+        assert_eq!(first(&mut one, "select bump(171)").await, round);
         for id in [5, 170] {
             assert_eq!(first(&mut one, &format!("execute bump ({id})")).await, "UPDATE 1");
             assert_eq!(first(&mut one, &format!("execute get ({id})")).await, round);
@@ -194,6 +197,7 @@ async fn plans_for_one_partition_follow_schema_changes() {
     assert_eq!(state(&mut one, "execute put (500)").await, "23514");
     ok(&mut other, "alter table log3 add check (n < 4)").await;
     assert_eq!(state(&mut one, "execute bump (170)").await, "23514");
+    assert_eq!(state(&mut one, "select bump(171)").await, "23514");
     ok(&mut other, "truncate log0").await;
     assert_eq!(first(&mut one, "select n from log where id = 6").await, "SELECT 0");
     ok(&mut other, "create table log10 partition of log default").await;
