@@ -657,6 +657,17 @@ mutants! {
     NewestVersionForgotten "newest-version-forgotten" BulkLoad 20;
     /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
     SpanClearedEarly "span-cleared-early" Ingestion 10;
+    /// Logs outgrow the store's budget (breaks T7 of `store::truncation`). The harness's
+    /// `large_ranges` tests find it.
+    LogBudgetIgnored "log-budget-ignored" Nowhere 0;
+    /// A snapshot arrives in keys that an installation is deleting (breaks S11 of `store::snapshot`).
+    /// The store's `snapshots` tests find it.
+    InstallationsOverlap "installations-overlap" Nowhere 0;
+    /// A scan that changes to segments skips the rest of the first (breaks E1 of `range::segments`).
+    /// The harness's `large_ranges` tests find this and the next.
+    SegmentsSkipRows "segments-skip-rows" Nowhere 0;
+    /// Load splits a range where a merge would undo it (breaks H1 of `placement::boundaries`).
+    SplitCutsCommits "split-cuts-commits" Nowhere 0;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
     ChunkSurvivesLease "chunk-survives-lease" Keys 10;
     /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).

@@ -9,6 +9,8 @@ mod merges;
 mod nodes;
 mod placement;
 mod range_stats;
+mod rejoin;
+mod sizes;
 mod splits;
 mod upgrade;
 
@@ -188,6 +190,11 @@ impl<P: Protocol> Service<P> {
                 let merged = self.merge(RangeId(range)).await?;
                 Ok(ResponseBody::Descriptors(Descriptors { items: vec![merged] }))
             }
+            Some(RequestBody::Rejoin(range)) => {
+                self.check_readable(Gate::LargeRanges)?;
+                let merged = self.rejoin(RangeId(range)).await?;
+                Ok(ResponseBody::Descriptors(Descriptors { items: vec![merged] }))
+            }
             Some(RequestBody::MakeDurable(range)) => {
                 self.store.make_durable(RangeId(range)).await.map(ResponseBody::Durable)
             }
@@ -235,6 +242,9 @@ impl<P: Protocol> Service<P> {
                     return Err(self.store.not_holder(range));
                 }
                 if to != self.store.node() {
+                    if self.store.shared().is_streaming(range) {
+                        return Err(invalid(&format!("{range} stays: it is sending a snapshot")));
+                    }
                     let given = self.store.transfer_lease_to(range, Some(to)).await;
                     given.map_err(|why| invalid(&format!("{range} stays: {why}")))?;
                 }

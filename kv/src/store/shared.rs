@@ -73,9 +73,11 @@ pub struct Shared {
     /// Requests an immediate engine sync.
     pub sync_due: Notify,
     synced: Notify,
-    /// The snapshot that is to be sent next.
-    order: Mutex<Option<SnapshotRequest>>,
+    /// The small and the large snapshot that are to be sent next.
+    orders: Mutex<[Option<SnapshotRequest>; 2]>,
     ordered: Notify,
+    /// The range whose large snapshot is being sent, or zero.
+    pub(super) streaming: AtomicU64,
     /// Counts unpublished ranges, so that readers can detect a stale table lookup.
     hidden: AtomicU64,
     /// How many snapshots were installed.
@@ -119,6 +121,8 @@ pub struct Shared {
     pub(crate) applying: AtomicUsize,
     /// How much room the disk has: a [`crate::range::nodes::DiskStatus`].
     pub(super) room: AtomicI32,
+    /// The free bytes above the reserve, at least one. Zero if unknown.
+    pub(super) spare_bytes: AtomicU64,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is draining and accepts no leases.
     pub draining: AtomicBool,
@@ -308,22 +312,29 @@ impl Shared {
         std::mem::take(&mut *self.demand.lock().expect("lock poisoned"))
     }
 
-    /// Schedules an outgoing snapshot. Only one can be pending.
+    /// Schedules an outgoing snapshot. Only one of each size can be pending.
     pub(crate) fn order_snapshot(&self, order: SnapshotRequest) {
-        *self.order.lock().expect("lock poisoned") = Some(order);
-        self.ordered.notify_one();
+        let slot = usize::from(order.is_large);
+        self.orders.lock().expect("lock poisoned")[slot] = Some(order);
+        self.ordered.notify_waiters();
+    }
+
+    /// Returns true if a range's lease should not move for balance now, because the next leader
+    /// would start its large snapshot again.
+    pub(crate) fn is_streaming(&self, range: RangeId) -> bool {
+        self.streaming.load(Ordering::Relaxed) == range.0
     }
 
     /// Takes the request for a snapshot, if there is one.
-    pub fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
-        self.order.lock().expect("lock poisoned").take()
+    pub fn take_snapshot_order(&self, is_large: bool) -> Option<SnapshotRequest> {
+        self.orders.lock().expect("lock poisoned")[usize::from(is_large)].take()
     }
 
     /// Waits for a snapshot that is to be sent.
-    pub(crate) async fn snapshot_order(&self) -> SnapshotRequest {
+    pub(crate) async fn snapshot_order(&self, is_large: bool) -> SnapshotRequest {
         loop {
             let news = self.ordered.notified();
-            if let Some(order) = self.take_snapshot_order() {
+            if let Some(order) = self.take_snapshot_order(is_large) {
                 return order;
             }
             news.await;

@@ -7,6 +7,7 @@
 mod assets;
 mod cluster;
 mod heat_map;
+mod leases;
 mod lists;
 mod login;
 mod signal;
@@ -69,6 +70,7 @@ const NO_LOGIN: Refused = (StatusCode::UNAUTHORIZED, "log in first");
 /// The console of a running node.
 pub(super) struct Console {
     pub(super) monitor: Arc<Monitor>,
+    pub(super) leases: leases::DatabaseLeases,
     /// `None` on an insecure node, where every visitor is root.
     logins: Option<Arc<Logins>>,
     names: Cached<KeyNames>,
@@ -84,6 +86,7 @@ impl Console {
         let console = Arc::new(Console {
             monitor: monitor.clone(),
             logins: monitor.tls.is_some().then(|| Arc::new(Logins::new(monitor))),
+            leases: leases::DatabaseLeases::default(),
             names: Cached::default(),
             tables: Cached::default(),
             schedules: Cached::default(),
@@ -269,6 +272,11 @@ async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String,
             "node": env.node_id.0,
         }),
         "/api/statements" => Box::pin(lists::statements(&console, &viewer)).await,
+        "/api/statement" => {
+            let id = parameter(&uri, "id").and_then(|id| id.parse().ok());
+            let id = id.ok_or((StatusCode::BAD_REQUEST, "the parameter id must be a query ID"))?;
+            Box::pin(lists::statement_history(&console, &viewer, id)).await
+        }
         "/api/sessions" => Box::pin(lists::sessions(&console, &viewer)).await,
         "/api/jobs" => lists::jobs(&console, &viewer).await,
         _ if !viewer.authority.has_role(MONITOR) => {

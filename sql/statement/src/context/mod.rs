@@ -24,6 +24,7 @@ pub mod loads;
 mod lookup;
 pub mod monitoring;
 mod names;
+mod narrowed;
 pub mod nested;
 mod parents;
 pub mod paused;
@@ -57,6 +58,7 @@ pub mod transaction;
 mod triggers;
 mod unattended;
 pub mod usage;
+mod variants;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
