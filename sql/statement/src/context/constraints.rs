@@ -19,6 +19,8 @@
 //!   commits validate their checks instead, at every isolation level. A change of locality waits
 //!   for the table's readers, so both sides agree on the method.
 
+mod actions;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -493,76 +495,6 @@ impl StatementContext<'_> {
             ErrorObject { retry_reason: Some(RetryReason::Conflict), ..Default::default() };
         let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, text);
         Err(SqlError { object: Some(Box::new(object)), ..error })
-    }
-
-    /// Runs ON UPDATE CASCADE. One statement for all keys saves round trips, and updates no row twice
-    /// if a new key equals another old key.
-    async fn follow(&mut self, link: &Link, old: &[&Key], new: &[&Key]) -> SqlResult<()> {
-        let (table, types) = (own(&link.referring.table), link.referred.types());
-        let width = types.len();
-        let left: BTreeSet<Vec<u8>> =
-            old.iter().map(|key| encoded(key, &types)).collect::<SqlResult<_>>()?;
-        let mut meets = false;
-        for key in new {
-            meets |= left.contains(&encoded(key, &types)?);
-        }
-        // Unnesting an array of composites would expand their fields.
-        let is_plain = |ty: &SqlType| !matches!(ty.underlying(), SqlType::Composite(_));
-        let is_list = width == 1 && old.len() > 1;
-        if (meets || is_list)
-            && types.iter().all(is_plain)
-            && let Some((new_types, new_values)) = arrays(&types, new)
-            && let Some((old_types, old_values)) = arrays(&types, old)
-        {
-            let numbered = |letter: &str, count: usize| {
-                (1..=count).map(|at| format!("{letter}{at}")).collect::<Vec<_>>().join(", ")
-            };
-            let set = link.referring.set(|at| format!("k.n{}", at + 1));
-            let equal =
-                |(at, (name, _)): (usize, (&str, _))| format!("c.{} = k.o{}", quote(name), at + 1);
-            let mut equal: Vec<String> = link.referring.all().enumerate().map(equal).collect();
-            // Whatever the join method, only the referring rows are then read and locked.
-            let listed = link.referring.all().filter(|_| is_list);
-            equal.extend(listed.map(|(name, _)| format!("c.{} = any($2)", quote(name))));
-            let text = format!(
-                "update {table} as c set {set} from unnest({}) as k({}, {}) where {}",
-                numbered("$", 2 * width),
-                numbered("n", width),
-                numbered("o", width),
-                equal.join(" and ")
-            );
-            let types = [new_types, old_types].concat();
-            let values = [new_values, old_values].concat();
-            return self.ask_held(&text, &types, &values).await.map(drop);
-        }
-        let set = link.referring.set(|at| format!("${}", at + 1));
-        let text = format!("update {table} set {set} where {}", link.referring.equal(width + 1));
-        let types = [types.as_slice(), &types].concat();
-        // Keep the order: for types without arrays, a new key may equal another old key.
-        for (new, old) in new.iter().zip(old) {
-            self.ask_held(&text, &types, &[*new, *old].concat()).await?;
-        }
-        Ok(())
-    }
-
-    /// Changes or deletes the rows that refer to keys.
-    async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
-        let types = link.referred.types();
-        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
-            if keys.len() > 1
-                && types.len() == 1
-                && let Some((types, values)) = arrays(&types, keys)
-            {
-                let text = format!("{what} where {}", link.referring.among());
-                self.ask_held(&text, &types, &values).await?;
-                continue;
-            }
-            let text = format!("{what} where {}", link.referring.equal(1));
-            for key in keys {
-                self.ask_held(&text, &types, key).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Fails with 23503 if a removed key is referenced. A reinserted key fails only if

@@ -230,6 +230,14 @@ fn has(plan: &Plan, condition: fn(&Node) -> bool) -> bool {
     plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&condition))
 }
 
+/// True for a statement on one row that needs neither the catalog nor a large object.
+fn uses_only_its_row(plan: &Plan) -> bool {
+    sql_exec::is_single_row(plan)
+        && plan.ctes.is_empty()
+        && plan.looks_up == sql_catalog::CatalogPreload::Nothing
+        && plan.root.effects() <= Effects::Sequence
+}
+
 /// Like [`run_plan`], for a query that the function's volatility allows and that has no
 /// WHERE CURRENT OF.
 pub(crate) async fn run_allowed(
@@ -258,8 +266,12 @@ pub(crate) async fn run_allowed(
         cx.calls.snapshot =
             if is_contended { SnapshotSource::Certain } else { SnapshotSource::Latest };
         cx.open.txn.expect_more_statements();
-        // The catalog and large objects are read at the transaction's timestamp.
-        if cx.open.txn.is_cheap_to_refresh() {
+        // The catalog and large objects are read at the transaction's timestamp. Advancing that
+        // rechecks the caller's rows, which a row trigger would do once for each of them.
+        let is_cheap = cx.open.txn.is_cheap_to_refresh();
+        if is_cheap && cx.calls.triggers > 0 && cx.open.txn.has_read() && uses_only_its_row(&plan) {
+            outer_reads = Some(cx.open.txn.reads_so_far());
+        } else if is_cheap {
             let before = cx.open.txn.read_ts();
             outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);
             // Like a client's statement, this one then begins at the present, and no earlier read

@@ -130,3 +130,37 @@ async fn nested_subqueries_allocate_half_as_much_as_on_operators() {
     let general = allocations(&mut client, NESTED).await;
     assert!(2 * compiled < general, "{compiled}, {general}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cascade_batches_the_keys_of_a_tenant() {
+    let (cluster, mut client) = client(false).await;
+    let tables = "create table a (t int, id int, primary key (t, id));
+        create table b (n int primary key, t int, id int, foreign key (t, id) references a on delete cascade);
+        create index on b (t, id); insert into a select id % 2, id / 2 from p;
+        insert into b select id, id % 2, id / 2 from p";
+    ok(&mut client, tables).await;
+    let sent = cluster.sent().len();
+    ok(&mut client, "delete from a where id <> 3 + t").await;
+    let requests = cluster.sent().len() - sent;
+    assert!(requests < 30, "{requests}");
+    assert_eq!(rows(&mut client, "select n from b").await, ["6", "9"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_trigger_sends_no_request_for_each_row() {
+    let (cluster, mut client) = client(true).await;
+    let trigger = "create table log (id uuid primary key default gen_random_uuid(), new jsonb);
+        create function note() returns trigger language plpgsql as $$
+        begin insert into log (new) values (to_jsonb(new)); return new; end $$;
+        create trigger note after update on c for each row execute function note();
+        set default_transaction_isolation = 'read committed'";
+    ok(&mut client, trigger).await;
+    let mut least = usize::MAX;
+    for _ in 0..3 {
+        let sent = cluster.sent().len();
+        ok(&mut client, "update c set n = 1 where id <= 20").await;
+        least = least.min(cluster.sent().len() - sent);
+    }
+    assert!(least < 10, "{least}");
+    assert_eq!(rows(&mut client, "select sum((new->'id')::int) from log").await, ["630"]);
+}

@@ -1,0 +1,108 @@
+//! The statements of referential actions, each for as many keys as possible.
+
+use std::collections::BTreeSet;
+
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use super::{BATCH_ROWS, Key, Link, arrays, encoded, own};
+use crate::context::{StatementContext, quote};
+
+/// The keys of one statement of ON UPDATE CASCADE, which compares each row with all of them.
+const CASCADED_KEYS: usize = 32;
+
+/// Returns the last column of the keys as an array.
+fn last_values(keys: &[&Key]) -> Datum {
+    Datum::Array(keys.iter().map(|key| key.last().cloned().unwrap_or(Datum::Null)).collect())
+}
+
+impl StatementContext<'_> {
+    /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
+    /// row is updated twice.
+    pub(super) async fn follow(
+        &mut self,
+        link: &Link,
+        old: &[&Key],
+        new: &[&Key],
+    ) -> SqlResult<()> {
+        let (table, types) = (own(&link.referring.table), link.referred.types());
+        let width = types.len();
+        let left: BTreeSet<Vec<u8>> =
+            old.iter().map(|key| encoded(key, &types)).collect::<SqlResult<_>>()?;
+        let mut meets = false;
+        for key in new {
+            meets |= left.contains(&encoded(key, &types)?);
+        }
+        // Unnesting an array of composites would expand their fields.
+        let is_plain = |ty: &SqlType| !matches!(ty.underlying(), SqlType::Composite(_));
+        if meets
+            && types.iter().all(is_plain)
+            && let Some((new_types, new_values)) = arrays(&types, new)
+            && let Some((old_types, old_values)) = arrays(&types, old)
+        {
+            let numbered = |letter: &str, count: usize| {
+                (1..=count).map(|at| format!("{letter}{at}")).collect::<Vec<_>>().join(", ")
+            };
+            let set = link.referring.set(|at| format!("k.n{}", at + 1));
+            let equal =
+                |(at, (name, _)): (usize, (&str, _))| format!("c.{} = k.o{}", quote(name), at + 1);
+            let equal: Vec<String> = link.referring.all().enumerate().map(equal).collect();
+            let text = format!(
+                "update {table} as c set {set} from unnest({}) as k({}, {}) where {}",
+                numbered("$", 2 * width),
+                numbered("n", width),
+                numbered("o", width),
+                equal.join(" and ")
+            );
+            let types = [new_types, old_types].concat();
+            let values = [new_values, old_values].concat();
+            return self.ask_held(&text, &types, &values).await.map(drop);
+        }
+        // A join would look up and lock the rows of one key after the other.
+        let only = link.referring.all().next().filter(|_| width == 1 && !meets && old.len() > 1);
+        if let Some((name, _)) = only
+            && let Some(array) = types[0].array_of()
+        {
+            let column = quote(name);
+            let case = |at| format!("when {column} = ($1)[{at}] then ($2)[{at}]");
+            let cases = (1..=CASCADED_KEYS).map(case).collect::<Vec<_>>().join(" ");
+            let among = link.referring.among();
+            let text = format!("update {table} set {column} = case {cases} end where {among}");
+            for (old, new) in old.chunks(CASCADED_KEYS).zip(new.chunks(CASCADED_KEYS)) {
+                self.ask_held(&text, &[array; 2], &[last_values(old), last_values(new)]).await?;
+            }
+            return Ok(());
+        }
+        let set = link.referring.set(|at| format!("${}", at + 1));
+        let text = format!("update {table} set {set} where {}", link.referring.equal(width + 1));
+        let types = [types.as_slice(), &types].concat();
+        // Keep the order: for types without arrays, a new key may equal another old key.
+        for (new, old) in new.iter().zip(old) {
+            self.ask_held(&text, &types, &[*new, *old].concat()).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes or deletes the rows that refer to keys.
+    pub(super) async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
+        let types = link.referred.types();
+        let last = types.len() - 1;
+        // Keys that differ only in their last column, as those of a tenant do, share a statement.
+        let mut rest = gone;
+        while let Some(first) = rest.first() {
+            let array = types[last].array_of();
+            let most = if array.is_some() { BATCH_ROWS } else { 1 };
+            let others = rest[1..].iter().take(most - 1);
+            let count = 1 + others.take_while(|key| key[..last] == first[..last]).count();
+            let (mut types, mut values) = (types.clone(), first.to_vec());
+            let mut text = format!("{what} where {}", link.referring.equal(1));
+            if let Some((array, at)) = array.zip(text.rfind('$')).filter(|_| count > 1) {
+                (types[last], values[last]) = (array, last_values(&rest[..count]));
+                text = format!("{}any({})", &text[..at], &text[at..]);
+            }
+            self.ask_held(&text, &types, &values).await?;
+            rest = &rest[count..];
+        }
+        Ok(())
+    }
+}
