@@ -251,7 +251,7 @@ fn answered(
             if end.one_phase {
                 model.reach(batch.node, Path::OnePhaseEvaluated);
             }
-            if end.receipt.is_some() {
+            if end.receipt.as_ref().is_some_and(|receipt| !receipt.output.is_empty()) {
                 model.reach(batch.node, Path::CallCommitted);
                 let mut prefixes = model.counted_prefixes.iter();
                 if let Some(&(_, path)) = prefixes.find(|it| batch.txn.anchor.starts_with(&it.0)) {

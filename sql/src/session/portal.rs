@@ -26,7 +26,7 @@ use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, paused, snapshots};
 use sql_statement::cursors::Rest;
 use sql_statement::plan_cache::Shape;
-use sql_statement::sinks::send_row;
+use sql_statement::sinks::{Collected, send_row};
 use sql_system::settings::ParsedSettings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
@@ -666,10 +666,37 @@ impl Session {
         }
         let mut portal = self.portals.take(name)?;
         let max = max.map(|max| max as u64);
+        if self.may_call() && portal.is_untouched() && portal.prepared.declared_plan.is_none() {
+            Box::pin(self.call_ahead(&mut portal, max, sink)).await?;
+        }
         let given = Box::pin(self.forward(&mut portal, max, Some(sink))).await?;
         let more = !portal.is_past_end();
         self.portals.insert(name.to_owned(), portal);
         Ok((given, more))
+    }
+
+    /// Fills a new portal through a call, if its first fetch of `max` rows would do all its work.
+    async fn call_ahead(
+        &mut self,
+        portal: &mut Portal,
+        max: Option<u64>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<()> {
+        let prepared = portal.prepared.clone();
+        let Some(Statement::Query(query)) = prepared.statement() else { return Ok(()) };
+        let (plan, _) = self.plan_for(&prepared, query, &portal.params).await?;
+        if sql_exec::has_fetch_effects(&plan) {
+            return Ok(());
+        }
+        let mode = Mode { types: &prepared.types, params: &portal.params, last: false };
+        let mut request = self.request((query, prepared.text(), &plan), mode, sink);
+        request.max_rows = max.filter(|_| !plan.writes);
+        let mut rows = Collected::default();
+        if let Ok(count) = self.call(request, &mut rows).await? {
+            rows.0.into_iter().for_each(|row| portal.kept.push(row));
+            (portal.end, portal.ran) = (Some(Ok(())), Some((plan, count)));
+        }
+        Ok(())
     }
 
     /// Runs a portal to completion, the common case. Returns the rows returned or written.

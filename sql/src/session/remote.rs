@@ -51,7 +51,18 @@ impl Session {
             && (plan.columns.is_empty() || present.encoding == Encoding::UTF8);
         let has_cursors = self.portals.keys().any(|name| !name.is_empty());
         let timeout = self.within_transaction_timeout(present.statement_timeout);
-        Request { query, text, types, plan, params, explain: None, is_whole, has_cursors, timeout }
+        Request {
+            query,
+            text,
+            types,
+            plan,
+            params,
+            explain: None,
+            max_rows: None,
+            is_whole,
+            has_cursors,
+            timeout,
+        }
     }
 
     /// Runs a statement at its leaseholder, if that saves round trips.

@@ -100,6 +100,27 @@ async fn each_form_of_a_statement_is_one_call_at_each_level() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_fetch_of_one_row_is_a_call_and_evaluates_no_more_than_on_the_gateway() {
+    let mut histories = Vec::new();
+    for (mode, expected) in [("off", (0, 0)), ("always", (3, 1))] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        ok(&mut client, &format!("set remote_execution = {mode}")).await;
+        let (before, mut output) = ((nodes.calls(), nodes.commits()), Transcript::default());
+        for statement in
+            ["update t set v = 1 returning k", "select sum(v) from t", "select 6 / (3 - k) from t"]
+        {
+            client.parse("", statement, &[]).await.expect("Parse succeeds");
+            client.bind("", "", &[]).await.expect("Bind succeeds");
+            client.execute("", 1, true, &mut output).await.expect("Execute succeeds");
+            client.sync().await.expect("Sync succeeds");
+        }
+        assert_eq!((nodes.calls() - before.0, nodes.commits() - before.1), expected);
+        histories.push(output.lines);
+    }
+    assert_eq!(histories[0], histories[1]);
+}
+
 /// Checks that statements have the same results on both nodes, alone and in a block, and leave the
 /// same result of `contents`. Returns their errors.
 async fn compare(tables: &str, statements: &[&str], contents: &str) -> String {

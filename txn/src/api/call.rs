@@ -93,9 +93,12 @@ pub struct Receipt {
     /// Takes the place of a transaction's ID. A gateway reuses it, so that receipts do not pile up.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) slot: Bytes,
-    /// The statement's result.
+    /// The result of a statement call. It is stored after the transaction's ID.
     #[prost(bytes = "bytes", tag = "3")]
-    pub(crate) output: Bytes,
+    pub output: Bytes,
+    /// The time from which [`RECEIPT_AGE`] counts.
+    #[prost(fixed64, tag = "4")]
+    pub(crate) issued: u64,
 }
 
 /// A transaction's state between statements, on its way to a leaseholder or back.

@@ -1,10 +1,8 @@
 //! Statement calls: a leaseholder runs a statement in a `loan` of the gateway's transaction.
 //!
 //! - K1. A call is sent once, and waits for no lease. Without a reply, the gateway runs the statement.
-//! - K2. A call that commits stores a *receipt* in the same command. Without a reply, the gateway
-//!   first rules out a later commit, and then reads the receipt. It thus learns the outcome and the
-//!   result even from a new leaseholder.
-//! - K3. A receipt stays for `RECEIPT_AGE`, or until its gateway knows the outcome and reuses the slot.
+//! - K2. A call that commits stores its result in a `receipt`. Without a reply, the gateway runs the
+//!   statement only once that has proved to be missing.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -21,11 +19,11 @@ use kv::mutant::Mutant;
 use super::Txn;
 use super::error::TxnError;
 use super::locks::release;
-use super::sender::{Sender, request};
+use super::sender::Sender;
 use super::state::new_id;
 use crate::api::{
-    BatchRequest, BatchResponse, CallReply, Decline, Loan, LockNumbers, QueryTxn, RECEIPT_AGE,
-    Receipt, RequestKind, Resolve, Span, StatementCall, TxnMeta, TxnRecord, TxnStatus,
+    BatchRequest, BatchResponse, CallReply, Decline, Loan, LockNumbers, QueryTxn, Receipt, Resolve,
+    Span, StatementCall, TxnMeta, TxnStatus,
 };
 
 /// How long the gateway waits for a reply. The leaseholder gives a statement far less.
@@ -117,13 +115,11 @@ impl Txn {
             return Ok((CallOutcome::Declined(Decline::Unavailable), Bytes::new()));
         };
         let mut txn = self.export(0);
-        let free_slots = || sender.free_slots.lock().expect("lock poisoned");
         // An anchor in another range than the writes would rule out a one-phase commit.
         let may_commit = may_commit && self.has_only_read() && home.end <= range.end;
         let receipt = may_commit.then(|| {
             (txn.meta.anchor, txn.meta.min_ts) = (home.start, sender.env.clock.now().raw());
-            let slot = free_slots().pop().unwrap_or_else(|| new_id(&sender.env));
-            Receipt { anchor: range.start.clone(), slot, output: Bytes::new() }
+            sender.new_receipt(&range)
         });
         // Until the reply arrives, the state must be right for its loss (L3 of `loan`).
         txn.lock_number += 1;
@@ -152,9 +148,7 @@ impl Txn {
             }
             (None, _) => CallReply::default(),
         };
-        if let Some(receipt) = receipt {
-            free_slots().push(receipt.slot);
-        }
+        sender.free_receipt(receipt);
         Ok(self.end_call(reply))
     }
 
@@ -194,28 +188,14 @@ async fn settle(
     let (deadline, min_ts) = (sender.deadline_in(limit), lent.min_ts);
     let (txn_id, anchor) = (lent.id.clone(), lent.anchor.clone());
     // After any answer, the transaction has committed or never will.
-    let own = query(sender, QueryTxn { txn_id, anchor, min_ts, settle: true }, deadline).await?;
-    let (txn_id, anchor) = (receipt.slot.clone(), receipt.anchor.clone());
-    let found = query(sender, QueryTxn { txn_id, anchor, min_ts, settle: false }, deadline).await?;
-    // The gateway's clock never gives two calls the same `min_ts`.
-    if let Some(output) = found.output.filter(|_| found.min_ts == min_ts) {
-        return Some(CallReply { output, commit_ts: found.commit_ts, ..CallReply::default() });
-    }
-    let latest = sender.env.clock.uncertainty_limit(sender.env.clock.now());
-    let would_remain = latest.saturating_sub(RECEIPT_AGE).raw() < min_ts;
-    (would_remain && own.status() != TxnStatus::Committed).then(CallReply::default)
-}
-
-async fn query(sender: &Sender, query: QueryTxn, deadline: Duration) -> Option<TxnRecord> {
-    let (anchor, requests) = (query.anchor.clone(), vec![request(RequestKind::QueryTxn(query))]);
-    let batch = Arc::new(BatchRequest { requests, ..BatchRequest::default() });
-    sender
-        .send_to_key(&anchor, batch, true, deadline)
+    let own = sender
+        .query_record(QueryTxn { txn_id, anchor, min_ts, settle: true }, deadline)
         .await
-        .ok()?
-        .response
-        .responses
-        .pop()?
-        .record
-        .map(|it| *it)
+        .ok()?;
+    match sender.read_receipt(receipt, &lent.id, deadline).await.ok()? {
+        Some((ts, output)) => {
+            Some(CallReply { output, commit_ts: ts.raw(), ..CallReply::default() })
+        }
+        None => (own.status() != TxnStatus::Committed).then(CallReply::default),
+    }
 }

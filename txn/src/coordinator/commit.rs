@@ -23,7 +23,7 @@
 //! HAZARD: a one-phase commit leaves no record and is not resent after a lost response. The
 //! anchor's leaseholder can settle the outcome in two cases: it still remembers the commit, or it
 //! has held the lease since the transaction began and now prevents the commit
-//! (`command::query_txn`). Otherwise the outcome stays unknown.
+//! (`command::query_txn`). Otherwise only a `receipt` shows the outcome.
 //!
 //! # Example: a parallel commit and a coordinator crash
 //!
@@ -61,9 +61,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::api::SendError;
+use kv::api::{Leaseholders, SendError};
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
+use kv::range::bootstrap::DATA_PREFIX;
 use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
@@ -78,8 +79,8 @@ use super::spans::named_or_covered;
 use super::wait::LockWait;
 use super::{Phase, Txn};
 use crate::api::{
-    BatchError, BatchRequest, EndTxn, ErrorKind, Put, QueryTxn, RequestKind, Resolve, Restock,
-    Span, TxnMeta, TxnStatus,
+    BatchError, BatchRequest, EndTxn, ErrorKind, Put, QueryTxn, Receipt, RequestKind, Resolve,
+    Restock, Span, TxnMeta, TxnStatus,
 };
 
 /// After a slower refresh, the new timestamp is nearly closed (`StoreConfig::closed_lag`), so every
@@ -100,7 +101,7 @@ pub(super) struct CommitState {
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
     /// Set for a commit on behalf of another node (`loan`).
-    pub(super) receipt: Option<Box<crate::api::Receipt>>,
+    pub(super) receipt: Option<Box<Receipt>>,
     /// See [`Txn::restock_at_commit`].
     pub(super) restock: Option<Box<Restock>>,
     /// The leaseholder has handed back a commit with checks, which the gateway now runs itself.
@@ -170,7 +171,7 @@ impl Txn {
             // A second delivery of that request may have found a timestamp after all.
             if self.commit.has_sent_checks
                 && result.as_ref().is_err_and(|error| *error != TxnError::Ambiguous)
-                && let Ok(Attempt::Committed(ts)) = Box::pin(self.settle_one_phase()).await
+                && let Ok(Attempt::Committed(ts)) = Box::pin(self.settle_one_phase(None)).await
             {
                 return Ok(ts);
             }
@@ -329,7 +330,11 @@ impl Txn {
         let (locked, elsewhere): (Vec<_>, Vec<_>) =
             locked.partition(|key| is_joint || range.contains_key(key));
         let is_unrecorded = self.heartbeater.is_none();
-        let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
+        let mut end =
+            EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
+        let receipt =
+            (!is_joint && self.needs_receipt(&range)).then(|| self.sender.new_receipt(&range));
+        end.receipt = end.receipt.or_else(|| receipt.clone().map(Box::new));
         requests.push(request(RequestKind::EndTxn(end)));
         let mut batch = BatchRequest { is_joint, checks, ..self.state.batch(requests) };
         batch.can_forward &= !self.locks.asynchronous.has_unwritten();
@@ -354,10 +359,11 @@ impl Txn {
                     Some(error) => refused(error),
                 }
             }
-            Err(SendError::Unknown) => Box::pin(self.settle_one_phase()).await,
+            Err(SendError::Unknown) => Box::pin(self.settle_one_phase(receipt.as_ref())).await,
             Err(SendError::Moved) => Ok(Attempt::Moved),
             Err(error) => Err(TxnError::from_send(error)),
         };
+        self.sender.free_receipt(receipt.filter(|_| !matches!(attempt, Err(TxnError::Ambiguous))));
         match attempt {
             Ok(Attempt::MoveTo(_)) => self.commit.has_sent_checks |= has_checks,
             Ok(Attempt::Committed(ts)) if !elsewhere.is_empty() => {
@@ -370,12 +376,30 @@ impl Txn {
         self.conclude(attempt)
     }
 
+    /// True if a client's commit goes to a node that could fail while the session lives on.
+    fn needs_receipt(&self, range: &RangeDescriptor) -> bool {
+        let holder =
+            || self.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
+        !self.is_on_single_node()
+            && !self.is_borrowed()
+            && range.start.first() >= Some(&DATA_PREFIX)
+            && self.version().is_active(Gate::StatementCalls)
+            && matches!(holder(), Leaseholders::One(node) if node != self.sender.env.node_id)
+    }
+
     /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost.
-    async fn settle_one_phase(&mut self) -> Result<Attempt, TxnError> {
+    async fn settle_one_phase(&mut self, receipt: Option<&Receipt>) -> Result<Attempt, TxnError> {
         let timed_out = self.deadline.is_some_and(|end| self.sender.env.clock.monotonic() >= end);
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let Ok(asked) = self.query(true, deadline).await else { return Err(TxnError::Ambiguous) };
-        match status(&asked.response) {
+        let mut found = status(&asked.response);
+        if let Some(receipt) = receipt.filter(|_| found == Some(TxnStatus::Unrecorded)) {
+            match self.sender.read_receipt(receipt, &self.state.meta.id, deadline).await? {
+                Some((ts, _)) => return Ok(Attempt::Committed(ts)),
+                None => found = Some(TxnStatus::Aborted),
+            }
+        }
+        match found {
             Some(TxnStatus::Committed) => Ok(Attempt::Committed(self.recorded_ts(&asked))),
             // The commit did not happen (M4), and a late delivery will fail. A batch error would
             // not prove this.

@@ -157,7 +157,8 @@ impl Txn {
         self.state.observe(node, now);
         // What this node wrote while the call was on its way would otherwise be uncertain.
         if takes_snapshot && !self.has_read() && self.state.is_uncertain() {
-            self.state.forward(now);
+            let written = self.sender.env.clock.latest_write().min(self.state.global_limit());
+            self.state.forward(now.max(written));
         }
         terms
     }

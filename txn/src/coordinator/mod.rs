@@ -77,6 +77,7 @@ mod pipeline;
 mod provisional;
 mod read;
 mod read_log;
+mod receipt;
 mod refresh;
 mod row_lock;
 mod running;

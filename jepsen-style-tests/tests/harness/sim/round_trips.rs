@@ -234,3 +234,40 @@ async fn a_transaction_in_one_range_is_one_entry_at_every_level() {
     })
     .await;
 }
+
+/// The leaseholder fails after its followers have received the commit, and before it can answer.
+#[tokio::test(start_paused = true)]
+async fn a_commit_has_a_known_outcome_although_its_leaseholder_fails() {
+    let update = "UPDATE t SET v = v + 1 WHERE k = 1 RETURNING v";
+    for (before, last) in [(&[update][..], update), (&[update, "BEGIN", update][..], "COMMIT")] {
+        in_the_world(async move {
+            let cluster = Cluster::start(plain_seed(), None, None).await;
+            NODES.into_iter().for_each(|id| cluster.disk(id).set_latency(None));
+            cluster.shape_links(LinkProfile::LAN);
+            let at = holder(&cluster).await;
+            let gateway = NODES.into_iter().find(|id| *id != at).unwrap();
+            let mut client = WireClient::open(&cluster, gateway).await.unwrap();
+            run(&mut client, "CREATE TABLE t (k int PRIMARY KEY, v int)").await;
+            run(&mut client, "INSERT INTO t VALUES (1, 0)").await;
+            sleep(Duration::from_secs(1)).await;
+            deal_leases(&cluster, &[at]).await;
+            cluster.shape_links(LinkProfile {
+                base: ROUND / 2,
+                tail: Duration::ZERO,
+                ..LinkProfile::LAN
+            });
+            for statement in before {
+                run(&mut client, statement).await;
+            }
+            let crash = async {
+                sleep(ROUND * 13 / 10).await;
+                cluster.crash(at).await;
+            };
+            let (returned, ()) = tokio::join!(run(&mut client, last), crash);
+            assert_eq!(returned.as_deref(), (last == update).then_some("2"));
+            assert_eq!(run(&mut client, "SELECT v FROM t").await.unwrap(), "2");
+            cluster.stop().await;
+        })
+        .await;
+    }
+}

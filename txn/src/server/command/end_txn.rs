@@ -141,12 +141,13 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Adds the proof of a one-phase commit to its command (K2 of `coordinator::call`).
+    /// Adds the proof of a one-phase commit to its command (E1 of `coordinator::receipt`).
     fn put_receipt(&mut self, receipt: &Receipt, txn: &TxnMeta) -> Result<(), Stop> {
         if !self.eval.descriptor.contains_key(&receipt.anchor) {
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, "the range has split"));
         }
-        let (min_ts, output) = (txn.min_ts, Some(receipt.output.clone()));
+        let (min_ts, output) =
+            (receipt.issued, Some([&txn.id[..], &receipt.output[..]].concat().into()));
         let stored = TxnRecord { min_ts, output, ..committed_record(self.write_ts) };
         record::put(&mut self.batch, receipt.anchor.clone(), receipt.slot.clone(), &stored);
         Ok(())

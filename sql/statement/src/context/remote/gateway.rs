@@ -59,6 +59,8 @@ pub struct Request<'a> {
     pub is_whole: bool,
     /// The session has cursors, which a function could use.
     pub has_cursors: bool,
+    /// The client fetches only this many rows of a query, and must not see the error of a later one.
+    pub max_rows: Option<u64>,
     /// The statement's timeout.
     pub timeout: Option<Duration>,
 }
@@ -72,7 +74,7 @@ impl Request<'_> {
 
     fn key(&self) -> u64 {
         let text = self.query.literals.as_ref().map_or(self.text, |literals| &literals.template);
-        FirstRuns::key((text, self.is_whole))
+        FirstRuns::key((text, self.is_whole, self.max_rows))
     }
 }
 
@@ -250,6 +252,7 @@ fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -
     let time_limit = request.timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 8));
     Ok(Call {
         identity,
+        max_rows: request.max_rows,
         text: literals.map_or(request.text, |literals| &literals.source).to_owned(),
         has_template: literals.is_some(),
         explain: request.explain.map(|(text, _)| text.to_owned()),

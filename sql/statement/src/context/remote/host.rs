@@ -199,7 +199,12 @@ impl Host {
         let (absent, mut locks) = (Absent(terms.clone(), OnceLock::new()), SchemaLocks::default());
         let cx =
             &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
-        let mut sink = Collector { output: Output::default(), bytes: 0, terms: &terms };
+        let mut sink = Collector {
+            output: Output::default(),
+            bytes: 0,
+            max_rows: call.max_rows,
+            terms: &terms,
+        };
         let ran = {
             let statement = pin!(self.run_statement(cx, &call, &mut sink));
             let mut charged = pin!(scope.charge(statement));
@@ -219,6 +224,9 @@ impl Host {
         let mut output = sink.output;
         if let Err(reason) = conclude(cx, ran, &mut output) {
             terms.decline(reason);
+        }
+        if call.max_rows.is_some() && output.error.is_some() {
+            terms.decline(Decline::Error);
         }
         if terms.declined().is_some() {
             output = Output::default();
@@ -384,6 +392,7 @@ fn deferred_check(check: &ConstraintChanges) -> Option<DeferredCheck> {
 struct Collector<'a> {
     output: Output,
     bytes: usize,
+    max_rows: Option<u64>,
     terms: &'a LoanTerms,
 }
 
@@ -391,7 +400,8 @@ impl ResultSink for Collector<'_> {
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         // Count first, because a value that shares its parts can be far larger when encoded.
         self.bytes += sql_values::memory::row_bytes(row);
-        let values = (self.bytes <= MAX_OUTPUT_BYTES).then(|| wire::encode_values(row).ok());
+        let fits = self.bytes <= MAX_OUTPUT_BYTES && self.max_rows != Some(self.output.rows);
+        let values = fits.then(|| wire::encode_values(row).ok());
         let Some(values) = values.flatten() else {
             self.terms.decline(Decline::TooLarge);
             return Err(SqlError::internal("the result does not fit in a reply"));

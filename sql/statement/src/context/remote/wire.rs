@@ -87,6 +87,8 @@ pub(super) struct Call {
     /// The host declines unless it already has leases on these.
     #[prost(uint32, repeated, tag = "22")]
     pub(super) warm_tables: Vec<u32>,
+    #[prost(uint64, optional, tag = "23")]
+    pub(super) max_rows: Option<u64>,
 }
 
 /// A statement's result, and its effects on the session and the transaction.
