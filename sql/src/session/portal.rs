@@ -690,7 +690,7 @@ impl Session {
         }
         let mode = Mode { types: &prepared.types, params: &portal.params, last: false };
         let mut request = self.request((query, prepared.text(), &plan), mode, sink);
-        request.max_rows = max.filter(|_| !plan.writes);
+        request.max_rows = max;
         let mut rows = Collected::default();
         if let Ok(count) = self.call(request, &mut rows).await? {
             rows.0.into_iter().for_each(|row| portal.kept.push(row));

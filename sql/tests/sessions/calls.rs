@@ -524,6 +524,32 @@ async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
     assert_eq!(first(&mut client, "select current_user").await, "r");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_commit_checks_a_generated_key() {
+    for (mutant, kept) in [(None, "7"), (Some(Mutant::LostVersionUnchecked), "2")] {
+        let (nodes, mut client, _) = Nodes::start(mutant).await;
+        ok(&mut client, "create table u (id uuid primary key default gen_random_uuid(), v int)")
+            .await;
+        ok(&mut client, "create table e (id serial primary key using hash, v int)").await;
+        ok(&mut client, "set sequence_node_cache = 100").await;
+        for table in ["u", "e"] {
+            ok(&mut client, &format!("insert into {table} (v) values (0)")).await;
+            let before = nodes.cluster.sent().len();
+            let id =
+                first(&mut client, &format!("insert into {table} (v) values (1) returning id"))
+                    .await;
+            assert_eq!(nodes.cluster.sent().len() - before, 1, "{table}");
+            assert_eq!(
+                first(&mut client, &format!("select id from {table} where v = 1")).await,
+                id
+            );
+        }
+        ok(&mut client, "insert into e values (3, 7)").await;
+        ok(&mut client, "insert into e (v) values (2)").await;
+        assert_eq!(first(&mut client, "select v from e where id = 3").await, kept);
+    }
+}
+
 /// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).
 async fn local_sessions(cluster: &Arc<LocalCluster>, level: &str) -> (Session, Session) {
     let engine = engine_over(db(cluster).beside(cluster.server().local_server()), &cluster.env);

@@ -24,7 +24,7 @@ use txn::api::{Decline, Loan};
 use txn::db::{CallOutcome, RetryCause, TxnError};
 use txn::version::Gate;
 
-use super::site::{Demand, NO_TABLE, SESSION_STATE, Site};
+use super::site::{Demand, NO_TABLE, ONE_REQUEST, SESSION_STATE, Site};
 use super::wire::{self, Call, DeferredCheck, Identity, Output, SequenceValue, UsedTable, Written};
 use crate::clock_literals::FirstRuns;
 use crate::context::{SessionContext, StatementContext};
@@ -59,7 +59,7 @@ pub struct Request<'a> {
     pub is_whole: bool,
     /// The session has cursors, which a function could use.
     pub has_cursors: bool,
-    /// The client fetches only this many rows of a query, and must not see the error of a later one.
+    /// The client fetches only this many rows, and must not see the error of a query's later one.
     pub max_rows: Option<u64>,
     /// The statement's timeout.
     pub timeout: Option<Duration>,
@@ -158,6 +158,22 @@ pub fn choose_site(
         return Err("the cluster's upgrade is not finalized");
     }
     let demand = Demand::of(request.plan, &open.catalog);
+    let has_blocks = present
+        .sequence_node_cache
+        .map_or_else(|| session.engine.regions().is_some(), |size| size > 0);
+    // A repeated statement skips a value, and only those from a node's block may have such gaps.
+    if demand.inserts_new_key
+        && (present.sequence_node_cache > Some(0) || !demand.draws)
+        && request.may_commit()
+        && request.max_rows.is_none()
+        && open.txn.failed_attempts() == 0
+    {
+        open.txn.expect_new_key();
+        return Err(ONE_REQUEST);
+    }
+    if demand.draws && has_blocks {
+        return Err("the statement draws from this node's block of a sequence");
+    }
     let site =
         demand.site(session, params, &|id| open.catalog.is_glanced(id), request.may_commit())?;
     open.txn.obstacle_to_call().map_or(Ok(()), Err)?;
@@ -252,7 +268,7 @@ fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -
     let time_limit = request.timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 8));
     Ok(Call {
         identity,
-        max_rows: request.max_rows,
+        max_rows: request.max_rows.filter(|_| !request.plan.writes),
         text: literals.map_or(request.text, |literals| &literals.source).to_owned(),
         has_template: literals.is_some(),
         explain: request.explain.map(|(text, _)| text.to_owned()),
