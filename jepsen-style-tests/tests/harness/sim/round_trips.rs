@@ -229,6 +229,14 @@ async fn a_transaction_in_one_range_is_one_entry_at_every_level() {
                 let allowed = 20 * transactions..=21 * transactions;
                 assert!(pass == 0 || allowed.contains(&entries), "{name}, {level}: {entries}");
             }
+            // A referenced table's row needs no intent either.
+            let before = data_entries(&cluster, at);
+            for (number, client) in clients.iter_mut().enumerate() {
+                run(client, &format!("DELETE FROM posts WHERE id = {}", 61 + 2 * pass + number))
+                    .await;
+            }
+            sleep(Duration::from_millis(50)).await;
+            assert_eq!(data_entries(&cluster, at) - before, 2, "deletions, {level}");
         }
         cluster.stop().await;
     })

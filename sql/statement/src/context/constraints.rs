@@ -40,7 +40,9 @@ use txn::Mutant;
 use txn::db::Isolation;
 
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
+use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
+use super::removals::is_easy_to_validate;
 use super::triggers::PendingTriggers;
 use super::{RunMode, StatementContext, by_id, quote};
 use crate::sinks::Collected;
@@ -210,6 +212,8 @@ struct Link {
     key: ForeignKeyDescriptor,
     referring: Columns,
     referred: Columns,
+    /// The commit validates the checks of removed keys, in place of intents (`removals`).
+    is_validated: bool,
 }
 
 impl Link {
@@ -359,7 +363,15 @@ impl StatementContext<'_> {
         };
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
         let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        let is_validated = side == Side::Referenced
+            && self.open.is_read_committed()
+            && self.open.alone
+            && !self.calls.is_nested()
+            && self.open.txn.failed_attempts() == 0
+            && self.open.restarts == 0
+            && is_easy_to_validate(&table, &key.columns, queued.changes.len());
         let link = Link {
+            is_validated,
             referring: Columns { table, ids: key.columns.clone() },
             referred: Columns { table: target, ids: key.target_columns.clone() },
             key,
@@ -420,6 +432,7 @@ impl StatementContext<'_> {
             Isolation::ReadCommitted if txn.is_borrowed() && self.open.alone => {
                 txn.try_catch_up().await.or_sql().map(|_| false)
             }
+            Isolation::ReadCommitted if link.is_validated => Ok(false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
                 Ok(txn.try_catch_up().await.or_sql()?
@@ -482,7 +495,7 @@ impl StatementContext<'_> {
         // Without locks (R5), a reference may commit after the action's snapshot, and the repeated
         // statement covers it. A row that a trigger or a default keeps remains in every attempt.
         let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
-            && (!link.uses_locks() || self.may_miss_moved_rows())
+            && (!link.uses_locks() || link.is_validated || self.may_miss_moved_rows())
             && self.open.can_repeat_statement()
             && self.open.txn.failed_attempts() < MAX_ACTION_ATTEMPTS;
         if !may_be_new {
@@ -575,8 +588,8 @@ impl StatementContext<'_> {
     ) -> SqlResult<()> {
         let types = link.referred.types();
         let referring = own(&link.referring.table);
-        let is_held =
-            link.uses_locks() || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
+        let is_held = link.uses_locks() && !link.is_validated
+            || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
         for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -630,6 +643,7 @@ impl StatementContext<'_> {
             referring: Columns { table: table.clone(), ids: key.columns.clone() },
             referred: Columns { table: target, ids: key.target_columns.clone() },
             key: key.clone(),
+            is_validated: false,
         };
         self.require_referred(&link, &keys, &mut CheckedKeys::default(), holds).await
     }
@@ -951,27 +965,6 @@ impl StatementContext<'_> {
         let mut cx = exempt(&mut cx, Exemption::NamedTables);
         cx.execute_plan(values, &plan, RunMode::Run(&mut rows)).await?;
         Ok(rows.0)
-    }
-}
-
-/// Adds the constraints that partitions, at any depth, derive from those in `oids`.
-fn add_partition_constraints<'t>(
-    tables: impl Iterator<Item = &'t Arc<TableDescriptor>>,
-    oids: &mut Vec<u32>,
-) {
-    let mut children: BTreeMap<Option<u32>, Vec<u32>> = BTreeMap::new();
-    for table in tables {
-        let indexes = table.maintained().map(|index| (index.parent, index.oid));
-        let keys = table.foreign_keys.iter().map(|key| (key.parent, key.oid));
-        let triggers = table.triggers.iter().map(|trigger| (trigger.parent, trigger.oid));
-        for (parent, oid) in indexes.chain(keys).chain(triggers) {
-            children.entry(parent).or_default().push(oid);
-        }
-    }
-    let mut at = 0;
-    while let Some(parent) = oids.get(at).copied() {
-        oids.extend(children.remove(&Some(parent)).unwrap_or_default());
-        at += 1;
     }
 }
 

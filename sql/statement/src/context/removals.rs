@@ -1,0 +1,27 @@
+//! Decides how a READ COMMITTED statement protects the referenced keys that it removes.
+//!
+//! An intent (R4 of `context::constraints`) costs a round of consensus, and rules out a one-phase
+//! commit. A transaction that the server can retry has its commit validate the check instead, as at
+//! REPEATABLE READ. Its second attempt writes the intent.
+
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+
+/// The checks of more keys cost more to validate than the intents do.
+const MAX_KEYS: usize = 32;
+
+/// Returns whether a check for references to `keys` keys in these columns should pass its validation.
+pub(super) fn is_easy_to_validate(
+    child: &TableDescriptor,
+    columns: &[ColumnId],
+    keys: usize,
+) -> bool {
+    // Without an index, any write to the table would fail the commit.
+    let serves = |index: &IndexDescriptor| {
+        let leading =
+            index.key.get(..columns.len()).filter(|_| index.is_ordered() && !index.partial);
+        leading.is_some_and(|leading| leading.iter().all(|(id, _)| columns.contains(id)))
+    };
+    // A trigger may keep a row from a referential action, which the check would report.
+    let has_no_trigger = child.triggers.is_empty() && !child.is_partitioned();
+    keys <= MAX_KEYS && has_no_trigger && child.indexes.iter().any(serves)
+}
