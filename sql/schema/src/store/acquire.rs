@@ -224,7 +224,7 @@ impl TxnCatalog {
     }
 
     /// Whether a change that excludes a table's writers must wait for this transaction.
-    pub fn has_write_lease(&self, id: TableId) -> bool {
+    pub fn blocks_exclusion(&self, id: TableId) -> bool {
         self.holder.holdings().block(id, Level::Writes)
     }
 

@@ -234,7 +234,7 @@ impl StatementContext<'_> {
             // request for a lease can pass it, and a writer's lease excludes the strong modes too.
             if shared && has_something && lock.mode >= TableLockMode::RowExclusive {
                 open.catalog.table_for_writes(&mut open.txn, id).await?;
-                if open.catalog.has_write_lease(id) {
+                if open.catalog.blocks_exclusion(id) {
                     locks.ask(&mut open.txn, request(false)).await?;
                     continue;
                 }

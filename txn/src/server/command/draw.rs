@@ -21,7 +21,7 @@ impl Command for Draw {
         let readable = server.env.version.check_readable(Gate::OneRoundCommits);
         readable.map_err(|why| error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()))?;
         // The intent may be committed already, which voids the stock (U1 of `server::stock`).
-        if evaluation.has_intents && intent::get(snapshot, &self.key)?.is_some() {
+        if evaluation.eval.has_intents && intent::get(snapshot, &self.key)?.is_some() {
             return Ok(Response::default());
         }
         let erased_at = mvcc::erased_at(snapshot, &self.key)?;
