@@ -96,7 +96,7 @@ async fn the_locks_of_a_failed_statement_are_free_when_its_error_is_reported() {
         let client = &mut *Box::new(session(&engine));
         ok(client, TABLES).await;
         ok(client, "table p").await;
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         let before = cluster.server().locked_keys();
         let text = format!(
             "{prefix} select pg_advisory_xact_lock(1); update p set n = 1 / n where id = 1"
