@@ -49,8 +49,7 @@ use kv::version::Gate;
 
 use super::buffer::Savepoint;
 use super::error::TxnError;
-use super::locks::Protection;
-use super::row_lock::{Replication, RowLock};
+use super::row_lock::{Protection, Replication, RowLock};
 use super::{Operation, StatementMode, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 

@@ -14,6 +14,7 @@ use super::async_locks::AsyncLocks;
 use super::buffer::Savepoint;
 use super::cleanup::resolve_all;
 use super::config::Config;
+use super::row_lock::Protection;
 use super::sender::Sender;
 use super::spans::SpanSet;
 use crate::api::{
@@ -51,16 +52,6 @@ impl KeyNumbers {
 pub(super) struct EarlyReads {
     pub(super) ts: Timestamp,
     pub(super) values: BTreeMap<Bytes, (LockMode, Option<Bytes>)>,
-}
-
-/// What the caller requires of new locks, weakest first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Protection {
-    None,
-    /// See [`super::Txn::protect_locks`].
-    UntilCommit,
-    /// See [`super::Txn::replicate_locks`].
-    Replicated,
 }
 
 /// A transaction's locks, other than its intents.

@@ -279,7 +279,9 @@ impl World {
 
     fn batch(&self, batch: &BatchRequest) -> String {
         let requests = batch.requests.iter().filter_map(|request| request.kind.as_ref());
-        let requests: Vec<String> = requests.map(|kind| self.request(kind)).collect();
+        let mut requests: Vec<String> = requests.map(|kind| self.request(kind)).collect();
+        let checks = batch.checks.iter().cloned().map(RequestKind::Refresh);
+        requests.extend(checks.map(|kind| format!("carrying {}", self.request(&kind))));
         match &batch.txn {
             // Feed requests print their own timestamps.
             Some(_) if requests.iter().any(|request| request.starts_with("changes")) => {
