@@ -19,7 +19,8 @@ pub(super) const ROWS: u64 = 3;
 const ACTIONS: [&str; 7] =
     ["CASCADE", "CASCADE", "CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
 /// Session settings that select other code paths.
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
+    "plan_cache_mode = force_custom_plan",
     "debug_force_spill = on",
     "synchronous_locks = on",
     "debug_plan_without = direct_operators",

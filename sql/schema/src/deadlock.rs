@@ -282,12 +282,18 @@ pub(crate) struct Holder {
     awaited: Mutex<Option<(u32, TableLock)>>,
     /// The owner of the session's advisory locks.
     session: Mutex<Option<TxnMeta>>,
+    /// The owner of the last schema lock that the transaction has passed.
+    passed: Mutex<Option<u64>>,
 }
 
 impl Holder {
     pub(crate) fn new(leases: Arc<Leases>) -> Arc<Self> {
-        let (holdings, awaited, session) = Default::default();
-        Arc::new(Holder { leases, holdings, awaited, session })
+        let (holdings, awaited, session, passed) = Default::default();
+        Arc::new(Holder { leases, holdings, awaited, session, passed })
+    }
+
+    pub(crate) fn passed(&self) -> MutexGuard<'_, Option<u64>> {
+        self.passed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn session(&self) -> MutexGuard<'_, Option<TxnMeta>> {

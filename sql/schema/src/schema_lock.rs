@@ -204,9 +204,12 @@ pub async fn pass(
     options.waiter.can_pass = leases.db().version().is_active(Gate::StoredLocks);
     let mut wait = Wait::new(leases, table, options);
     wait.lease = Some(level);
+    // A writer asks for two leases in turn, and need not find its cycle twice.
+    let holder = wait.options.holder.upgrade();
+    let has_passed = holder.as_ref().is_some_and(|it| *it.passed() == Some(schema_lock.owner));
     loop {
         if !schema_lock.is_shut_for(level)
-            && wait.options.waiter.holdings.block(table, schema_lock.level)
+            && (has_passed || wait.options.waiter.holdings.block(table, schema_lock.level))
         {
             return Ok(WaitOutcome::Awaited);
         }
@@ -214,6 +217,7 @@ pub async fn pass(
             return Ok(WaitOutcome::Waited);
         }
         if !wait.pause().await? && !schema_lock.is_shut_for(level) {
+            holder.iter().for_each(|it| *it.passed() = Some(schema_lock.owner));
             return Ok(WaitOutcome::Awaited);
         }
         match read_lock(leases, table, &wait.options).await.or_sql()? {
