@@ -105,6 +105,11 @@ impl Db {
         self.sender.is_single_node.get_or_init(|| Box::new(test));
     }
 
+    /// True if that test shows other nodes.
+    pub fn has_peers(&self) -> bool {
+        self.sender.is_single_node.get().is_some_and(|is_single| !is_single())
+    }
+
     /// Lets `host` run the statements that gateways send to the server of [`Db::beside`].
     pub fn set_statement_host(&self, host: Weak<dyn crate::api::StatementHost>) {
         if let Some(server) = self.sender.here() {

@@ -62,8 +62,9 @@ pub struct Recorder {
     last_duration: Option<Duration>,
     /// The session's default isolation level is READ COMMITTED.
     is_read_committed: bool,
-    /// The node had peers when the session began, or last ran a new kind of statement.
+    /// The node had peers in the second `peers_checked` of the monotonic clock.
     has_peers: bool,
+    peers_checked: u64,
     meter: Meter,
     /// The meter's count at the end of the last statement.
     counted: Trips,
@@ -93,6 +94,7 @@ impl Recorder {
             last_duration: None,
             is_read_committed: false,
             has_peers: false,
+            peers_checked: 0,
             meter: Meter::default(),
             counted: Trips::default(),
             last_entry: Weak::new(),
@@ -102,7 +104,7 @@ impl Recorder {
     /// Counts a client's session and starts recording.
     pub fn connect(&mut self, pid: i32) {
         self.pid = pid;
-        self.has_peers = !self.monitor.db.reports().is_alone();
+        self.has_peers = self.monitor.db.has_peers();
         let mut shard = self.monitor.shard(pid);
         shard.metrics.sessions_opened += 1;
         self.count(&mut shard, Counter::Sessions, 1);
@@ -173,6 +175,9 @@ impl Recorder {
             parsed.text[..end].clone_into(&mut self.text);
         }
         let started = self.monitor.env.clock.monotonic();
+        if std::mem::replace(&mut self.peers_checked, started.as_secs()) != started.as_secs() {
+            self.has_peers = self.monitor.db.has_peers();
+        }
         self.transaction_started.get_or_insert(started);
         self.running = Some(Running {
             started,
@@ -212,7 +217,6 @@ impl Recorder {
     }
 
     fn load_entry(&mut self, query_id: i64, text: &str) -> Arc<Entry> {
-        self.has_peers = self.has_peers || !self.monitor.db.reports().is_alone();
         let key = (self.identity.role, self.identity.database_id, query_id);
         let known = lock(&self.monitor.statements).entries.get(&key).cloned();
         let entry = known.unwrap_or_else(|| {

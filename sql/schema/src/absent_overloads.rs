@@ -27,8 +27,8 @@ type Key = (DatabaseId, String, String);
 
 pub(crate) struct AbsentOverloads {
     built_ins: &'static Registry,
-    /// The monotonic time at which each name was last found absent.
-    names: Mutex<BTreeMap<Key, Duration>>,
+    /// The monotonic time at which each name was last found absent, and whether a renewal has begun.
+    names: Mutex<BTreeMap<Key, (Duration, bool)>>,
 }
 
 impl AbsentOverloads {
@@ -55,7 +55,7 @@ impl AbsentOverloads {
         if names.len() >= MAX_NAMES {
             names.clear();
         }
-        names.insert(key, started);
+        names.insert(key, (started, false));
     }
 
     /// Returns whether the name may be taken as absent (O1).
@@ -63,9 +63,16 @@ impl AbsentOverloads {
         self.absent_until(key).is_some_and(|until| now < until)
     }
 
+    /// Returns true once, when half of a read's lifetime has passed.
+    pub(crate) fn claim_renewal(&self, key: &Key, now: Duration) -> bool {
+        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let due = names.get_mut(key).filter(|(started, _)| now >= *started + LIFETIME / 2);
+        due.is_some_and(|(_, is_claimed)| !std::mem::replace(is_claimed, true))
+    }
+
     /// Returns the monotonic time until which the name may be taken as absent.
     pub(crate) fn absent_until(&self, key: &Key) -> Option<Duration> {
         let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
-        names.get(key).map(|started| *started + LIFETIME)
+        names.get(key).map(|(started, _)| *started + LIFETIME)
     }
 }

@@ -337,7 +337,7 @@ async fn a_large_result_comes_from_the_gateway_which_remembers_that() {
     let before = nodes.calls();
     for _ in 0..5 {
         let update = "update t set v = v + 1 returning repeat('x', 400000)";
-        assert_eq!(rows(&mut client, update).await.concat().len(), 1_200_000);
+        assert_eq!(prepared(&mut client, update, &[]).await[..3].concat().len(), 1_200_000);
     }
     assert_eq!(nodes.calls() - before, 2);
     assert_eq!(first(&mut client, "select sum(v) from t").await, "15");

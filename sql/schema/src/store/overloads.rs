@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::publication;
+use txn::db::TxnOptions;
 
-use super::TxnCatalog;
+use super::{TxnCatalog, find_name};
 use crate::absent_overloads::LIFETIME;
 
 impl TxnCatalog {
@@ -18,10 +19,34 @@ impl TxnCatalog {
     /// `absent_overloads`). The node's knowledge says nothing about the past or about the
     /// transaction's own changes, and DDL must conflict with a concurrent creation.
     pub fn lacks_overloads(&self, schema: &str, name: &str) -> bool {
-        let key = || (self.database, schema.to_owned(), name.to_owned());
-        self.overloads_built_in(name)
-            && !(self.is_past || self.has_written_names || self.statement.changes_schema)
-            && self.leases.absent_overloads.contains(&key(), self.leases.env().clock.monotonic())
+        if !self.overloads_built_in(name)
+            || self.is_past
+            || self.has_written_names
+            || self.statement.changes_schema
+        {
+            return false;
+        }
+        let key = (self.database, schema.to_owned(), name.to_owned());
+        let (known, now) = (&self.leases.absent_overloads, self.leases.env().clock.monotonic());
+        let is_absent = known.contains(&key, now);
+        // In a cluster, the statement that finds the read expired would wait for another node. Regions
+        // read the catalog from a nearby replica instead.
+        if is_absent
+            && known.claim_renewal(&key, now)
+            && self.leases.db().has_peers()
+            && !self.leases.env().regions.are_several()
+        {
+            let leases = self.leases.clone();
+            let renew = async move {
+                let mut txn = leases.db().begin(TxnOptions::default());
+                let found = find_name(&mut txn, key.0, &key.1, &key.2).await;
+                if matches!(found, Ok(None)) {
+                    leases.absent_overloads.insert(key, now);
+                }
+            };
+            self.leases.env().tasks.spawn("overload-renewal", Box::pin(renew));
+        }
+        is_absent
     }
 
     /// Records that a read of the committed catalog, which started at `started`, missed a name.

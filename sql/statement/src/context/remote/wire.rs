@@ -188,10 +188,13 @@ pub(super) struct Report {
     pub(super) routine: Option<String>,
     #[prost(string, optional, tag = "12")]
     pub(super) severity: Option<String>,
+    #[prost(bool, tag = "13")]
+    has_object: bool,
 }
 
 impl From<SqlError> for Report {
     fn from(SqlError { state, message, detail, hint, object, .. }: SqlError) -> Report {
+        let has_object = object.is_some();
         let ErrorObject {
             schema,
             table,
@@ -205,6 +208,7 @@ impl From<SqlError> for Report {
         } = *object.unwrap_or_default();
         let (state, severity) = (state.as_str().to_owned(), severity.map(str::to_owned));
         Report {
+            has_object,
             state,
             message,
             detail,
@@ -237,7 +241,7 @@ impl From<Report> for SqlError {
             severity,
             ..ErrorObject::default()
         };
-        let object = (object != ErrorObject::default()).then(|| Box::new(object));
+        let object = report.has_object.then(|| Box::new(object));
         let plain = SqlError::new(SqlState::new(&report.state), report.message);
         SqlError { detail: report.detail, hint: report.hint, object, ..plain }
     }
