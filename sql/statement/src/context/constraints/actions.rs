@@ -91,7 +91,7 @@ impl StatementContext<'_> {
         let mut rest = gone;
         while let Some(first) = rest.first() {
             let array = types[last].array_of();
-            let most = if array.is_some() { BATCH_ROWS } else { 1 };
+            let most = if array.is_some() { self.open.txn.page_rows(BATCH_ROWS) } else { 1 };
             let others = rest[1..].iter().take(most - 1);
             let count = 1 + others.take_while(|key| key[..last] == first[..last]).count();
             let (mut types, mut values) = (types.clone(), first.to_vec());
