@@ -73,6 +73,7 @@ fn keeps_keys(table: &TableDescriptor, assignments: &[(usize, Expr)], rules: &Wr
 /// True if the column is in an index or on either side of a foreign key.
 fn is_in_key(table: &TableDescriptor, column: ColumnId) -> bool {
     table.indexes.iter().flat_map(|index| &index.key).any(|(id, _)| *id == column)
+        || table.indexes.iter().any(|index| table.is_copied(index, column))
         || table.foreign_keys.iter().any(|key| key.columns.contains(&column))
         || table.references.iter().any(|key| key.columns.contains(&column))
 }
