@@ -9,6 +9,7 @@ use super::properties::is_reorderable;
 use super::pushdown::{MAX_SUBSTITUTED, substitute};
 use super::subquery::{beside, free};
 use super::take;
+use crate::bind::is_leakproof;
 
 /// Applies the rule from the inputs up, to a plan that locks no rows.
 pub(super) fn subqueries(node: Node, facts: &Facts<'_>) -> Node {
@@ -84,17 +85,16 @@ fn lateral(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     if !(kind == JoinKind::Inner || kind == JoinKind::Left && keeps_nulls) {
         return None;
     }
-    // A condition of the outer query must not evaluate a column for rows that the join drops.
-    let is_safe = columns.iter().all(|column| facts.never_fails(column));
+    // A condition on a column may now run before the conditions that guard it.
+    let is_safe =
+        |it: &Expr| facts.never_fails(it) || is_leakproof(it, facts.functions, facts.catalog);
     exprs.extend(columns.into_iter().map(|column| beside(column, width)));
+    exprs[width..].iter().all(is_safe).then_some(())?;
     if is_one_row(below) {
-        let is_joined = apply.input.contains(&|it| matches!(it, Node::Join(_) | Node::Apply(_)));
-        return (is_safe || !is_joined)
-            .then(|| projected(take(&mut apply.input), exprs, apply.condition.take()));
+        return Some(projected(take(&mut apply.input), exprs, apply.condition.take()));
     }
     let Node::Filter(filter) = below else { return None };
-    let is_plain = is_safe
-        && matches!(*filter.input, Node::Scan(_))
+    let is_plain = matches!(*filter.input, Node::Scan(_))
         && apply.condition.iter().chain([&filter.predicate]).all(|it| facts.never_fails(it));
     let (right, outer) =
         (is_plain && is_reorderable(&apply.input, facts)).then(|| free(below))??;

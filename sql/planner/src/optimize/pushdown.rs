@@ -65,7 +65,9 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
                     .any(|key| matches!(key, Expr::Slot(at, ty) if at == slot && has_one_form(*ty)))
             };
             let (down, up) = parts.into_iter().partition(|part| {
-                !part.is_volatile() && (on.is_empty() || part.slots().iter().all(is_key))
+                let is_safe = || is_leakproof(part, facts.functions, facts.catalog);
+                !part.is_volatile()
+                    && (on.is_empty() || part.slots().iter().all(is_key) && is_safe())
             });
             let input = Box::new(push(*input, down, facts));
             filtered(Node::Distinct(node::Distinct { input, on }), up)

@@ -128,7 +128,10 @@ async fn unused_joins_disappear_and_conditions_reach_indexes() {
         ),
         (1, "with x as (select * from post) select (select at from x where id = 5)"),
     ];
-    Pair::new(BLOG).await.read_at_most(&cases).await;
+    let mut pair = Pair::new(BLOG).await;
+    pair.read_at_most(&cases).await;
+    let guarded = "select count(*) from post, lateral (select 9 / at n) x where n > 8 and at <> 0";
+    assert_eq!(first(&mut pair.optimized, guarded).await, "3");
 }
 
 #[tokio::test(start_paused = true)]
