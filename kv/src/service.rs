@@ -143,10 +143,16 @@ impl<P: Protocol> Service<P> {
         let range = RangeId(request.range_id);
         let batch = P::Request::decode(request.payload);
         let batch = batch.map_err(|_| invalid("an undecodable batch"))?;
-        if !P::is_for_any(&batch) {
-            self.store.asked(range, from);
+        let is_statement = P::is_statement(&batch);
+        if !is_statement && !P::is_for_any(&batch) {
+            self.store.asked(range, from, 1);
         }
-        let (response, count) = self.counted(self.batches.execute(range, Arc::new(batch))).await;
+        let work = pin!(self.counted(self.batches.execute(range, Arc::new(batch))));
+        let ((response, count), requests) = crate::range::load::count_requests(work).await;
+        if is_statement {
+            // Placement must not take the statement's requests for those of this node's clients.
+            self.store.asked(range, from, requests);
+        }
         let mut response = response?;
         if let Some([nodes, regions]) = P::round_trips(&mut response) {
             [*nodes, *regions] = count;
@@ -242,6 +248,9 @@ impl<P: Protocol> Service<P> {
                     return Err(self.store.not_holder(range));
                 }
                 if to != self.store.node() {
+                    if self.store.shared().is_streaming(range) {
+                        return Err(invalid(&format!("{range} stays: it is sending a snapshot")));
+                    }
                     let given = self.store.transfer_lease_to(range, Some(to)).await;
                     given.map_err(|why| invalid(&format!("{range} stays: {why}")))?;
                 }

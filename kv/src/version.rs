@@ -96,6 +96,7 @@ gates! {
     LargeValues = 4, "large values beside their rows";
     PlanHistory = 4, "the history of statements' latencies and plans";
     NameOrder = 4, "names in the order of the search path, and a lock for each publication";
+    StatementCalls = 4, "statements that run at their leaseholder";
     Definitions4 = 4, "the additions of release 0.3 to stored definitions";
 }
 

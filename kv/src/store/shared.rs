@@ -76,6 +76,8 @@ pub struct Shared {
     /// The small and the large snapshot that are to be sent next.
     orders: Mutex<[Option<SnapshotRequest>; 2]>,
     ordered: Notify,
+    /// The range whose large snapshot is being sent, or zero.
+    pub(super) streaming: AtomicU64,
     /// Counts unpublished ranges, so that readers can detect a stale table lookup.
     hidden: AtomicU64,
     /// How many snapshots were installed.
@@ -298,11 +300,12 @@ impl Shared {
     }
 
     /// Counts a request from another node.
-    pub(crate) fn asked(&self, range: RangeId, node: NodeId) {
+    pub(crate) fn asked(&self, range: RangeId, node: NodeId, count: u64) {
         if let Some(published) = self.table().get(range) {
-            published.load.note_foreign();
+            published.load.note_foreign(count);
         }
-        self.demand.lock().expect("lock poisoned").note(range, node);
+        let mut demand = self.demand.lock().expect("lock poisoned");
+        (0..count).for_each(|_| demand.note(range, node));
     }
 
     /// Returns and resets the remote request counts.
@@ -315,6 +318,12 @@ impl Shared {
         let slot = usize::from(order.is_large);
         self.orders.lock().expect("lock poisoned")[slot] = Some(order);
         self.ordered.notify_waiters();
+    }
+
+    /// Returns true if a range's lease should not move for balance now, because the next leader
+    /// would start its large snapshot again.
+    pub(crate) fn is_streaming(&self, range: RangeId) -> bool {
+        self.streaming.load(Ordering::Relaxed) == range.0
     }
 
     /// Takes the request for a snapshot, if there is one.

@@ -19,6 +19,8 @@
 //!   commits validate their checks instead, at every isolation level. A change of locality waits
 //!   for the table's readers, so both sides agree on the method.
 
+mod actions;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -40,7 +42,9 @@ use txn::Mutant;
 use txn::db::Isolation;
 
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
+use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
+use super::removals::is_easy_to_validate;
 use super::triggers::PendingTriggers;
 use super::{RunMode, StatementContext, by_id, quote};
 use crate::sinks::Collected;
@@ -56,7 +60,7 @@ const MAX_ACTION_ATTEMPTS: u32 = 5;
 #[derive(Clone, Default)]
 pub struct Constraints {
     now: VecDeque<Arc<ConstraintChanges>>,
-    later: Vec<Arc<ConstraintChanges>>,
+    pub(super) later: Vec<Arc<ConstraintChanges>>,
     /// Exclusion checks to repeat before the commit, each with its table as it was then.
     unconfirmed: Vec<(Arc<TableDescriptor>, Arc<ConstraintChanges>)>,
     /// The mode from SET CONSTRAINTS ALL; true means deferred.
@@ -145,6 +149,11 @@ impl Constraints {
         self.has_deferred() || !self.unconfirmed.is_empty()
     }
 
+    /// True if the commit has deferred triggers to fire, or exclusions to confirm.
+    pub(super) fn waits_for_more_than_keys(&self) -> bool {
+        self.triggers.count_later() > 0 || !self.unconfirmed.is_empty()
+    }
+
     fn has_deferred(&self) -> bool {
         !self.later.is_empty() || self.triggers.count_later() > 0
     }
@@ -205,6 +214,8 @@ struct Link {
     key: ForeignKeyDescriptor,
     referring: Columns,
     referred: Columns,
+    /// The commit validates the checks of removed keys, in place of intents (`removals`).
+    is_validated: bool,
 }
 
 impl Link {
@@ -313,7 +324,7 @@ impl StatementContext<'_> {
     }
 
     /// Accounts for changes that are kept until the commit.
-    fn hold_deferred(&mut self, changes: &ConstraintChanges) -> SqlResult<()> {
+    pub(super) fn hold_deferred(&mut self, changes: &ConstraintChanges) -> SqlResult<()> {
         self.open.call_state.hold_deferred(&self.session.engine.memory, changes.uncharged())
     }
 
@@ -354,7 +365,15 @@ impl StatementContext<'_> {
         };
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
         let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        let is_validated = side == Side::Referenced
+            && self.open.is_read_committed()
+            && self.open.alone
+            && !self.calls.is_nested()
+            && self.open.txn.failed_attempts() == 0
+            && self.open.restarts == 0
+            && is_easy_to_validate(&table, &key.columns, queued.changes.len());
         let link = Link {
+            is_validated,
             referring: Columns { table, ids: key.columns.clone() },
             referred: Columns { table: target, ids: key.target_columns.clone() },
             key,
@@ -411,6 +430,11 @@ impl StatementContext<'_> {
         match txn.isolation() {
             Isolation::Serializable => Ok(true),
             Isolation::Snapshot => Ok(false),
+            // It may write no intent, but the statement can run again if its commit fails.
+            Isolation::ReadCommitted if txn.is_borrowed() && self.open.alone => {
+                txn.try_catch_up().await.or_sql().map(|_| false)
+            }
+            Isolation::ReadCommitted if link.is_validated => Ok(false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
                 Ok(txn.try_catch_up().await.or_sql()?
@@ -473,7 +497,7 @@ impl StatementContext<'_> {
         // Without locks (R5), a reference may commit after the action's snapshot, and the repeated
         // statement covers it. A row that a trigger or a default keeps remains in every attempt.
         let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
-            && (!link.uses_locks() || self.may_miss_moved_rows())
+            && (!link.uses_locks() || link.is_validated || self.may_miss_moved_rows())
             && self.open.can_repeat_statement()
             && self.open.txn.failed_attempts() < MAX_ACTION_ATTEMPTS;
         if !may_be_new {
@@ -486,76 +510,6 @@ impl StatementContext<'_> {
         Err(SqlError { object: Some(Box::new(object)), ..error })
     }
 
-    /// Runs ON UPDATE CASCADE. One statement for all keys saves round trips, and updates no row twice
-    /// if a new key equals another old key.
-    async fn follow(&mut self, link: &Link, old: &[&Key], new: &[&Key]) -> SqlResult<()> {
-        let (table, types) = (own(&link.referring.table), link.referred.types());
-        let width = types.len();
-        let left: BTreeSet<Vec<u8>> =
-            old.iter().map(|key| encoded(key, &types)).collect::<SqlResult<_>>()?;
-        let mut meets = false;
-        for key in new {
-            meets |= left.contains(&encoded(key, &types)?);
-        }
-        // Unnesting an array of composites would expand their fields.
-        let is_plain = |ty: &SqlType| !matches!(ty.underlying(), SqlType::Composite(_));
-        let is_list = width == 1 && old.len() > 1;
-        if (meets || is_list)
-            && types.iter().all(is_plain)
-            && let Some((new_types, new_values)) = arrays(&types, new)
-            && let Some((old_types, old_values)) = arrays(&types, old)
-        {
-            let numbered = |letter: &str, count: usize| {
-                (1..=count).map(|at| format!("{letter}{at}")).collect::<Vec<_>>().join(", ")
-            };
-            let set = link.referring.set(|at| format!("k.n{}", at + 1));
-            let equal =
-                |(at, (name, _)): (usize, (&str, _))| format!("c.{} = k.o{}", quote(name), at + 1);
-            let mut equal: Vec<String> = link.referring.all().enumerate().map(equal).collect();
-            // Whatever the join method, only the referring rows are then read and locked.
-            let listed = link.referring.all().filter(|_| is_list);
-            equal.extend(listed.map(|(name, _)| format!("c.{} = any($2)", quote(name))));
-            let text = format!(
-                "update {table} as c set {set} from unnest({}) as k({}, {}) where {}",
-                numbered("$", 2 * width),
-                numbered("n", width),
-                numbered("o", width),
-                equal.join(" and ")
-            );
-            let types = [new_types, old_types].concat();
-            let values = [new_values, old_values].concat();
-            return self.ask_held(&text, &types, &values).await.map(drop);
-        }
-        let set = link.referring.set(|at| format!("${}", at + 1));
-        let text = format!("update {table} set {set} where {}", link.referring.equal(width + 1));
-        let types = [types.as_slice(), &types].concat();
-        // Keep the order: for types without arrays, a new key may equal another old key.
-        for (new, old) in new.iter().zip(old) {
-            self.ask_held(&text, &types, &[*new, *old].concat()).await?;
-        }
-        Ok(())
-    }
-
-    /// Changes or deletes the rows that refer to keys.
-    async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
-        let types = link.referred.types();
-        for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
-            if keys.len() > 1
-                && types.len() == 1
-                && let Some((types, values)) = arrays(&types, keys)
-            {
-                let text = format!("{what} where {}", link.referring.among());
-                self.ask_held(&text, &types, &values).await?;
-                continue;
-            }
-            let text = format!("{what} where {}", link.referring.equal(1));
-            for key in keys {
-                self.ask_held(&text, &types, key).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Fails with 23503 if a removed key is referenced. A reinserted key fails only if
     /// `at_any_rate`.
     async fn forbid_referring(
@@ -566,8 +520,8 @@ impl StatementContext<'_> {
     ) -> SqlResult<()> {
         let types = link.referred.types();
         let referring = own(&link.referring.table);
-        let is_held =
-            link.uses_locks() || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
+        let is_held = link.uses_locks() && !link.is_validated
+            || self.open.txn.mutation(Mutant::ReferenceRemovalUnchecked);
         for keys in gone.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -621,6 +575,7 @@ impl StatementContext<'_> {
             referring: Columns { table: table.clone(), ids: key.columns.clone() },
             referred: Columns { table: target, ids: key.target_columns.clone() },
             key: key.clone(),
+            is_validated: false,
         };
         self.require_referred(&link, &keys, &mut CheckedKeys::default(), holds).await
     }
@@ -942,27 +897,6 @@ impl StatementContext<'_> {
         let mut cx = exempt(&mut cx, Exemption::NamedTables);
         cx.execute_plan(values, &plan, RunMode::Run(&mut rows)).await?;
         Ok(rows.0)
-    }
-}
-
-/// Adds the constraints that partitions, at any depth, derive from those in `oids`.
-fn add_partition_constraints<'t>(
-    tables: impl Iterator<Item = &'t Arc<TableDescriptor>>,
-    oids: &mut Vec<u32>,
-) {
-    let mut children: BTreeMap<Option<u32>, Vec<u32>> = BTreeMap::new();
-    for table in tables {
-        let indexes = table.maintained().map(|index| (index.parent, index.oid));
-        let keys = table.foreign_keys.iter().map(|key| (key.parent, key.oid));
-        let triggers = table.triggers.iter().map(|trigger| (trigger.parent, trigger.oid));
-        for (parent, oid) in indexes.chain(keys).chain(triggers) {
-            children.entry(parent).or_default().push(oid);
-        }
-    }
-    let mut at = 0;
-    while let Some(parent) = oids.get(at).copied() {
-        oids.extend(children.remove(&Some(parent)).unwrap_or_default());
-        at += 1;
     }
 }
 

@@ -105,10 +105,10 @@ impl StatementContext<'_> {
         snapshots::note_locality(self.session.engine, self.open, plan);
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
-            let (tables, is_row_call) = (needing_children(plan), matches!(mode, RunMode::Defer(_)));
+            let tables = needing_children(plan);
             self.open
                 .catalog
-                .check_children(&mut self.open.txn, &tables, &plan.pruned_parents, is_row_call)
+                .check_children(&mut self.open.txn, &tables, &plan.pruned_parents)
                 .await?;
         }
         if !self.open.catalog.staged.loads.is_empty() {
@@ -444,10 +444,6 @@ async fn run_as(
                 append_current_names(row, &plan.columns, context)?;
             }
             Ok(RunResult::Rows(rows))
-        }
-        RunMode::Defer(row) => {
-            *row = exec::DeferredRow::prepare(plan, txn, context).await?;
-            Ok(RunResult::Count(0))
         }
         RunMode::Load(load) => {
             Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)
