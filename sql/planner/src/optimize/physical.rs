@@ -68,6 +68,14 @@ fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
         {
             Some(Vec::new())
         }
+        // A window yields each partition before it reads the next.
+        Node::Window(window)
+            if demand.rows.is_some()
+                && !window.partition.is_empty()
+                && is_reorderable(&node, facts) =>
+        {
+            super::limit::reads_only(&window.input, demand.order).then(|| demand.order.to_vec())
+        }
         Node::LockRows(_) if demand.order.is_empty() => Some(Vec::new()),
         Node::Apply(apply) if demand.rows.is_some() && is_reorderable(&node, facts) => {
             super::limit::reads_only(&apply.input, demand.order).then(|| demand.order.to_vec())

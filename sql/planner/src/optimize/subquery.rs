@@ -4,7 +4,7 @@
 
 use sql_plan::{Effects, Expr, JoinKind, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 use super::ctid;
 use super::facts::{Facts, conjuncts, filtered};
@@ -148,7 +148,17 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
         // A join would evaluate the calls for all rows, not only up to the first match.
         SubqueryKind::Exists if rows_only(plan).effects() > Effects::None => None,
         SubqueryKind::Exists => {
-            let (right, outer) = free(rows_only(plan))?;
+            let (mut right, outer) = free(rows_only(plan))?;
+            // Any one row decides an uncorrelated test. A recheck of locked rows needs all partners.
+            if outer.is_empty() && super::with::is_free(left) && super::with::is_free(&right) {
+                let limit = Some(Expr::Const(Datum::Int8(1), SqlType::Int8));
+                right = Node::Limit(node::Limit {
+                    input: Box::new(right),
+                    limit,
+                    offset: None,
+                    ties: Vec::new(),
+                });
+            }
             let condition =
                 super::facts::conjunction(outer.into_iter().map(|e| beside(e, width)).collect());
             Some((join, right, condition))

@@ -6,7 +6,7 @@
 
 use sql_catalog::function::Body;
 use sql_plan::node::{self, SortMethod};
-use sql_plan::{AggregateCall, Expr, FrameBound, FrameUnit, Node, SortKey};
+use sql_plan::{AggregateCall, Expr, Frame, FrameBound, FrameUnit, Node, SortKey};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
@@ -120,6 +120,15 @@ fn by_rank(node: &mut Node, condition: &Expr, facts: &Facts<'_>) -> Option<()> {
     let rows = row_bound(most, facts)?;
     let are_slots = window.order.iter().all(|key| matches!(key.expr, Expr::Slot(..)));
     match &*call.function.name {
+        // A running count of rows is at least the row's number.
+        "count"
+            if call.args.is_empty()
+                && call.filter.is_none()
+                && call.fold.is_none()
+                && window.frame == (Frame { unit: window.frame.unit, ..Frame::DEFAULT }) =>
+        {
+            keep_first(window, rows, reach, facts)
+        }
         _ if !matches!(call.function.body, Body::Window(_)) => None,
         "row_number" => keep_first(window, rows, reach, facts),
         _ if reach > Reach::Rows(0) => None,

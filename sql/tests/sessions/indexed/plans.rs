@@ -89,6 +89,12 @@ async fn a_limit_stops_windows_sorts_and_groups() {
         (50, "select author, sum(at) from post group by author order by author desc limit 5"),
         (50, "select distinct at from post order by at limit 7"),
         (50, "select distinct on (author) author, at from post order by author, at desc limit 5"),
+        (50, "select * from (select at, count(*) over (order by at) r from post) x where r <= 6"),
+        (
+            120,
+            "select at from (select at, rank() over (partition by author order by at desc) r from post) x where r = 1 limit 3",
+        ),
+        (20, "select id from author where id = 5 and exists (select from post where id % 2 = 0)"),
         (5, "select id, 1 k from post order by k, id limit 5"),
         (
             20,
