@@ -100,6 +100,27 @@ async fn each_form_of_a_statement_is_one_call_at_each_level() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_fetch_of_one_row_is_a_call_and_evaluates_no_more_than_on_the_gateway() {
+    let mut histories = Vec::new();
+    for (mode, expected) in [("off", (0, 0)), ("always", (3, 1))] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        ok(&mut client, &format!("set remote_execution = {mode}")).await;
+        let (before, mut output) = ((nodes.calls(), nodes.commits()), Transcript::default());
+        for statement in
+            ["update t set v = 1 returning k", "select sum(v) from t", "select 6 / (3 - k) from t"]
+        {
+            client.parse("", statement, &[]).await.expect("Parse succeeds");
+            client.bind("", "", &[]).await.expect("Bind succeeds");
+            client.execute("", 1, true, &mut output).await.expect("Execute succeeds");
+            client.sync().await.expect("Sync succeeds");
+        }
+        assert_eq!((nodes.calls() - before.0, nodes.commits() - before.1), expected);
+        histories.push(output.lines);
+    }
+    assert_eq!(histories[0], histories[1]);
+}
+
 /// Checks that statements have the same results on both nodes, alone and in a block, and leave the
 /// same result of `contents`. Returns their errors.
 async fn compare(tables: &str, statements: &[&str], contents: &str) -> String {
@@ -501,6 +522,32 @@ async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
     let query = "set role r; update t set v = v + 1 where k = 1 returning v, current_user::text";
     assert_eq!(ok(&mut client, query).await, ["SET", "1,r", "UPDATE 1"]);
     assert_eq!(first(&mut client, "select current_user").await, "r");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commit_checks_a_generated_key() {
+    for (mutant, kept) in [(None, "7"), (Some(Mutant::LostVersionUnchecked), "2")] {
+        let (nodes, mut client, _) = Nodes::start(mutant).await;
+        ok(&mut client, "create table u (id uuid primary key default gen_random_uuid(), v int)")
+            .await;
+        ok(&mut client, "create table e (id serial primary key using hash, v int)").await;
+        ok(&mut client, "set sequence_node_cache = 100").await;
+        for table in ["u", "e"] {
+            ok(&mut client, &format!("insert into {table} (v) values (0)")).await;
+            let before = nodes.cluster.sent().len();
+            let id =
+                first(&mut client, &format!("insert into {table} (v) values (1) returning id"))
+                    .await;
+            assert_eq!(nodes.cluster.sent().len() - before, 1, "{table}");
+            assert_eq!(
+                first(&mut client, &format!("select id from {table} where v = 1")).await,
+                id
+            );
+        }
+        ok(&mut client, "insert into e values (3, 7)").await;
+        ok(&mut client, "insert into e (v) values (2)").await;
+        assert_eq!(first(&mut client, "select v from e where id = 3").await, kept);
+    }
 }
 
 /// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).
