@@ -189,6 +189,12 @@ impl Scan {
                     ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
                     // One request serves a typical page of results.
                     ReadMode::Plain if filter.is_none() && limit.is_some() => 2 * FIRST_PAGE,
+                    // The same for a limit that is a parameter.
+                    ReadMode::Plain
+                        if filter.is_none() && run.shared.demand <= 2 * FIRST_PAGE as u64 =>
+                    {
+                        FIRST_PAGE.max(run.shared.demand as usize)
+                    }
                     ReadMode::Plain if left < 4 => 4 * left.max(1) as usize,
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
