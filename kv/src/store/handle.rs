@@ -171,9 +171,9 @@ impl StoreHandle {
     }
 
     /// Records a remote request for follow-the-workload.
-    pub(crate) fn asked(&self, range: RangeId, from: NodeId) {
+    pub(crate) fn asked(&self, range: RangeId, from: NodeId, count: u64) {
         if from != self.env.node_id {
-            self.shared.asked(range, from);
+            self.shared.asked(range, from, count);
         }
     }
 
@@ -679,7 +679,7 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         if !access.is_feed {
-            published.load.requests.note(start, end);
+            published.load.note(start, end);
         }
         if access.min_write_ts.is_some() {
             published.load.writes.note(start, end);

@@ -73,7 +73,6 @@ use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
 use super::locks::release;
 use super::passing::pushed_above;
-use super::row_call::RowCall;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
@@ -100,8 +99,8 @@ pub(super) struct CommitState {
     pub(super) waits: bool,
     /// When the staging request was sent. From then on, recovery may commit the transaction.
     pub(super) staged: Option<Duration>,
-    /// See [`Txn::call_row_at_commit`].
-    pub(super) row_call: Option<Arc<RowCall>>,
+    /// Set for a commit on behalf of another node (`loan`).
+    pub(super) receipt: Option<Box<crate::api::Receipt>>,
     /// See [`Txn::restock_at_commit`].
     pub(super) restock: Option<Box<Restock>>,
     /// The leaseholder has handed back a commit with checks, which the gateway now runs itself.
@@ -159,9 +158,6 @@ enum Attempt {
 
 impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
-        if let Some(call) = self.commit.row_call.clone() {
-            return Box::pin(self.commit_row_call(&call)).await;
-        }
         self.keep_validated_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
@@ -666,7 +662,8 @@ impl Txn {
 
     fn end_txn(&self, (keys, spans): (Vec<Bytes>, Vec<Span>)) -> EndTxn {
         let deadline = self.commit.deadline().map_or(0, Timestamp::raw);
-        EndTxn { commit: true, keys, deadline, spans, ..EndTxn::default() }
+        let receipt = self.commit.receipt.clone();
+        EndTxn { commit: true, keys, deadline, spans, receipt, ..EndTxn::default() }
     }
 }
 

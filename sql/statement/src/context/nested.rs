@@ -139,6 +139,9 @@ pub(crate) async fn run(
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
     check_allowed(cx, statement)?;
+    if !matches!(statement.statement, Statement::Query(_)) {
+        cx.open.txn.require_gateway(txn::api::Decline::Session).map_err(sql_rows::from_txn)?;
+    }
     let query = match &statement.statement {
         Statement::Query(query) => query,
         Statement::Explain { .. } => {
@@ -154,7 +157,7 @@ pub(crate) async fn run(
     };
     let settings = set_config::current(cx).await?;
     let mut planner = set_config::using(cx, settings.as_deref());
-    let plan = planner.plan_shaped(query, &statement.text, types, shape).await?.0;
+    let plan = planner.plan_run((query, &statement.text), (types, params), shape).await?;
     run_plan(cx, settings.as_deref(), query, plan, params, wanted).await
 }
 
@@ -227,6 +230,14 @@ fn has(plan: &Plan, condition: fn(&Node) -> bool) -> bool {
     plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&condition))
 }
 
+/// True for a statement on one row that needs neither the catalog nor a large object.
+fn uses_only_its_row(plan: &Plan) -> bool {
+    sql_exec::is_single_row(plan)
+        && plan.ctes.is_empty()
+        && plan.looks_up == sql_catalog::CatalogPreload::Nothing
+        && plan.root.effects() <= Effects::Sequence
+}
+
 /// Like [`run_plan`], for a query that the function's volatility allows and that has no
 /// WHERE CURRENT OF.
 pub(crate) async fn run_allowed(
@@ -255,8 +266,12 @@ pub(crate) async fn run_allowed(
         cx.calls.snapshot =
             if is_contended { SnapshotSource::Certain } else { SnapshotSource::Latest };
         cx.open.txn.expect_more_statements();
-        // The catalog and large objects are read at the transaction's timestamp.
-        if cx.open.txn.is_cheap_to_refresh() {
+        // The catalog and large objects are read at the transaction's timestamp. Advancing that
+        // rechecks the caller's rows, which a row trigger would do once for each of them.
+        let is_cheap = cx.open.txn.is_cheap_to_refresh();
+        if is_cheap && cx.calls.triggers > 0 && cx.open.txn.has_read() && uses_only_its_row(&plan) {
+            outer_reads = Some(cx.open.txn.reads_so_far());
+        } else if is_cheap {
             let before = cx.open.txn.read_ts();
             outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);
             // Like a client's statement, this one then begins at the present, and no earlier read

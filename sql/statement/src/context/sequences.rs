@@ -26,7 +26,7 @@
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -44,6 +44,7 @@ use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
+use txn::api::Decline;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::version::Gate;
 
@@ -63,6 +64,8 @@ const MAX_BLOCK: u64 = 1_024;
 const MAX_DRAWING_BLOCK: u64 = 512;
 /// Sequences that a session remembers.
 const MAX_KNOWN: usize = 10_000;
+/// The most results of `currval` that go to a leaseholder with a statement.
+const MAX_SENT: usize = 16;
 /// Maximum retries after an ambiguous reservation.
 const MAX_TRIES: usize = 5;
 /// The longest wait to return reserved values. The caller may itself be blocking their sequence.
@@ -77,6 +80,8 @@ struct SequenceCache {
     sequences: BTreeMap<TableId, Used>,
     /// The most recently used sequence, for `lastval`.
     latest: Option<TableId>,
+    /// The values that a statement has drawn at its leaseholder (`remote`).
+    drawn: VecDeque<(TableId, i64)>,
 }
 
 #[derive(Default)]
@@ -101,6 +106,38 @@ impl SessionSequences {
     /// Forgets everything (DISCARD SEQUENCES).
     pub fn discard(&self) {
         *self.known() = SequenceCache::default();
+    }
+
+    /// Returns some results of `currval`. The last is that of `lastval`.
+    pub(crate) fn last_values(&self) -> Vec<(TableId, i64)> {
+        let known = self.known();
+        let Some(latest) = known.latest else { return Vec::new() };
+        let ids = known.sequences.keys().take(MAX_SENT).filter(|id| **id != latest);
+        ids.chain([&latest]).filter_map(|id| Some((*id, known.sequences.get(id)?.last?))).collect()
+    }
+
+    /// Records the values that the session has drawn on another node.
+    pub(crate) fn note_values(
+        &self,
+        values: impl IntoIterator<Item = (TableId, i64)>,
+    ) -> SqlResult<()> {
+        values.into_iter().try_for_each(|(id, value)| self.took(id, value, None))
+    }
+
+    /// Removes the values that the statement has drawn at its leaseholder.
+    pub(crate) fn take_drawn(&self) -> VecDeque<(TableId, i64)> {
+        std::mem::take(&mut self.known().drawn)
+    }
+
+    /// Makes a declined statement draw the same values again, so that it leaves no gap.
+    pub(crate) fn reuse(&self, drawn: Vec<(TableId, i64)>) {
+        self.known().drawn = drawn.into();
+    }
+
+    fn next_reused(&self, id: TableId) -> Option<i64> {
+        let drawn = &mut self.known().drawn;
+        drawn.front().filter(|(first, _)| *first == id)?;
+        drawn.pop_front().map(|(_, value)| value)
     }
 
     fn took(&self, id: TableId, value: i64, cached: Option<Cached>) -> SqlResult<()> {
@@ -374,6 +411,16 @@ impl<'a> StatementSequences<'a> {
         self.check_may_write(id, "nextval")?;
         let mut request = self.request(id);
         let announced = self.count_call(id);
+        if txn.is_borrowed() {
+            // A session's values would no longer ascend if they came from the caches of two nodes.
+            let is_cached =
+                |it: Known| it.definition.cache > 1 || self.node_block_size(id, it).is_some();
+            if request.known.is_none_or(is_cached) {
+                txn.require_gateway(Decline::Session).or_sql()?;
+            }
+        } else if let Some(value) = self.session.next_reused(id) {
+            return self.session.took(id, value, None).map(|()| value);
+        }
         if let Some(taken) = self.taken().get_mut(&id) {
             if let Some(value) = taken.rest.next() {
                 taken.last = value;
@@ -551,6 +598,7 @@ impl<'a> StatementSequences<'a> {
 
     async fn set(&self, txn: &mut Txn, request: Request) -> SqlResult<i64> {
         self.check_may_write(request.id, "setval")?;
+        txn.require_gateway(Decline::Session).or_sql()?;
         self.taken().remove(&request.id);
         if self.step(txn, request, set).await? && self.engine.regions().is_some() {
             self.has_voided_blocks.store(true, Ordering::Relaxed);
@@ -570,6 +618,9 @@ impl<'a> StatementSequences<'a> {
         let is_known = self.catalog.known_by_id(id).is_some_and(|table| table.sequence().is_some());
         if let Some(last) = last.filter(|_| is_known) {
             return Ok(last);
+        }
+        if last.is_none() {
+            txn.require_gateway(Decline::Session).or_sql()?;
         }
         let table = self.descriptor(txn, id).await?;
         last.ok_or_else(|| {
@@ -630,7 +681,13 @@ impl Sequences for StatementSequences<'_> {
                 (checked, _) => checked?,
             }
             let value = match request {
-                SequenceRequest::Next(id) => self.next(txn, TableId(id)).await?,
+                SequenceRequest::Next(id) => {
+                    let value = self.next(txn, TableId(id)).await?;
+                    if txn.is_borrowed() {
+                        self.session.known().drawn.push_back((TableId(id), value));
+                    }
+                    value
+                }
                 SequenceRequest::Current(id) => self.current(txn, TableId(id)).await?,
                 SequenceRequest::Latest => self.latest(txn).await?,
                 SequenceRequest::Set { id, value, is_called } => {

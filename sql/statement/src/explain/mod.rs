@@ -68,3 +68,19 @@ pub(crate) fn render(
         }
     })
 }
+
+/// Appends the lines of the option NETWORK, which only the gateway knows, to any node's output.
+pub fn add_network(rows: &mut Vec<Datum>, options: &ExplainOptions, place: &str, round_trips: u64) {
+    const END: &str = "\n  }\n]";
+    let round_trips = options.analyze.then_some(round_trips);
+    if options.format != ExplainFormat::Json {
+        rows.push(Datum::text(format!("Runs On: {place}")));
+        rows.extend(round_trips.map(|count| Datum::text(format!("Round Trips: {count}"))));
+    } else if let Some(Datum::Packed(_, bytes)) = rows.pop() {
+        let document = String::from_utf8_lossy(&bytes);
+        let start = document.trim_end_matches(END);
+        let count =
+            round_trips.map(|count| format!(",\n    \"Round Trips\": {count}")).unwrap_or_default();
+        rows.push(Datum::json(&format!("{start},\n    \"Runs On\": \"{place}\"{count}{END}")));
+    }
+}

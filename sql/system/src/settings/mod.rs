@@ -12,6 +12,7 @@ mod list;
 mod newer;
 mod planning;
 mod stored;
+mod transfer;
 mod value;
 mod values;
 
@@ -169,10 +170,12 @@ pub struct ParsedSettings {
     pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
+    /// `remote_execution` or `scan_pushdown` is `off`.
+    pub never_runs_remotely: bool,
+    /// `remote_execution` is `always`.
+    pub always_runs_remotely: bool,
     /// The settings and hints that steer the optimizer.
     pub planning: Planning,
-    /// `scan_pushdown` is `off`.
-    pub never_pushes_down: bool,
     /// `scan_pushdown` is `always`.
     pub always_pushes_down: bool,
     /// `inject_faults`, unless it is off.
@@ -508,10 +511,15 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
+            never_runs_remotely: ["remote_execution", "scan_pushdown"]
+                .into_iter()
+                .any(|name| self.configured(name).is_some_and(|value| value == "off")),
+            always_runs_remotely: self
+                .configured("remote_execution")
+                .is_some_and(|value| value == "always"),
             planning: self.present.planning.updated(&|key| {
                 self.assigned(key).or_else(|| self.reset_value(key)).map(String::as_str)
             }),
-            never_pushes_down: self.get("scan_pushdown").as_deref() == Some("off"),
             always_pushes_down: self.get("scan_pushdown").as_deref() == Some("always"),
             faults: self
                 .configured(faults::INJECT_FAULTS)
