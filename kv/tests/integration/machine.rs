@@ -350,6 +350,7 @@ fn op_text(op: &EngineOp) -> String {
             b"i" => "next id",
             b"m" => "directory",
             b"n" => "node",
+            b"s" => "segments",
             _ => "something",
         };
         return format!("{verb} r{range} {kind} {}", rest.escape_ascii()).trim_end().into();

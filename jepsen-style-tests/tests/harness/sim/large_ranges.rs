@@ -101,6 +101,8 @@ async fn outage(seconds: u32, of_holder: bool, budget: u64, mutant: Option<Mutan
     cluster.crash(gone).await;
     for row in 0..300 {
         let began = Instant::now();
+        // A commit that is sent to the dead node would have an unknown outcome.
+        read(&gateway, FIRST, row).await;
         write(&gateway, FIRST, [row], 10).await;
         assert!(began.elapsed() < 5 * SECOND, "the failover is slow");
         sleep(SECOND * seconds / 300).await;
@@ -231,7 +233,11 @@ async fn explicit_sizes_and_boundaries_hold_and_other_ranges_merge() {
         let small = ranges(&gateway, FIRST).await;
         assert!(small.iter().all(|range| range.bytes <= 64 << 10), "{small:?}");
         value(&mut client, "ALTER SYSTEM RESET range.size_max").await;
-        sleep(50 * SECOND).await;
+        // Balancing may move the planner between two merges, and its successor waits again.
+        while ranges(&gateway, FIRST).await.len() > 2 && cluster.age() < 180 * SECOND {
+            sleep(5 * SECOND).await;
+        }
+        sleep(5 * SECOND).await;
         let merged = ranges(&gateway, FIRST).await;
         assert!(merged.len() == 2 && merged[1].start == key(FIRST, 200), "{merged:?}");
         stop(cluster).await;
