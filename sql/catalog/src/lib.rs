@@ -63,6 +63,10 @@ pub trait CatalogView: Send + Sync {
     fn has_routines(&self, _schema: Option<&str>, _name: &str) -> bool {
         false
     }
+    /// Returns whether all nodes derive the `xmin` of an inserted row from its stored bytes.
+    fn has_row_digests(&self) -> bool {
+        false
+    }
     /// Returns whether the current role lets an earlier object of `owner` hide a built-in one.
     fn trusts_owner(&self, owner: u32, _name: &str) -> bool {
         owner == descriptor::rights::BOOTSTRAP_ROLE

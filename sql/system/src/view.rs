@@ -423,6 +423,10 @@ impl CatalogView for StatementCatalog<'_> {
         }
     }
 
+    fn has_row_digests(&self) -> bool {
+        self.catalog.has_row_digests()
+    }
+
     fn trusts_owner(&self, owner: u32, name: &str) -> bool {
         if owner == BOOTSTRAP_ROLE {
             return true;

@@ -64,6 +64,10 @@ impl Binder<'_> {
         let mut args: Vec<Expr> = places.into_iter().map(slot).collect();
         if name == "xmin" {
             self.hidden_columns.needs_xmin = true;
+            // Only older clusters hash the values, which may be large.
+            if table.position(XMIN).is_some() && self.resolver.catalog.has_row_digests() {
+                args.clear();
+            }
             args.insert(
                 0,
                 table.position(XMIN).map_or(Expr::Const(Datum::Null, SqlType::Oid), slot),

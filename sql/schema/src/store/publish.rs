@@ -30,6 +30,11 @@ pub struct Staged {
 }
 
 impl TxnCatalog {
+    /// See [`sql_catalog::Catalog::has_row_digests`].
+    pub fn has_row_digests(&self) -> bool {
+        self.leases.db().version().is_active(Gate::NewerSql)
+    }
+
     /// Returns whether other transactions are already unable to use the table.
     pub fn has_exclusive_use(&self, id: TableId) -> bool {
         self.excludes(id, Level::Structure)
