@@ -77,7 +77,9 @@ async fn check_costs(wan: &Wan) {
     ] {
         let found = warm(&mut eu, text).await;
         if found != (rows.to_owned(), cost) {
-            wrong.push(format!("{text}: {found:?}"));
+            let plan =
+                eu.run(&format!("EXPLAIN (ANALYZE, NETWORK) {}", text.replace('#', "3"))).await;
+            wrong.push(format!("{text}: {found:?} {plan:?}"));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");

@@ -46,6 +46,8 @@ use crate::parse_cache::ParseCache;
 
 /// The most bytes of a result, with its notices.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
+/// How long a node tries to load the catalog for a statement that it has declined.
+const WARM_UP_LIMIT: Duration = Duration::from_secs(5);
 /// The most stand-ins that wait for another call, and the largest identity of one.
 const MAX_IDLE: usize = 64;
 const MAX_IDLE_BYTES: usize = 8 << 10;
@@ -92,6 +94,11 @@ impl StandIn {
             region,
             scheduler,
         }))
+    }
+
+    fn payer(&self) -> Payer {
+        let role = self.login.role();
+        if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) }
     }
 
     fn context<'a>(&'a self, call: &Call, absent: &'a Absent) -> SessionContext<'a> {
@@ -188,13 +195,12 @@ impl Host {
     }
 
     /// Returns `None` if the statement could not begin.
-    async fn serve(&self, lent: StatementCall) -> Option<CallReply> {
+    async fn serve(self: &Arc<Self>, lent: StatementCall) -> Option<CallReply> {
         let call = Call::decode(lent.statement.clone()).ok()?;
         let idle = self.take_idle(&call.identity);
         let mut stand_in = idle.or_else(|| StandIn::new(&self.engine, &call.identity))?;
-        let (types, role) = (Holder::default(), stand_in.login.role());
-        let scope =
-            types.scope(if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) });
+        let types = Holder::default();
+        let scope = types.scope(stand_in.payer());
         let (mut open, terms) = stand_in.begin(&call, lent).ok()?;
         let (absent, mut locks) = (Absent(terms.clone(), OnceLock::new()), SchemaLocks::default());
         let cx =
@@ -243,8 +249,29 @@ impl Host {
         // A declined statement may have left anything behind.
         if terms.declined().is_none() && call.identity.len() <= MAX_IDLE_BYTES {
             self.keep_idle(stand_in);
+        } else if terms.declined() == Some(Decline::Schema) && self.engine.env.regions.are_several()
+        {
+            let task = self.clone().warm_up(stand_in, call, absent);
+            self.engine.env.tasks.spawn("call-warm-up", Box::pin(task));
         }
         Some(reply)
+    }
+
+    /// Plans a declined statement, so that the next call finds all its names and leases here.
+    async fn warm_up(self: Arc<Self>, stand_in: Box<StandIn>, mut call: Call, absent: Absent) {
+        call.warm_tables.clear();
+        stand_in.interrupt.set_timeout(Some(WARM_UP_LIMIT));
+        let modes = stand_in.settings.present().modes;
+        let mut open = OpenTxn::begin(&stand_in.engine, false, modes, call.transaction_time);
+        let (types, mut locks) = (Holder::default(), SchemaLocks::default());
+        let scope = types.scope(stand_in.payer());
+        let cx =
+            &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
+        let work = pin!(async {
+            let (plan, _) = self.plan(cx, &call).await?;
+            cx.check_needs(&plan).await.ok()
+        });
+        self.engine.env.clock.timeout(WARM_UP_LIMIT, pin!(scope.charge(work))).await;
     }
 
     fn parse(&self, text: &str, has_template: bool) -> SqlResult<Arc<Parsed>> {
