@@ -5,7 +5,7 @@ use sql_plan::JoinKind;
 /// One request to a leaseholder, which may be on another node.
 pub(super) const ROUND_TRIP: f64 = 50.0;
 /// Positioning an iterator at the start of a span.
-pub(super) const SEEK: f64 = 35.0;
+pub(super) const SEEK: f64 = 15.0;
 /// Reading one key by a batched point lookup.
 pub(super) const FETCH: f64 = 5.0;
 /// Reading the next row of a primary index, including its share of a page's round trip.

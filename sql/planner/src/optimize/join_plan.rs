@@ -116,6 +116,10 @@ fn driver(
         planner(source.clone(), Demand { order: &keys, rows, slots: relation.needed }, facts);
     if !keys.is_empty() && needs_reversal(&node, &keys, facts).is_none() {
         node = node::Sort::of(node, keys);
+        let demand = Demand { order: &[], rows, slots: relation.needed };
+        if graph.pinned == 0 && !facts.avoids(sql_plan::PlanMethod::IncrementalSort) {
+            super::first_rows::improve(&mut node, source, demand, planner, facts);
+        }
     }
     let cost = profile(&node, relation.needed, facts).cost;
     Some((at, node, cost))
