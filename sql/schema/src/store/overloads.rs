@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::publication;
-use txn::db::TxnOptions;
+use sql_rows::OrSql;
+use sql_values::error::SqlResult;
+use txn::db::{Txn, TxnOptions};
 
 use super::{TxnCatalog, find_name};
 use crate::absent_overloads::LIFETIME;
+use crate::keys;
 
 impl TxnCatalog {
     /// Returns whether a descriptor with this name could take the place of a built-in object.
@@ -47,6 +50,33 @@ impl TxnCatalog {
             self.leases.env().tasks.spawn("overload-renewal", Box::pin(renew));
         }
         is_absent
+    }
+
+    /// Renews the node's knowledge of several names with one read, instead of one for each.
+    #[txn::boxed]
+    pub async fn renew_overloads(
+        &self,
+        txn: &mut Txn,
+        names: &[(String, String)],
+    ) -> SqlResult<()> {
+        let mut expired: Vec<&(String, String)> = names.iter().collect();
+        expired.retain(|it| self.overloads_built_in(&it.1) && !self.lacks_overloads(&it.0, &it.1));
+        if expired.len() < 2
+            || self.is_past
+            || self.has_written_names
+            || self.statement.changes_schema
+        {
+            return Ok(());
+        }
+        let started = self.leases.env().clock.monotonic();
+        let keys: Vec<_> =
+            expired.iter().map(|it| keys::name(self.database, &it.0, &it.1)).collect();
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
+        let found = beside.get_many(&keys).await.or_sql()?;
+        for ((schema, name), _) in expired.into_iter().zip(found).filter(|it| it.1.is_none()) {
+            self.note_absent(schema, name, started);
+        }
+        Ok(())
     }
 
     /// Records that a read of the committed catalog, which started at `started`, missed a name.

@@ -142,8 +142,15 @@ impl StatementContext<'_> {
 
     async fn is_current_as(&mut self, plan: &Plan, is_template: bool) -> SqlResult<bool> {
         plan.types.hold();
+        let mut is_renewed = false;
         for (schema, name) in &plan.absent_names {
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            if catalog.lacks_overloads(schema, name) {
+                continue;
+            }
+            if !std::mem::replace(&mut is_renewed, true) {
+                catalog.renew_overloads(txn, &plan.absent_names).await?;
+            }
             if !catalog.lacks_overloads(schema, name)
                 && catalog.descriptor(txn, schema, name).await?.is_some()
             {

@@ -164,3 +164,18 @@ async fn a_row_trigger_sends_no_request_for_each_row() {
     assert!(least < 10, "{least}");
     assert_eq!(rows(&mut client, "select sum((new->'id')::int) from log").await, ["630"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_request_looks_for_the_overloads_of_all_functions() {
+    let (cluster, mut client) = client(false).await;
+    let query = "select lower(name), upper(name), md5(name), abs(up) from p where id = $1";
+    client.parse("", query, &[]).await.unwrap();
+    let mut least = usize::MAX;
+    for _ in 0..3 {
+        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        let sent = cluster.sent().len();
+        assert_eq!(execute(&mut client, "", 20).await.len(), 2);
+        least = least.min(cluster.sent().len() - sent);
+    }
+    assert_eq!(least, 2);
+}
