@@ -268,10 +268,10 @@ impl Host {
         let cx =
             &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
         let work = pin!(async {
-            let (plan, _) = self.plan(cx, &call).await?;
-            cx.check_needs(&plan).await.ok()
+            let Some((plan, _)) = self.plan(cx, &call).await else { return Ok(()) };
+            cx.check_needs(&plan).await
         });
-        self.engine.env.clock.timeout(WARM_UP_LIMIT, pin!(scope.charge(work))).await;
+        self.engine.env.clock.timeout(WARM_UP_LIMIT, scope.charge(work)).await;
     }
 
     fn parse(&self, text: &str, has_template: bool) -> SqlResult<Arc<Parsed>> {
