@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_parse::AlterAction;
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Rename};
 use sql_schema::links;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::catalog::Catalog;
@@ -26,7 +26,7 @@ pub(crate) struct Body {
 
 /// Binds a stored body again. Returns `None` if it does not match the catalog.
 async fn rebind(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
     routine: &RoutineDescriptor,
     rename: Option<Rename<'_>>,
@@ -39,10 +39,7 @@ async fn rebind(
 }
 
 /// Returns the bodies that may use a relation or one of its descendants.
-pub(crate) async fn using(
-    cx: &mut StatementContext<'_>,
-    relation: TableId,
-) -> SqlResult<Vec<Body>> {
+pub(crate) async fn using(cx: &mut CatalogEditor<'_>, relation: TableId) -> SqlResult<Vec<Body>> {
     let (mut pending, mut users) = (vec![relation], BTreeSet::new());
     while let Some(id) = pending.pop() {
         let table = Catalog::of(cx).table_by_id(id).await?;
@@ -77,7 +74,7 @@ fn rename_in<'a>(relation: &'a Table, actions: &'a [AlterAction]) -> Option<Rena
 
 /// Returns the bodies to pass to [`follow_rename`] once the statement has run.
 pub(crate) async fn before_rename(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     relation: &Table,
     actions: &[AlterAction],
 ) -> SqlResult<Vec<Body>> {
@@ -90,7 +87,7 @@ pub(crate) async fn before_rename(
 /// Rewrites bodies after a relation or one of its columns was renamed. `relation` is the old
 /// descriptor. Fails with 0A000 if a body would no longer use the same columns.
 pub(crate) async fn follow_rename(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     bodies: Vec<Body>,
     relation: &Table,
     actions: &[AlterAction],
@@ -126,7 +123,7 @@ pub(crate) async fn follow_rename(
 
 /// Updates the qualifier of the arguments in the body of a function that is about to be renamed.
 pub(crate) async fn rename_function(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     routine: &mut RoutineDescriptor,
     from: &str,
     to: &str,

@@ -19,7 +19,7 @@ use sql_parse::AlterAction;
 use sql_planner::bind;
 use sql_schema::level::Level;
 use sql_schema::{comments, links};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_system::operator_classes::extensions_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
@@ -45,7 +45,7 @@ const MAX_LINES: usize = 100;
 /// A dependent object and whether to report it.
 type Dependent = (ObjectAddress, bool);
 
-impl Cascade for StatementContext<'_> {
+impl Cascade for DataEditor<'_> {
     async fn drop_all(
         &mut self,
         named: Vec<ObjectAddress>,
@@ -120,16 +120,18 @@ impl Cascade for StatementContext<'_> {
         };
         let around = rights::rights_of_schema(self, schema).await?;
         match address {
-            ObjectAddress::Schema(name, _) => self.check_owner(&around, &format!("schema {name}")),
+            ObjectAddress::Schema(name, _) => {
+                self.current_role.check_owner(&around, &format!("schema {name}"))
+            }
             _ if bound.owns(&around) => Ok(()),
             ObjectAddress::Routine(group, oid) => {
                 let what = format!("function {}", group.routine_name());
-                self.check_owner(&group.rights.of_routine(*oid), &what)
+                self.current_role.check_owner(&group.rights.of_routine(*oid), &what)
             }
             ObjectAddress::Object(owner)
             | ObjectAddress::Attribute(owner, _)
-            | ObjectAddress::DomainCheck(owner, _) => self.check_owns(owner),
-            ObjectAddress::Part(table, _) => self.check_owns(table),
+            | ObjectAddress::DomainCheck(owner, _) => self.current_role.check_owns(owner),
+            ObjectAddress::Part(table, _) => self.current_role.check_owns(table),
         }
     }
 
@@ -207,7 +209,7 @@ impl Cascade for StatementContext<'_> {
 
 /// Returns dependents in reverse order, with the dependency target for those to report.
 async fn dependents_with_target(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     address: &ObjectAddress,
     path: &[String],
 ) -> SqlResult<Vec<(ObjectAddress, Option<String>)>> {
@@ -217,10 +219,7 @@ async fn dependents_with_target(
 }
 
 /// Returns an object's dependents, oldest first, followed by its unreported parts.
-async fn dependents(
-    cx: &mut StatementContext<'_>,
-    address: &ObjectAddress,
-) -> SqlResult<Vec<Dependent>> {
+async fn dependents(cx: &mut DataEditor<'_>, address: &ObjectAddress) -> SqlResult<Vec<Dependent>> {
     let mut found: Vec<Dependent> = match address {
         ObjectAddress::Schema(name, _) => {
             let all = Catalog::of(cx).objects_of_schema(name).await?;
@@ -340,7 +339,7 @@ async fn referring(
 /// Returns the definitions that call a function. String bodies resolve calls at run time and
 /// are not included.
 async fn callers(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     group: &Descriptor,
     oid: u32,
 ) -> SqlResult<Vec<Dependent>> {
@@ -471,7 +470,7 @@ async fn dependents_of_relation(
 }
 
 async fn dependents_of_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<Vec<Dependent>> {
@@ -544,7 +543,7 @@ async fn dependents_of_column(
 
 /// Unlinks a dropped table from its parents and children.
 async fn leave_family(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     goes: &impl Fn(TableId) -> bool,
 ) -> SqlResult<()> {
@@ -566,7 +565,7 @@ async fn leave_family(
 }
 
 /// Removes a part of a table that stays.
-async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part) -> SqlResult<()> {
+async fn remove_part(cx: &mut DataEditor<'_>, table: TableId, part: &Part) -> SqlResult<()> {
     let old = cx.follow_change(table).await?;
     let mut table = (*old).clone();
     match part {
@@ -615,11 +614,7 @@ async fn remove_part(cx: &mut StatementContext<'_>, table: TableId, part: &Part)
 }
 
 /// Removes a function, and its descriptor with the last overload.
-async fn remove_routine(
-    cx: &mut StatementContext<'_>,
-    group: &Descriptor,
-    oid: u32,
-) -> SqlResult<()> {
+async fn remove_routine(cx: &mut CatalogEditor<'_>, group: &Descriptor, oid: u32) -> SqlResult<()> {
     let old = object_locks::lock_for_drop(cx, group).await?;
     let (mut catalog, mut new) = (Catalog::of(cx), old.clone());
     new.overloads_mut()?.retain(|routine| routine.oid != oid);
@@ -628,11 +623,7 @@ async fn remove_routine(
     if new.routines().is_empty() { catalog.drop_object(&old) } else { catalog.update(&old, new) }
 }
 
-async fn remove_domain_check(
-    cx: &mut StatementContext<'_>,
-    id: TableId,
-    name: &str,
-) -> SqlResult<()> {
+async fn remove_domain_check(cx: &mut CatalogEditor<'_>, id: TableId, name: &str) -> SqlResult<()> {
     let outer = object_locks::admit_queries(cx);
     let old = cx.follow_object_change(id).await?;
     let Some(UserType::Domain(domain)) = old.user_type() else {
@@ -650,7 +641,7 @@ async fn remove_domain_check(
 /// Fails with 2BP01 for a surviving identity column's sequence or a partition's inherited
 /// trigger.
 async fn check_not_required(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     address: &ObjectAddress,
     named: &[ObjectAddress],
 ) -> SqlResult<()> {
@@ -722,7 +713,7 @@ fn parts_defined_by(user: &Descriptor, uses: &dyn Fn(&str) -> bool) -> Vec<Depen
 
 /// Returns the objects that use a collation in a type, expression or query.
 async fn users_of_collation(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     def: &CollationDef,
 ) -> SqlResult<Vec<ObjectAddress>> {
     definition::upgrade_users(cx, &def.name).await?;

@@ -4,7 +4,7 @@ use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableDescriptor, TableId};
 use sql_schema::comments;
 use sql_schema::store::TxnCatalog;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 use txn::version::Gate;
@@ -19,7 +19,7 @@ pub(crate) struct Catalog<'a> {
 }
 
 impl<'a> Catalog<'a> {
-    pub(crate) fn of(cx: &'a mut StatementContext<'_>) -> Self {
+    pub(crate) fn of(cx: &'a mut CatalogEditor<'_>) -> Self {
         Catalog { store: &mut cx.open.catalog, txn: &mut cx.open.txn }
     }
 

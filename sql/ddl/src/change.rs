@@ -6,16 +6,17 @@ use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
+use sql_statement::context::editor::{CatalogEditor, CatalogOnly, Editor};
+use sql_statement::context::quoted;
 use sql_statement::context::transaction::OpenTxn;
-use sql_statement::context::{StatementContext, quoted};
 use sql_statement::dry_run::DryRun;
 use sql_values::error::{SqlError, SqlResult};
 
 /// A command tag and notices.
 pub(crate) type Done = (String, Vec<Notice>);
 
-/// A change of the schema.
-pub(crate) trait Run {
+/// A change of the schema. One that may process rows implements `Run<WithRows>`.
+pub(crate) trait Run<Rights: ?Sized = CatalogOnly> {
     /// The statement's name in errors and command tags.
     const NAME: &str;
 
@@ -23,7 +24,7 @@ pub(crate) trait Run {
     const KEEPS_POSITION: bool = false;
 
     /// Runs the statement. The caller has checked that the session may write.
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done>;
+    async fn run(&self, cx: &mut Editor<'_, Rights>) -> SqlResult<Done>;
 
     /// Returns the name for errors if the statement cannot run in a transaction block.
     fn runs_alone(&self) -> Option<&'static str> {
@@ -32,7 +33,7 @@ pub(crate) trait Run {
 }
 
 /// Resolves the current role, which will own new objects.
-pub(crate) async fn enter(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+pub(crate) async fn enter(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
     cx.current_role = cx.current_role().await?;
     let roles = cx.roles().await?;
     cx.open.catalog.set_creator(cx.current_role.role, roles);
@@ -50,7 +51,7 @@ pub(crate) async fn keep_named_roles(open: &mut OpenTxn) -> SqlResult<()> {
 
 /// Verifies that defaults and checks bind (D3).
 pub(crate) async fn check_expressions(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<()> {
     let is_closed = |view: &ViewDescriptor| view.written.is_empty();

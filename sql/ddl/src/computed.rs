@@ -10,7 +10,7 @@ use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::{self, Environment, as_generated};
 use sql_rows::Row;
 use sql_statement::context::StatementContext;
-use sql_statement::context::restricted::Restriction;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
@@ -19,7 +19,7 @@ use crate::change::Table;
 
 /// Binds the expression of a generated column.
 pub(crate) async fn generated_value(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     text: &str,
     column: &str,
@@ -50,7 +50,7 @@ pub(crate) async fn rows_of(cx: &mut StatementContext<'_>, root: Node) -> SqlRes
 /// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
 /// none.
 pub(crate) async fn computed(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     columns: &[ColumnId],
     rows: &[Row],
@@ -63,7 +63,7 @@ pub(crate) async fn computed(
             generated_value(cx, table, &text, &table.display_name(column), column.ty).await?;
         // Built-in immutable functions give the same result for every role.
         let restriction = match value.is_guarded() && !holds_assigned_values(table, column) {
-            true => Some(Restriction::begin(cx, table.rights.own.owner).await?),
+            true => Some(cx.restrict(table.rights.own.owner).await?),
             false => None,
         };
         let all = computed.get_or_insert_with(|| rows.to_vec());
@@ -78,11 +78,11 @@ pub(crate) async fn computed(
             let mut cx = cx.as_role(role);
             cx.open.started = time.unwrap_or(started);
             cx.session.statement_time = time.unwrap_or(cx.session.statement_time);
-            Box::pin(rows_of(&mut cx, root)).await
+            Box::pin(rows_of(&mut cx.statements(), root)).await
         };
         cx.open.started = started;
         let found = found?;
-        restriction.map_or(Ok(()), |restriction| restriction.finish(cx))?;
+        restriction.map_or(Ok(()), |restriction| cx.end_restriction(restriction))?;
         all.iter_mut().zip(found.into_iter().flatten()).for_each(|(row, value)| row[at] = value);
     }
     Ok(computed)
@@ -120,7 +120,7 @@ impl IndexExpressions {
     /// Fills in their values.
     pub(crate) async fn complete(
         &self,
-        cx: &mut StatementContext<'_>,
+        cx: &mut DataEditor<'_>,
         rows: Vec<Row>,
     ) -> SqlResult<Vec<Row>> {
         Ok(Box::pin(computed(cx, &self.table, &self.columns, &rows)).await?.unwrap_or(rows))

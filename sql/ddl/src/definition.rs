@@ -19,7 +19,7 @@ use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
 use sql_schema::level::{Level, agree_outside_strings};
 use sql_schema::links;
 use sql_schema::store::concurrent_change;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{CompositeType, Field, SqlType, TextFormat, UserType};
 use txn::db::Txn;
@@ -28,7 +28,7 @@ use crate::catalog::Catalog;
 use crate::change::{Table, as_relation};
 use crate::{rows, type_users, zone};
 
-fn session_reading(cx: &StatementContext<'_>) -> ConstantMode {
+fn session_reading(cx: &CatalogEditor<'_>) -> ConstantMode {
     let present = cx.session.settings.present();
     let format = TextFormat::new(&present.time_zone, cx.open.started).with_style(present.style);
     ConstantMode::Session(format)
@@ -60,7 +60,7 @@ fn check_argument_names(txn: &Txn, bound: &BoundDefinition) -> SqlResult<()> {
 
 /// Binds a definition that a user has written.
 pub(crate) async fn bind_new(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<BoundDefinition> {
@@ -81,7 +81,7 @@ pub(crate) async fn bind_new(
 
 /// Returns the stored form of an expression.
 pub(crate) async fn expression(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<String> {
@@ -109,7 +109,7 @@ pub(crate) fn mark_copies(
 
 /// Returns the columns that a stored expression names, even those that evaluating it ignores.
 pub(crate) async fn named_columns(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     text: &str,
     usage: Usage<'_>,
 ) -> SqlResult<Vec<ColumnId>> {
@@ -120,7 +120,7 @@ pub(crate) async fn named_columns(
 
 /// Returns the stored form of a default. A bare constant keeps `ty` if the column's type changes.
 pub(crate) async fn default(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     text: &str,
     ty: SqlType,
 ) -> SqlResult<String> {
@@ -139,7 +139,7 @@ pub(crate) async fn default(
 
 /// Binds the query of a new view.
 pub(crate) async fn view(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     mut view: ViewDescriptor,
 ) -> SqlResult<ViewDescriptor> {
@@ -152,7 +152,7 @@ pub(crate) async fn view(
 /// Binds the SQL-standard body of a new function. A body stays as written if it is polymorphic, or
 /// if `check_function_bodies` is off and it names missing objects, as in an earlier release's dump.
 pub(crate) async fn body(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
     routine: &mut RoutineDescriptor,
 ) -> SqlResult<()> {
@@ -240,7 +240,7 @@ pub fn is_permanent(error: &SqlError) -> bool {
 
 /// Returns the definitions that apply a user-defined cast, each with its descriptor.
 pub(crate) async fn applying_cast(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     cast: TableId,
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
     bound_so_that(cx, &|bound| bound.casts.contains(&cast)).await
@@ -248,7 +248,7 @@ pub(crate) async fn applying_cast(
 
 /// Binds all definitions again, and returns those that `is_wanted` accepts.
 pub(crate) async fn bound_so_that(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     is_wanted: &(dyn Fn(&BoundDefinition) -> bool + Sync),
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
     Catalog::of(cx).search_dependents().await?;
@@ -258,7 +258,7 @@ pub(crate) async fn bound_so_that(
 
 /// Like [`bound_so_that`], for the definitions of `users`.
 pub(crate) async fn bound_among(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     users: &[Descriptor],
     is_wanted: &(dyn Fn(&BoundDefinition) -> bool + Sync),
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
@@ -286,7 +286,7 @@ struct Rebound {
 }
 
 async fn rebind(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Descriptor,
     new_type: Option<UserType>,
 ) -> SqlResult<Rebound> {
@@ -319,7 +319,7 @@ async fn rebind(
 }
 
 /// Writes the definitions of `new` to the current version of its descriptor.
-async fn store(cx: &mut StatementContext<'_>, new: &Descriptor) -> SqlResult<()> {
+async fn store(cx: &mut CatalogEditor<'_>, new: &Descriptor) -> SqlResult<()> {
     let level = cx.open.catalog.change_level();
     if new.is_type() {
         // DDL that copies the domain counts as a writer of it, and must wait.
@@ -350,10 +350,7 @@ async fn store(cx: &mut StatementContext<'_>, new: &Descriptor) -> SqlResult<()>
 }
 
 /// Binds the `regclass` constants with which a new table names itself.
-pub(crate) async fn bind_self_references(
-    cx: &mut StatementContext<'_>,
-    id: TableId,
-) -> SqlResult<()> {
+pub(crate) async fn bind_self_references(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.follow_object_change(id).await?;
     let may_refer = |text: &str| text.contains("reg") && mentions(text, &old.name);
     if !old.definitions().iter().any(|(_, text)| may_refer(text)) {
@@ -365,7 +362,7 @@ pub(crate) async fn bind_self_references(
 
 /// Upgrades a descriptor written before version 17.
 #[txn::boxed]
-pub async fn upgrade(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+pub async fn upgrade(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.follow_object_change(id).await?;
     if !old.is_unbound {
         return Ok(());
@@ -381,7 +378,7 @@ pub async fn upgrade(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()
 
 /// Corrects the defaults and index expressions that earlier releases stored wrongly.
 async fn repair(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     table: &mut TableDescriptor,
     has_stale_index: bool,
@@ -423,7 +420,7 @@ async fn mentioning(catalog: &mut Catalog<'_>, name: &str) -> SqlResult<Vec<Desc
 
 /// Upgrades the descriptors that may still refer to an object by name. Call this before the object
 /// is renamed or dropped.
-pub(crate) async fn upgrade_users(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+pub(crate) async fn upgrade_users(cx: &mut DataEditor<'_>, name: &str) -> SqlResult<()> {
     for table in
         mentioning(&mut Catalog::of(cx), name).await?.into_iter().filter(|table| table.is_unbound)
     {
@@ -435,7 +432,7 @@ pub(crate) async fn upgrade_users(cx: &mut StatementContext<'_>, name: &str) -> 
 /// Converts constants and field names to the next version of a type, before that is stored. Only
 /// descriptors with a definition that contains `word` can be affected. Returns whether any was.
 pub(crate) async fn convert_to(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     new: UserType,
     word: &str,
 ) -> SqlResult<bool> {
@@ -447,7 +444,7 @@ pub(crate) async fn convert_to(
 /// Returns the descriptors that [`convert_to`] would change for the next version of a type, and
 /// whether all their users can keep the older version meanwhile.
 pub(crate) async fn spelling(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     new: UserType,
     word: &str,
 ) -> SqlResult<(Vec<TableId>, bool)> {
@@ -479,7 +476,7 @@ fn differs_in_constants(old: &Descriptor, new: &Descriptor) -> bool {
 }
 
 async fn convert(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     users: &[Descriptor],
     new: UserType,
 ) -> SqlResult<bool> {
@@ -496,7 +493,7 @@ async fn convert(
 
 /// Converts the definitions that use a table's row type, before `action` changes its columns.
 pub(crate) async fn convert_rows(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     action: &AlterAction,
 ) -> SqlResult<()> {
@@ -564,7 +561,7 @@ pub(crate) async fn users_of_rows(
 /// Updates references to a renamed object, so that equal expressions keep equal texts. Views and
 /// bodies keep the old label, because it may name a column of a subquery.
 pub(crate) async fn follow_rename(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     from: ObjectRef,
     to: ObjectRef,
     name: &str,
@@ -591,7 +588,7 @@ pub(crate) async fn follow_rename(
 
 /// Stores the next version of a type and updates everything that uses it.
 pub(crate) async fn put_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Descriptor,
     ty: UserType,
 ) -> SqlResult<()> {

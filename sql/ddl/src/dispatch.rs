@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use sql_parse::Ddl;
-use sql_statement::context::{StatementContext, loads};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -12,7 +12,7 @@ use crate::{level, type_users, unpublishing};
 macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
-        pub async fn run(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult<Done> {
+        pub async fn run(cx: &mut DataEditor<'_>, change: &Ddl) -> SqlResult<Done> {
             // The change neither sees a function's variables nor alters its caller's role.
             let cx = &mut cx.as_role(None);
             // The statements of a DO block are checked one by one.
@@ -28,7 +28,7 @@ macro_rules! dispatch {
                     // statement type.
                     fn boxed<'w>(
                         statement: &'w sql_parse::$statement,
-                        cx: &'w mut StatementContext<'_>,
+                        cx: &'w mut DataEditor<'_>,
                     ) -> BoxFuture<'w, SqlResult<Done>> {
                         Box::pin(statement.run(cx))
                     }
@@ -56,12 +56,8 @@ pub fn changes_schemas(change: &Ddl) -> bool {
 }
 
 /// Does what precedes every schema change.
-pub(crate) async fn begin(
-    cx: &mut StatementContext<'_>,
-    change: &Ddl,
-    name: &str,
-) -> SqlResult<()> {
-    loads::apply_all(cx).await?;
+pub(crate) async fn begin(cx: &mut CatalogEditor<'_>, change: &Ddl, name: &str) -> SqlResult<()> {
+    cx.apply_loads().await?;
     // As in PostgreSQL, maintenance counts as no write.
     if !matches!(change, Ddl::Reindex(_) | Ddl::Cluster(_)) {
         cx.check_not_read_only(name)?;
@@ -72,11 +68,11 @@ pub(crate) async fn begin(
     Ok(())
 }
 
-fn without_position<R: Run>(_: &R, error: SqlError) -> SqlError {
+fn without_position<Rights: ?Sized, R: Run<Rights>>(_: &R, error: SqlError) -> SqlError {
     let is_named = error.state == SqlState::UNDEFINED_TABLE && !R::KEEPS_POSITION;
     SqlError { position: error.position.filter(|_| !is_named), ..error }
 }
 
-fn name_of<R: Run>(_: &R) -> &'static str {
+fn name_of<Rights: ?Sized, R: Run<Rights>>(_: &R) -> &'static str {
     R::NAME
 }

@@ -1,16 +1,16 @@
 //! DO.
 
 use sql_parse::DoBlock;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{DataEditor, WithRows};
 use sql_values::error::SqlResult;
 
 use crate::change::{Done, Run};
 
-impl Run for DoBlock {
+impl Run<WithRows> for DoBlock {
     const NAME: &str = "DO";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        cx.run_block(&self.0).await?;
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+        cx.statements().run_block(&self.0).await?;
         let notices = cx.session.resources.advisory.notices();
         Ok((Self::NAME.into(), notices))
     }

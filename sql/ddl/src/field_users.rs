@@ -5,7 +5,7 @@ use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::{ColumnId, Descriptor};
 use sql_catalog::system;
 use sql_planner::bind::BoundDefinition;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
@@ -15,7 +15,7 @@ use crate::errors::not_supported;
 
 /// Returns the definitions that read a column from a value of its table's row type.
 pub(crate) async fn of_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<Vec<(Descriptor, Site)>> {
@@ -28,7 +28,7 @@ pub(crate) async fn of_column(
 
 /// Returns the definitions that read the attribute at position `at` of a composite type.
 pub(crate) async fn of_attribute(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     ty: u32,
     at: usize,
 ) -> SqlResult<Vec<(Descriptor, Site)>> {

@@ -1,7 +1,7 @@
 //! Statements that commit one transaction before their last, and what replaces CONCURRENTLY in a block.
 
 use sql_parse::{AlterAction, AlterTable, Ddl, DetachMode, Reindex, ReindexTarget};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::change::{self, Run};
@@ -15,7 +15,7 @@ pub fn has_first_step(change: &Ddl) -> bool {
 
 /// Does the work of the first transaction, unless an earlier attempt has committed it.
 #[txn::boxed]
-pub async fn run_first_step(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult<()> {
+pub async fn run_first_step(cx: &mut DataEditor<'_>, change: &Ddl) -> SqlResult<()> {
     let Ddl::AlterTable(alter) = change else { return Ok(()) };
     let cx = &mut cx.as_role(None);
     Box::pin(dispatch::begin(cx, change, AlterTable::NAME)).await?;
@@ -26,7 +26,7 @@ pub async fn run_first_step(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlR
 /// Handles a statement that should run alone, but is part of a transaction. If release 0.1.0 allowed
 /// that, warns and returns the statement without CONCURRENTLY. Otherwise fails with `refusal`.
 pub fn within_transaction(
-    cx: &StatementContext<'_>,
+    cx: &CatalogEditor<'_>,
     change: &Ddl,
     refusal: SqlError,
 ) -> SqlResult<Box<Ddl>> {

@@ -19,7 +19,7 @@ use sql_plan::{Expr, Node, node};
 use sql_rows::large::{self, Loader};
 use sql_rows::pages::{self, Pages};
 use sql_rows::{OrSql, Row, row};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::api::{Amend, MAX_VALUE_BYTES};
@@ -52,7 +52,7 @@ fn columns_of(table: &TableDescriptor, index: &IndexDescriptor) -> Vec<ColumnId>
 }
 
 /// Returns whether the statement that starts a job should call [`add_columns`] (H3).
-pub(crate) async fn precede_job(cx: &mut StatementContext<'_>, table: &Table) -> SqlResult<bool> {
+pub(crate) async fn precede_job(cx: &mut CatalogEditor<'_>, table: &Table) -> SqlResult<bool> {
     Ok(can_amend(&cx.open.txn)
         && !ingestion::is_worthwhile(cx, table).await?
         && !rows::has_more_rows_than(&mut cx.open.txn, table, MAX_ROWS_BEFORE_JOB).await?)
@@ -68,7 +68,7 @@ pub(crate) fn left_to_job(table: &TableDescriptor, index: &IndexDescriptor) -> V
 /// Gives all rows the columns that `new` adds to `old`, while the schema lock excludes writers.
 /// `values` computes them from an `old` row.
 pub(crate) async fn add_columns(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     new: &mut TableDescriptor,
     values: &[Expr],
@@ -95,7 +95,7 @@ pub(crate) async fn add_columns(
 }
 
 async fn amend_all(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     (stored, values): (&[ColumnId], &[Expr]),
 ) -> SqlResult<()> {
@@ -106,7 +106,7 @@ async fn amend_all(
         let input =
             computed::values(table, &large::decode_rows(&mut cx.open.txn, table, rows).await?);
         let root = Node::Project(node::Project { input, exprs: values.to_vec() });
-        let results = computed::rows_of(cx, root).await?;
+        let results = computed::rows_of(&mut cx.statements(), root).await?;
         let mut amends = Vec::with_capacity(results.len());
         for ((key, value), result) in page.iter().zip(results) {
             let amended = row::with_columns(value, stored, &result)?;
@@ -126,7 +126,7 @@ async fn amend_all(
 /// see the values.
 #[txn::boxed]
 pub(crate) async fn fill(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     (table, columns): (&Table, &[ColumnId]),
     mut source: Txn,
     mut found: Vec<(Bytes, Bytes)>,
@@ -154,7 +154,7 @@ pub(crate) async fn fill(
 
 /// Returns the amendments of the rows that lack their values.
 async fn amendments(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     (table, columns): (&Table, &[ColumnId]),
     source: &mut Txn,
     found: Vec<(Bytes, Bytes)>,

@@ -14,7 +14,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::staging::Staging;
 use sql_schema::store::commit_mark::Step;
 use sql_schema::store::concurrent_change;
-use sql_statement::context::{StatementContext, loads};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::rows::Rows;
@@ -29,10 +29,10 @@ const PROBE_ROWS: usize = 1_500;
 
 /// Returns whether the table has enough rows for ingestion.
 pub(crate) async fn is_worthwhile(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
-    let Some(mut missing) = loads::threshold(cx) else { return Ok(false) };
+    let Some(mut missing) = cx.ingest_threshold() else { return Ok(false) };
     if change::dry_run(cx.open, table.id).is_some() {
         return Ok(false);
     }
@@ -47,7 +47,7 @@ pub(crate) async fn is_worthwhile(
 
 /// Stages replacements for some indexes, and returns a writer for them.
 pub(crate) async fn stage(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     replaced: Vec<IndexId>,
 ) -> SqlResult<(Arc<Staging>, BulkWriter)> {
@@ -71,7 +71,7 @@ pub(crate) fn add_page(
 /// Validates the staged indexes and puts them into `table`. Returns false if the transaction
 /// cannot see them.
 async fn publish(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     staging: &Arc<Staging>,
     mut writer: BulkWriter,
@@ -91,7 +91,7 @@ async fn publish(
 
 /// Like [`rows::backfill`]. The index may get another ID.
 pub(crate) async fn backfill(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
@@ -103,7 +103,7 @@ pub(crate) async fn backfill(
 
 /// Replaces an index with an ingested one. Returns false if the caller must write the entries.
 pub(crate) async fn try_backfill(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<bool> {
@@ -136,7 +136,7 @@ pub(crate) async fn try_backfill(
 /// could otherwise not tell it from the transaction's other writes (M3 of
 /// `sql_schema::store::commit_mark`).
 pub(crate) async fn must_move(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
     let is_possible = cx.open.catalog.needs_commit_mark(&cx.open.txn, table)
@@ -148,7 +148,7 @@ pub(crate) async fn must_move(
 
 /// Like [`rewrite`], but keeps the indexes of a large table too, unless it [`must_move`].
 pub(crate) async fn rewrite_preferring_intents(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     new: &mut TableDescriptor,
     values: Vec<Expr>,
@@ -161,7 +161,7 @@ pub(crate) async fn rewrite_preferring_intents(
 
 /// Like [`rows::rewrite`]. The indexes of `new`, which the caller then writes, may get other IDs.
 pub(crate) async fn rewrite(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     new: &mut TableDescriptor,
     values: Vec<Expr>,
@@ -177,7 +177,8 @@ pub(crate) async fn rewrite(
     let plan = rows::plan_of_rewrite(old, planned);
     let (mut execution, mut count) = (Execution::new(&plan, &cx.memory()).with_short_fetches(), 0);
     while !execution.is_done() {
-        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        let batch =
+            cx.statements().fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
         for row in index_expressions.complete(cx, batch).await? {
             rows::check_not_null(new, &row)?;
             writer.add(&row, count)?;

@@ -5,7 +5,8 @@ use sql_parse::{
     AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, DetachMode, Name, Refresh,
 };
 use sql_schema::level::Level;
-use sql_statement::context::{StatementContext, monitoring};
+use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::monitoring;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 use txn::version::Gate;
@@ -19,7 +20,7 @@ const PASSIVE_OPTIONS: [&str; 6] =
 
 /// Returns the level at which a statement changes existing descriptors. The catalog refuses a write
 /// that exceeds it.
-pub(crate) async fn of(cx: &mut StatementContext<'_>, change: &Ddl) -> SqlResult<Level> {
+pub(crate) async fn of(cx: &mut CatalogEditor<'_>, change: &Ddl) -> SqlResult<Level> {
     Ok(match change {
         Ddl::Grant(_) | Ddl::Revoke(_) | Ddl::CreatePublication(_) | Ddl::AlterPublication(_) => {
             Level::Privileges
@@ -55,7 +56,7 @@ pub(crate) fn narrow_to(catalog: &mut Catalog<'_>, level: Level) -> Level {
 /// Locks objects at a level without making their users queue behind a long transaction. It is for
 /// changes that block nobody in PostgreSQL. The caller has checked its privileges.
 pub(crate) async fn lock_when_unused(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     ids: &[TableId],
     level: Level,
 ) -> SqlResult<()> {
@@ -67,10 +68,7 @@ pub(crate) async fn lock_when_unused(
 
 /// Like [`lock_when_unused`], for one object at the statement's level. Until all nodes can find
 /// the deadlocks of such a wait, the caller's ordinary lock applies.
-pub(crate) async fn lock_one_when_unused(
-    cx: &mut StatementContext<'_>,
-    id: TableId,
-) -> SqlResult<()> {
+pub(crate) async fn lock_one_when_unused(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     let level = cx.open.catalog.change_level();
     match level != Level::Privileges && has_narrow_levels(&cx.open.txn) {
         true => Box::pin(lock_when_unused(cx, &[id], level)).await,
@@ -81,7 +79,7 @@ pub(crate) async fn lock_one_when_unused(
 /// Locks a type for a change that its users need not wait for, and makes the statement's further
 /// changes use the level for them. DDL that copies the type counts as a writer of it, and waits.
 pub(crate) async fn begin_passive_change_of_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
 ) -> SqlResult<Descriptor> {
     narrow_to(&mut Catalog::of(cx), Level::Writes);
@@ -109,7 +107,7 @@ fn is_passive(action: &AlterAction) -> bool {
     }
 }
 
-async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<Level> {
+async fn of_alter_table(cx: &mut CatalogEditor<'_>, alter: &AlterTable) -> SqlResult<Level> {
     let actions = alter.actions.as_slice();
     let sets_rules = |action: &AlterAction| {
         matches!(action, AlterAction::EnableTriggers { .. }) || adds_foreign_key(action)
@@ -151,7 +149,7 @@ async fn of_alter_table(cx: &mut StatementContext<'_>, alter: &AlterTable) -> Sq
     })
 }
 
-async fn of_new_index(cx: &mut StatementContext<'_>, create: &CreateIndex) -> SqlResult<Level> {
+async fn of_new_index(cx: &mut CatalogEditor<'_>, create: &CreateIndex) -> SqlResult<Level> {
     let Some(table) = cx.find_table(&create.table).await? else {
         return Ok(Level::Structure);
     };
@@ -168,9 +166,9 @@ fn is_on_columns(create: &CreateIndex) -> bool {
 
 /// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,
 /// which may rewrite rows.
-async fn has_complete_indexes(cx: &mut StatementContext<'_>, root: &Table) -> SqlResult<bool> {
+async fn has_complete_indexes(cx: &mut CatalogEditor<'_>, root: &Table) -> SqlResult<bool> {
     // A statement that is about to be denied must not lease the partitions.
-    cx.check_owns(root)?;
+    cx.current_role.check_owns(root)?;
     let (mut catalog, mut pending) = (Catalog::of(cx), vec![root.clone()]);
     while let Some(parent) = pending.pop() {
         for child in &parent.family.children {
@@ -188,7 +186,7 @@ async fn has_complete_indexes(cx: &mut StatementContext<'_>, root: &Table) -> Sq
 }
 
 /// `partition::attach` locks the new partition and a default one at their own levels.
-async fn of_attach(cx: &mut StatementContext<'_>, parent: &Name) -> SqlResult<Level> {
+async fn of_attach(cx: &mut CatalogEditor<'_>, parent: &Name) -> SqlResult<Level> {
     let parent = cx.find_table(parent).await?.filter(|it| it.is_partitioned() && !it.is_unbound);
     // The writers of a global key must know all partitions.
     Ok(if parent.is_some_and(|it| !it.has_global_keys()) {
@@ -198,7 +196,7 @@ async fn of_attach(cx: &mut StatementContext<'_>, parent: &Name) -> SqlResult<Le
     })
 }
 
-async fn of_refresh(cx: &mut StatementContext<'_>, refresh: &Refresh) -> SqlResult<Level> {
+async fn of_refresh(cx: &mut CatalogEditor<'_>, refresh: &Refresh) -> SqlResult<Level> {
     let found = cx.find_table(&refresh.name).await?;
     let view = found.as_ref().filter(|found| found.object_kind() == ObjectKind::MaterializedView);
     let is_populated = view.and_then(|view| view.view()).is_some_and(|view| view.populated);

@@ -12,6 +12,8 @@
 //! - D2. Rows are read after the schema lock is acquired, so no write under the old descriptor is
 //!   missed.
 //! - D3. Every expression stored in a descriptor has been bound against its table.
+//! - D4. A change works through a `CatalogEditor`, which cannot run statements. Only one that may
+//!   process rows has a `DataEditor` (`sql_statement::context::editor`).
 //!
 //! The modules are listed in reading order: catalog access and shared steps, then the statements in
 //! `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a trait

@@ -15,7 +15,8 @@ use sql_parse::{
 use sql_planner::bind::{self, Environment};
 use sql_rows::OrSql;
 use sql_schema::databases;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Derivation, SqlType};
 
@@ -24,7 +25,7 @@ use crate::columns;
 use crate::errors::{undefined_object, wrong_type};
 
 pub(crate) async fn find_collation(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
 ) -> SqlResult<Option<FoundCollation>> {
     name.within(cx.session.database)?;
@@ -35,7 +36,7 @@ pub(crate) async fn find_collation(
 }
 
 pub(crate) async fn collation_named(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
 ) -> SqlResult<FoundCollation> {
     find_collation(cx, name).await?.ok_or_else(|| no_collation(name))
@@ -43,7 +44,7 @@ pub(crate) async fn collation_named(
 
 /// Applies an optional COLLATE clause to a column type.
 pub(crate) async fn collated(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     ty: SqlType,
     name: Option<&Name>,
 ) -> SqlResult<SqlType> {
@@ -60,7 +61,7 @@ pub(crate) async fn collated(
 }
 
 pub(crate) async fn find_database(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
 ) -> SqlResult<Option<Database>> {
     if name == cx.session.database && cx.session.engine.database == DatabaseId::FIRST {
@@ -70,16 +71,13 @@ pub(crate) async fn find_database(
 }
 
 /// The database of a name; 3D000 if there is none.
-pub(crate) async fn database_named(
-    cx: &mut StatementContext<'_>,
-    name: &str,
-) -> SqlResult<Database> {
+pub(crate) async fn database_named(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Database> {
     find_database(cx, name).await?.ok_or_else(|| databases::unknown(name))
 }
 
 /// Returns all databases, using the session's name for the current one.
 #[txn::boxed]
-pub async fn all_databases(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Database>> {
+pub async fn all_databases(cx: &mut CatalogEditor<'_>) -> SqlResult<Vec<Database>> {
     let mut all = databases::all(&mut cx.open.txn).await?;
     let own = all.iter_mut().filter(|known| known.id == cx.session.engine.database);
     own.for_each(|own| cx.session.database.clone_into(&mut own.name));
@@ -88,7 +86,7 @@ pub async fn all_databases(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Datab
 
 /// Fails with 42809 if the named object has another kind.
 pub(crate) async fn check_kind(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     wanted: ObjectKind,
 ) -> SqlResult<()> {
@@ -103,7 +101,7 @@ pub(crate) async fn check_kind(
 
 /// Resolves an index name, or a table name to its primary index.
 pub(crate) async fn index_or_primary(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     of_index: bool,
 ) -> SqlResult<(Arc<TableDescriptor>, IndexDescriptor)> {
@@ -120,7 +118,7 @@ pub(crate) async fn index_or_primary(
 }
 
 pub(crate) async fn find_index(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
 ) -> SqlResult<Option<(Arc<TableDescriptor>, IndexDescriptor)>> {
     name.within(cx.session.database)?;
@@ -140,7 +138,7 @@ pub(crate) async fn find_index(
 }
 
 pub(crate) async fn parameter_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     spec: &TypeSpec,
 ) -> SqlResult<ParamType> {
     if let Some((table, column)) = spec.of_column.as_deref() {
@@ -169,7 +167,7 @@ pub(crate) async fn parameter_type(
 
 /// Returns the functions that a name can mean in a new definition, built-in ones included.
 pub(crate) async fn overloads(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
 ) -> SqlResult<Vec<resolve::Overload>> {
     name.within(cx.session.database)?;
@@ -181,7 +179,7 @@ pub(crate) async fn overloads(
 }
 
 /// Fails with 42501 if a name is qualified with a schema that the role may not use.
-async fn check_usage(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<()> {
+async fn check_usage(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<()> {
     if name.schema.is_some() {
         cx.schemas_for(name).await?;
     }
@@ -190,7 +188,7 @@ async fn check_usage(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<()
 
 /// Like [`find_routine`], but returns `None` if a built-in function comes first.
 pub(crate) async fn find_visible_routine(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     kind: RoutineKind,
     wanted: &RoutineName,
 ) -> SqlResult<Option<(Descriptor, u32)>> {
@@ -202,7 +200,7 @@ pub(crate) async fn find_visible_routine(
 /// Resolves a function that a statement changes to its descriptor and OID. Built-in functions
 /// cannot be changed, so they do not compete.
 pub(crate) async fn find_routine(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     kind: RoutineKind,
     wanted: &RoutineName,
 ) -> SqlResult<Option<(Descriptor, u32)>> {
@@ -257,7 +255,7 @@ pub(crate) async fn find_routine(
 
 /// Returns the undefined function error (42883).
 pub(crate) async fn no_routine(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     kind: RoutineKind,
     wanted: &RoutineName,
 ) -> SqlError {
@@ -297,7 +295,7 @@ pub(crate) async fn no_routine(
 
 /// Looks up a type that a statement changes. Built-in types cannot be changed, so they do not compete.
 pub(crate) async fn find_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
 ) -> SqlResult<Option<Descriptor>> {
     name.within(cx.session.database)?;
@@ -312,22 +310,19 @@ pub(crate) async fn find_type(
 }
 
 /// Resolves a column's user-defined type and collation, and checks USAGE on the type.
-pub(crate) async fn typed(
-    cx: &mut StatementContext<'_>,
-    spec: &ColumnSpec,
-) -> SqlResult<ColumnSpec> {
+pub(crate) async fn typed(cx: &mut CatalogEditor<'_>, spec: &ColumnSpec) -> SqlResult<ColumnSpec> {
     let mut spec = spec.clone();
     if let Some(named) = spec.named.take() {
         spec.ty = type_named(cx, &named).await.map_err(|error| error.at_if(spec.position))?;
     }
-    sql_statement::context::usage::check_type(cx, spec.ty).await?;
+    cx.check_type(spec.ty).await?;
     spec.ty = collated(cx, spec.ty, spec.collation.take().as_ref()).await?;
     Ok(spec)
 }
 
 /// Resolves a type name through the catalog.
 #[txn::boxed]
-pub async fn type_named(cx: &mut StatementContext<'_>, named: &NamedType) -> SqlResult<SqlType> {
+pub async fn type_named(cx: &mut CatalogEditor<'_>, named: &NamedType) -> SqlResult<SqlType> {
     check_usage(cx, &named.name).await?;
     let find = |environment: &Environment<'_>| bind::find_type(environment.catalog, named);
     let found = Box::pin(cx.bind_with(&[], find)).await;

@@ -5,8 +5,8 @@ use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_catalog::system;
 pub(crate) use sql_catalog::system::generated_name;
 use sql_parse::{CommitAction, Name, PersistenceSpec};
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -44,13 +44,13 @@ pub(crate) async fn free_name(
 }
 
 /// Returns the schema for a new object.
-pub(crate) async fn target_schema(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<String> {
+pub(crate) async fn target_schema(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<String> {
     place_of(cx, name, PersistenceSpec::Permanent).await.map(|(schema, _)| schema)
 }
 
 /// Returns the schema and persistence of a new relation.
 pub(crate) async fn place_of(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     requested: PersistenceSpec,
 ) -> SqlResult<(String, Persistence)> {
@@ -110,8 +110,8 @@ pub(crate) async fn place_of(
 }
 
 /// Prepares to create an object in the session's temporary schema, and returns its name.
-async fn enter_temporary(cx: &mut StatementContext<'_>) -> SqlResult<String> {
-    sql_statement::context::restricted::forbid(&cx.session, "create temporary table")?;
+async fn enter_temporary(cx: &mut CatalogEditor<'_>) -> SqlResult<String> {
+    cx.forbid_if_restricted("create temporary table")?;
     if let Some(bound) = cx.current_role.bound.clone()
         && let Some(table) = cx.roles().await?
         && let Some(roles) = table.roles()

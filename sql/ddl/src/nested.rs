@@ -1,7 +1,7 @@
 //! The entry point for DDL in functions.
 
 use sql_parse::{CreateTableAs, Ddl};
-use sql_statement::context::{StatementContext, loads};
+use sql_statement::context::editor::DataEditor;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
@@ -12,7 +12,7 @@ use crate::{dispatch, type_users};
 
 /// Runs a function's schema change. As in PostgreSQL, only CREATE TABLE AS sees its variables.
 pub async fn run_nested(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     change: &Ddl,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<Done> {
@@ -22,7 +22,7 @@ pub async fn run_nested(
     };
     let cx = &mut cx.as_role(None);
     cx.check_not_read_only(CreateTableAs::NAME)?;
-    loads::apply_all(cx).await?;
+    cx.apply_loads().await?;
     change::enter(cx).await?;
     let done = Box::pin(create_table_as(cx, create, variables, parameters)).await?;
     Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await.map(|()| done)

@@ -5,21 +5,21 @@
 
 use sql_catalog::descriptor::Descriptor;
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
 use crate::level;
 
 /// Makes the statement's further changes wait only for DDL. Returns the previous level.
-pub(crate) fn admit_queries(cx: &mut StatementContext<'_>) -> Level {
+pub(crate) fn admit_queries(cx: &mut CatalogEditor<'_>) -> Level {
     level::narrow_to(&mut Catalog::of(cx), Level::Writes)
 }
 
 /// Locks a descriptor in order to drop it, or one of its functions. The caller has checked its
 /// privileges.
 pub(crate) async fn lock_for_drop(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     object: &Descriptor,
 ) -> SqlResult<Descriptor> {
     if object.is_relation() {

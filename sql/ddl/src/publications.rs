@@ -9,22 +9,22 @@ use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableDescriptor, TableId};
 use sql_schema::level::Level;
 use sql_schema::store::{PublicationLock, concurrent_change};
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 
 /// Returns the publications, without locking them.
-pub(crate) async fn all(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Publication>> {
+pub(crate) async fn all(cx: &mut CatalogEditor<'_>) -> SqlResult<Vec<Publication>> {
     let list = Catalog::of(cx).descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await?;
     Ok(list.map(|list| list.publications().to_vec()).unwrap_or_default())
 }
 
 /// Takes a lock, and returns the latest publications.
 pub(crate) async fn locked(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     lock: PublicationLock<'_>,
 ) -> SqlResult<Vec<Publication>> {
     let open = &mut *cx.open;
@@ -35,7 +35,7 @@ pub(crate) async fn locked(
 }
 
 /// Locks a publication and returns its latest version. Fails with 40001 if it has lost its name.
-async fn lock_again(cx: &mut StatementContext<'_>, seen: &Publication) -> SqlResult<Publication> {
+async fn lock_again(cx: &mut CatalogEditor<'_>, seen: &Publication) -> SqlResult<Publication> {
     let all = locked(cx, PublicationLock::Name(&seen.name)).await?;
     all.into_iter()
         .find(|it| it.oid == seen.oid && it.name == seen.name)
@@ -44,7 +44,7 @@ async fn lock_again(cx: &mut StatementContext<'_>, seen: &Publication) -> SqlRes
 
 /// Locks a table and changes its entries. The caller has locked the publication.
 pub(crate) async fn edit_entries(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: TableId,
     change: impl FnOnce(&mut Vec<PublicationEntry>),
 ) -> SqlResult<()> {
@@ -58,7 +58,7 @@ pub(crate) async fn edit_entries(
 
 /// Returns the tables that a publication names. The caller has locked the publication.
 pub(crate) async fn named_tables(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &Publication,
 ) -> SqlResult<Vec<Table>> {
     cx.open.catalog.browse_present(&mut cx.open.txn).await?;
@@ -67,10 +67,7 @@ pub(crate) async fn named_tables(
 }
 
 /// Drops a publication. The caller has locked the publication.
-pub(crate) async fn remove(
-    cx: &mut StatementContext<'_>,
-    publication: &Publication,
-) -> SqlResult<()> {
+pub(crate) async fn remove(cx: &mut CatalogEditor<'_>, publication: &Publication) -> SqlResult<()> {
     let oid = publication.oid;
     for table in named_tables(cx, publication).await? {
         edit_entries(cx, table.id, |entries| entries.retain(|it| it.publication != oid)).await?;
@@ -81,7 +78,7 @@ pub(crate) async fn remove(
 
 /// Gives a role's publications to another role, or else drops them.
 pub(crate) async fn disown(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: u32,
     heir: Option<u32>,
 ) -> SqlResult<()> {
@@ -100,7 +97,7 @@ pub(crate) async fn disown(
 
 /// Changes the owner of a publication that the current role owns, to a role that it may become.
 pub(crate) async fn give(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &Publication,
     role: u32,
 ) -> SqlResult<()> {
@@ -124,14 +121,14 @@ pub(crate) async fn give(
 }
 
 /// Writes a new or changed publication.
-pub(crate) async fn store(cx: &mut StatementContext<'_>, new: Publication) -> SqlResult<()> {
+pub(crate) async fn store(cx: &mut CatalogEditor<'_>, new: Publication) -> SqlResult<()> {
     cx.open.catalog.put_publication(&mut cx.open.txn, new.oid, Some(new)).await
 }
 
 /// Follows a schema that is renamed or, without a new name, dropped. It locks the schema even if no
 /// publication has it, because another transaction may be adding it.
 pub(crate) async fn follow_schema(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
     new: Option<&str>,
 ) -> SqlResult<()> {
@@ -152,7 +149,7 @@ pub(crate) async fn follow_schema(
 
 /// Returns whether a publication may include the table.
 pub(crate) async fn may_include(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
     Ok(all(cx).await?.iter().any(|it| table.family.is_partition || it.includes(table)))
@@ -161,7 +158,7 @@ pub(crate) async fn may_include(
 /// Returns the OIDs of the table's entries whose column list or row filter has a column, with the
 /// names of their publications.
 pub(crate) async fn using_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     column: ColumnId,
 ) -> SqlResult<Vec<(u32, String)>> {

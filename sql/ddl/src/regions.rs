@@ -5,7 +5,7 @@ use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_parse::{AlterRegions, RegionChange};
 use sql_schema::store::descriptors_of;
 use sql_schema::{comments, regions};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::zone_config::RegionConfig;
 
@@ -16,7 +16,7 @@ use crate::{lookup, rights};
 impl Run for AlterRegions {
     const NAME: &str = "ALTER DATABASE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let database = lookup::database_named(cx, &self.name).await?;
         rights::check_owns_database(cx, &database).await?;
         if database.is_fixed() && database.id != DatabaseId::FIRST {
@@ -65,7 +65,7 @@ pub(crate) fn not_added(region: &str) -> SqlError {
 
 /// Checks and stores the regions of a database that the current role owns.
 pub(crate) async fn set(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     database: DatabaseId,
     old: Option<RegionConfig>,
     new: Option<RegionConfig>,
@@ -86,7 +86,8 @@ pub(crate) async fn set(
         regions::check_known(old.as_ref(), new, &nodes)?;
         regions::check_goal(new, &homes, &nodes)?;
         if !regions::system_covers(&mut cx.open.txn, new).await? {
-            cx.check_superuser("use a region that the system ranges do not have yet")?;
+            cx.current_role
+                .check_superuser("use a region that the system ranges do not have yet")?;
         }
     }
     cx.open.catalog.forget_comments();
@@ -97,12 +98,12 @@ pub(crate) async fn set(
     Ok(())
 }
 
-fn is_superuser(cx: &StatementContext<'_>) -> bool {
+fn is_superuser(cx: &CatalogEditor<'_>) -> bool {
     cx.current_role.bound.is_none()
 }
 
 /// Forgets the regions of a dropped database. Its rows stay in place until they are deleted.
-pub(crate) async fn forget(cx: &mut StatementContext<'_>, database: DatabaseId) -> SqlResult<()> {
+pub(crate) async fn forget(cx: &mut CatalogEditor<'_>, database: DatabaseId) -> SqlResult<()> {
     if regions::read(&mut cx.open.txn, database).await?.is_none() {
         return Ok(());
     }
@@ -117,7 +118,7 @@ pub(crate) async fn forget(cx: &mut StatementContext<'_>, database: DatabaseId) 
 /// Looks up a database, by default the current one, and its regions.
 #[txn::boxed]
 pub async fn of_database(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: Option<String>,
 ) -> SqlResult<(Database, Option<RegionConfig>)> {
     let name = name.unwrap_or_else(|| cx.session.database.to_owned());
@@ -128,6 +129,6 @@ pub async fn of_database(
 
 /// Fails with 42501 unless the current role owns the database.
 #[txn::boxed]
-pub async fn check_owner(cx: &mut StatementContext<'_>, database: &Database) -> SqlResult<()> {
+pub async fn check_owner(cx: &mut CatalogEditor<'_>, database: &Database) -> SqlResult<()> {
     rights::check_owns_database(cx, database).await
 }

@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::Descriptor;
 use sql_catalog::system;
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -12,7 +12,7 @@ use crate::{definition, type_users};
 
 /// Runs SET SCHEMA, which also moves the objects that the table owns.
 pub(crate) async fn set_schema(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Descriptor,
     schema: &str,
 ) -> SqlResult<()> {
@@ -23,7 +23,7 @@ pub(crate) async fn set_schema(
         let text = format!("permission denied for schema {schema}");
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
     }
-    cx.check_owns(old)?;
+    cx.current_role.check_owns(old)?;
     if old.schema == schema {
         return Ok(());
     }
@@ -55,7 +55,7 @@ pub(crate) async fn set_schema(
 
 /// Gives a table, a view, a sequence or a type another schema.
 pub(crate) async fn move_object(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Descriptor,
     schema: &str,
 ) -> SqlResult<()> {

@@ -6,8 +6,8 @@ use sql_catalog::descriptor::roles::{RoleOptions, Roles};
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_parse::RoleSpec;
 use sql_schema::store::TxnCatalog;
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::{CurrentRole, denied};
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
@@ -15,26 +15,23 @@ use crate::errors::undefined_object;
 use crate::level;
 
 /// Returns a database's owner and ACL.
-async fn rights_of_database(
-    cx: &mut StatementContext<'_>,
-    database: &Database,
-) -> SqlResult<Rights> {
+async fn rights_of_database(cx: &mut CatalogEditor<'_>, database: &Database) -> SqlResult<Rights> {
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     Ok(roles.map(|roles| roles.of(database)).unwrap_or_default())
 }
 
 pub(crate) async fn check_owns_database(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     database: &Database,
 ) -> SqlResult<()> {
     let rights = rights_of_database(cx, database).await?;
-    cx.check_owner(&rights, &format!("database {}", database.name))
+    cx.current_role.check_owner(&rights, &format!("database {}", database.name))
 }
 
 /// Updates a database's owner or ACL.
 pub(crate) async fn change_rights_of<T>(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     database: &Database,
     change: impl FnOnce(&mut Rights) -> SqlResult<T>,
 ) -> SqlResult<T> {
@@ -48,7 +45,7 @@ pub(crate) async fn change_rights_of<T>(
 }
 
 /// The role that a statement names; 42704 if there is none.
-pub(crate) async fn role_of(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> SqlResult<u32> {
+pub(crate) async fn role_of(cx: &mut CatalogEditor<'_>, spec: &RoleSpec) -> SqlResult<u32> {
     let present = cx.session.settings.present();
     let name = match spec {
         RoleSpec::Named(name) => name.clone(),
@@ -69,7 +66,7 @@ pub(crate) async fn role_of(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> S
 /// Returns the descriptor for a GRANT or REVOKE on an object or one of its functions. Locks it
 /// only if the current role has a grant option, without which the statement changes nothing.
 pub(crate) async fn begin_grant(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     routine: Option<u32>,
 ) -> SqlResult<Descriptor> {
@@ -107,14 +104,14 @@ pub(crate) fn end_grant(
 
 /// Acquires the schema lock of the group of a function that the current role owns.
 pub(crate) async fn begin_change_of_routine(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     group: TableId,
     oid: u32,
 ) -> SqlResult<Descriptor> {
-    let check = |cx: &StatementContext<'_>, group: &Descriptor| match group.routine(oid) {
+    let check = |cx: &CatalogEditor<'_>, group: &Descriptor| match group.routine(oid) {
         Some(_) => {
             let what = format!("function {}", group.routine_name());
-            cx.check_owner(&group.rights.of_routine(oid), &what)
+            cx.current_role.check_owner(&group.rights.of_routine(oid), &what)
         }
         // The caller reports that it has been dropped.
         None => Ok(()),
@@ -148,10 +145,7 @@ pub(crate) fn rights_of_new_routine(catalog: &TxnCatalog, schema: &str) -> Right
 }
 
 /// Returns a schema's owner and ACL.
-pub(crate) async fn rights_of_schema(
-    cx: &mut StatementContext<'_>,
-    name: &str,
-) -> SqlResult<Rights> {
+pub(crate) async fn rights_of_schema(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Rights> {
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     Ok(roles.map_or_else(|| Roles::default().schema(name), |roles| roles.schema(name)))
@@ -159,7 +153,7 @@ pub(crate) async fn rights_of_schema(
 
 /// Returns whether the current role is a superuser or has a role attribute.
 pub(crate) async fn has_option(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     option: impl Fn(&RoleOptions) -> bool,
 ) -> SqlResult<bool> {
     let (role, is_bound) = (cx.current_role.role, cx.current_role.bound.is_some());
@@ -170,7 +164,7 @@ pub(crate) async fn has_option(
 }
 
 /// Fails with 42501 unless the current role may create schemas.
-pub(crate) async fn check_may_create_schemas(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+pub(crate) async fn check_may_create_schemas(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
     let Some(bound) = cx.current_role.bound.clone() else { return Ok(()) };
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());

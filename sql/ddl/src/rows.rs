@@ -13,7 +13,8 @@ use sql_rows::large::Loader;
 use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::level::Level;
 use sql_schema::store::commit_mark::Step;
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
@@ -67,7 +68,7 @@ pub(crate) async fn has_more_rows_than(
 
 /// Deletes every entry of every index.
 pub(crate) async fn clear_table(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<()> {
     if cx.open.is_read_committed() && !cx.open.alone && !table.is_temporary() {
@@ -102,7 +103,7 @@ pub(crate) async fn put_all(txn: &mut Txn, entries: Vec<(Bytes, Bytes)>) -> SqlR
 
 /// Backfills a new index.
 pub(crate) async fn backfill(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
@@ -120,7 +121,7 @@ pub(crate) async fn backfill(
 
 /// Checks all rows against an index whose entries do not enforce its constraint (23505, 23P01).
 pub(crate) async fn check_constraint(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
@@ -134,7 +135,7 @@ pub(crate) async fn check_constraint(
                 |stored| Ok(search::key_values(table, index, &row::decode_row(table, stored)?));
             let keys: Vec<Row> = page.iter().map(|(_, row)| key(row)).collect::<SqlResult<_>>()?;
             let keys: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
-            cx.check_exclusion(table, index, &keys, true).await?;
+            cx.statements().check_exclusion(table, index, &keys, true).await?;
         }
         return Ok(());
     }
@@ -146,7 +147,7 @@ pub(crate) async fn check_constraint(
     let text = format!(
         "select {names} from only {table_name} where {is_set} group by {names} having count(*) > 1 limit 1"
     );
-    match cx.query(&text).await?.pop() {
+    match cx.statements().query(&text).await?.pop() {
         Some(values) => Err(duplicated_key(table, index, &values)),
         None => Ok(()),
     }
@@ -154,7 +155,7 @@ pub(crate) async fn check_constraint(
 
 /// Writes the entries of rows to an inverted or vector index.
 pub(crate) async fn add_search_entries(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
     rows: &[Row],
@@ -172,7 +173,7 @@ pub(crate) async fn add_search_entries(
 /// Writes entries to an index being built. An existing unique key is a duplicate from this
 /// build.
 async fn add_entries(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
     rows: &[Row],
@@ -220,7 +221,7 @@ pub(crate) fn values_of_rows(old: &TableDescriptor, new: &TableDescriptor) -> Sq
 /// Old and new rows share a span, and their keys may collide. All old rows are therefore
 /// deleted first, and read from a snapshot that precedes the deletion.
 pub(crate) async fn rewrite(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     new: &TableDescriptor,
     values: Vec<Expr>,
@@ -260,7 +261,7 @@ pub(crate) fn plan_of_rewrite(old: &Table, values: Vec<Expr>) -> Plan {
 }
 
 async fn move_rows(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     new: &TableDescriptor,
     mut values: Vec<Expr>,
@@ -277,7 +278,7 @@ async fn move_rows(
     let before = cx.open.txn.suspend();
     loop {
         cx.open.txn.resume(before);
-        let rows = cx.fetch_rows(&plan, &mut execution, &[], BATCH).await?;
+        let rows = cx.statements().fetch_rows(&plan, &mut execution, &[], BATCH).await?;
         if rows.is_empty() {
             return Ok(());
         }
@@ -353,7 +354,7 @@ pub(crate) fn violated(table: &Table, check: &str) -> SqlError {
 
 /// 23514 if a row does not satisfy a check.
 pub(crate) async fn check_rows(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     check: &CheckDescriptor,
 ) -> SqlResult<()> {
@@ -362,11 +363,15 @@ pub(crate) async fn check_rows(
         return Ok(());
     }
     let text = format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
-    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, &check.name)) }
+    if cx.statements().query(&text).await?.is_empty() {
+        Ok(())
+    } else {
+        Err(violated(table, &check.name))
+    }
 }
 
 pub(crate) async fn check_no_nulls(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     name: &str,
 ) -> SqlResult<()> {
@@ -377,5 +382,9 @@ pub(crate) async fn check_no_nulls(
     // IS NULL would test each field of a composite value.
     let text =
         format!("select 1 from only {target} where {column} is not distinct from null limit 1");
-    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
+    if cx.statements().query(&text).await?.is_empty() {
+        Ok(())
+    } else {
+        Err(contains_null(table, name))
+    }
 }

@@ -5,7 +5,7 @@ use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableDescr
 use sql_catalog::system;
 use sql_schema::links;
 use sql_schema::store::{concurrent_change, copies_in};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 use txn::db::Isolation;
@@ -31,10 +31,7 @@ pub(crate) fn check_in_no_key(table: &TableDescriptor, oid: u32) -> SqlResult<()
 }
 
 /// Updates the copies of a type that other descriptors hold.
-pub(crate) async fn put_users_of_type(
-    cx: &mut StatementContext<'_>,
-    ty: UserType,
-) -> SqlResult<()> {
+pub(crate) async fn put_users_of_type(cx: &mut CatalogEditor<'_>, ty: UserType) -> SqlResult<()> {
     for (user, _) in users_of_type(&mut Catalog::of(cx), ty).await? {
         let old = cx.follow_object_change(user.id).await?;
         put_user_of_type(&mut Catalog::of(cx), &old, ty)?;
@@ -154,7 +151,7 @@ pub(crate) async fn check_rows_unused(catalog: &mut Catalog<'_>, table: &Table) 
 }
 
 /// Updates the columns that use a changed table's row type.
-pub(crate) async fn renew_rows(cx: &mut StatementContext<'_>, before: &Table) -> SqlResult<()> {
+pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlResult<()> {
     let users = links::views(&mut cx.open.txn, before.place()).await?;
     if users.is_empty() {
         return Ok(());

@@ -7,7 +7,7 @@
 use sql_catalog::descriptor::publication::{DESCRIPTOR_NAME, Publication};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 use txn::version::Gate;
 
@@ -19,7 +19,7 @@ pub(crate) struct Membership(Vec<Descriptor>);
 
 impl Membership {
     /// Returns `None` if the table or the publications do not exist.
-    async fn of(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<Option<Membership>> {
+    async fn of(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<Option<Membership>> {
         let mut catalog = Catalog::of(cx);
         let Some(publications) = catalog.descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await? else {
             return Ok(None);
@@ -82,7 +82,7 @@ impl Membership {
 
 /// Returns the tables that the transaction has written, for [`record`].
 pub(crate) async fn written_tables(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
 ) -> SqlResult<Vec<(TableId, Membership)>> {
     let (ids, mut written) = (Vec::from_iter(cx.open.catalog.statistics.written_tables()), vec![]);
     if !ids.is_empty()
@@ -98,7 +98,7 @@ pub(crate) async fn written_tables(
 
 /// Marks the tables that the statement since [`written_tables`] has taken out of a publication.
 pub(crate) async fn record(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     written: Vec<(TableId, Membership)>,
 ) -> SqlResult<()> {
     for (id, before) in written {

@@ -11,7 +11,8 @@ use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, PG_CLASS, PG_DATABASE};
 use sql_schema::regions;
 use sql_schema::zone::{PARAMETERS, invalid};
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::zone_config::{ResolvedZoneConfig, ZoneConfig};
 
@@ -37,8 +38,8 @@ pub struct Zone {
 impl Run for ConfigureZone {
     const NAME: &str = "ALTER ... CONFIGURE ZONE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        cx.check_superuser("configure zones")?;
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
+        cx.current_role.check_superuser("configure zones")?;
         let zone = resolve(cx, &self.of).await?;
         let mut rule = config_at(cx, &zone.span.start).await?.unwrap_or_default();
         if self.replaces {
@@ -134,10 +135,7 @@ pub(crate) async fn publish_existing(
 }
 
 /// Turns the `zone` storage parameter of a table's indexes into their zone configurations.
-pub(crate) async fn apply_index_options(
-    cx: &mut StatementContext<'_>,
-    id: TableId,
-) -> SqlResult<()> {
+pub(crate) async fn apply_index_options(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.begin_change(id).await?;
     let (mut table, mut labels) = ((*old).clone(), Vec::new());
     for index in table.indexes.iter_mut().chain(&mut table.building) {
@@ -183,7 +181,7 @@ fn check_voters(terms: &ResolvedZoneConfig) -> SqlResult<()> {
 
 /// Resolves a statement's target zone.
 #[txn::boxed]
-pub async fn resolve(cx: &mut StatementContext<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
+pub async fn resolve(cx: &mut CatalogEditor<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
     let (all, data) = (Bytes::new(), Bytes::from(row::database_prefix(cx.session.engine.database)));
     let end = Bytes::from_static(&[0xff]);
     Ok(match of {
@@ -228,17 +226,14 @@ pub async fn resolve(cx: &mut StatementContext<'_>, of: &ZoneTarget) -> SqlResul
 
 /// Reads the configuration of the zone that begins at `start`.
 #[txn::boxed]
-pub async fn config_at(
-    cx: &mut StatementContext<'_>,
-    start: &Bytes,
-) -> SqlResult<Option<ZoneConfig>> {
+pub async fn config_at(cx: &mut CatalogEditor<'_>, start: &Bytes) -> SqlResult<Option<ZoneConfig>> {
     cx.open.txn.zone_config(start).await.or_sql()
 }
 
 /// Returns the configuration inherited from enclosing zones.
 #[txn::boxed]
 pub async fn inherited_config(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     zone: &Zone,
 ) -> SqlResult<ResolvedZoneConfig> {
     let mut terms = (*cx.session.engine.db.default_zone_config()).clone();
@@ -252,7 +247,7 @@ pub async fn inherited_config(
 
 /// Describes the requirements that the known nodes cannot satisfy.
 #[txn::boxed]
-pub async fn unmet(cx: &StatementContext<'_>, terms: &ResolvedZoneConfig) -> Option<String> {
+pub async fn unmet(cx: &CatalogEditor<'_>, terms: &ResolvedZoneConfig) -> Option<String> {
     let nodes = cx.session.engine.db.nodes().await.ok()?;
     let places: Vec<_> =
         nodes.iter().filter(|node| node.stays()).map(|node| node.place()).collect();

@@ -246,7 +246,7 @@ impl Session {
     async fn end_temporary(&mut self) -> SqlResult<()> {
         match &self.state {
             State::Open(open) if !open.temporary.is_empty() => {
-                Box::pin(sql_ddl::end_temporary(&mut self.statement_context()?)).await?;
+                Box::pin(sql_ddl::end_temporary(&mut self.statement_context()?.editor())).await?;
                 self.settings.note_shadows();
                 Ok(())
             }

@@ -362,15 +362,16 @@ impl Runner {
         if is_transfer {
             Box::pin(sql_backup::job::finish(&mut cx, &mut job)).await?;
         } else if job.status() == Status::Reverting {
-            sql_ddl::revert_job(&mut cx, &job).await?;
+            sql_ddl::revert_job(&mut cx.editor(), &job).await?;
             job.reverted();
         } else if job.progress.is_through {
-            sql_ddl::complete_job(&mut cx, &job).await?;
+            sql_ddl::complete_job(&mut cx.editor(), &job).await?;
             job.set_status(Status::Succeeded);
         } else if job.writes() {
-            if !Box::pin(self.rebuild.step(&mut cx, &mut job)).await? {
+            if !Box::pin(self.rebuild.step(&mut cx.editor(), &mut job)).await? {
                 let (count, has_failed) = (self.batch_rows, self.batch_rows < BATCH_ROWS);
-                let progress = sql_ddl::write_batch(&mut cx, &job, count, has_failed).await?;
+                let progress =
+                    sql_ddl::write_batch(&mut cx.editor(), &job, count, has_failed).await?;
                 job.advance(progress);
             }
         } else {
@@ -381,7 +382,7 @@ impl Runner {
             self.keeps = Some(keeps);
             cx.open.txn.look_back(as_of).or_sql()?;
             cx.open.catalog.set_historical();
-            job.progress = sql_ddl::validate_batch(&mut cx, &job, self.batch_rows).await?;
+            job.progress = sql_ddl::validate_batch(&mut cx.editor(), &job, self.batch_rows).await?;
             self.session.roll_back(&mut Collected::default())?;
             return record_alone(&engine, &job).await;
         }

@@ -42,12 +42,14 @@ impl DdlRunner for NestedDdl {
                 _ => return Err(SqlError::internal("expected a schema change")),
             };
             let plain = sql_ddl::runs_alone(change)
-                .map(|what| sql_ddl::within_transaction(cx, change, needs_own_transaction(what)))
+                .map(|what| {
+                    sql_ddl::within_transaction(&cx.editor(), change, needs_own_transaction(what))
+                })
                 .transpose()?;
             let change = plain.as_deref().unwrap_or(change);
             self.audit_log.check_room(cx.session.identity.connected.name())?;
             super::return_reserves(cx.session.engine).await;
-            let done = sql_ddl::run_nested(cx, change, parameters).await;
+            let done = sql_ddl::run_nested(&mut cx.editor(), change, parameters).await;
             self.log(cx, change, &statement.text, done.as_ref().err())?;
             let (tag, notices) = done.map_err(|error| redact::error(error, &statement.text))?;
             let count = tag.strip_prefix("SELECT ").and_then(|count| count.parse().ok());
@@ -98,7 +100,7 @@ async fn maintain(cx: &mut StatementContext<'_>, control: &Control) -> SqlResult
             return Box::pin(statistics::analyze(cx, &analyze.tables)).await;
         }
         Control::LockTable(lock) => cx.lock_tables(lock).await?,
-        Control::Discard(Discard::Temp) => sql_ddl::drop_temporary(cx).await?,
+        Control::Discard(Discard::Temp) => sql_ddl::drop_temporary(&mut cx.editor()).await?,
         Control::Vacuum(_) => return Err(needs_own_transaction("VACUUM")),
         _ => return Err(SqlError::internal("expected a maintenance statement")),
     }

@@ -23,7 +23,7 @@ pub async fn set_initial_root_password(engine: &Arc<SqlEngine>, password: &str) 
 
 async fn set(session: &mut Session, password: &str) -> SqlResult<bool> {
     let mut cx = session.statement_context()?;
-    let is_set = sql_ddl::set_initial_root_password(&mut cx, password).await?;
+    let is_set = sql_ddl::set_initial_root_password(&mut cx.editor(), password).await?;
     session.commit(&mut Collected::default()).await?;
     Ok(is_set)
 }

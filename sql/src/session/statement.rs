@@ -300,8 +300,8 @@ impl Session {
                 match sql_ddl::runs_alone(change).map(|what| self.forbid_transaction(what)) {
                     Some(Ok(())) => Box::pin(self.commit_first_step(change, sink)).await?,
                     Some(Err(refusal)) => {
-                        let cx = self.statement_context()?;
-                        plain = Some(sql_ddl::within_transaction(&cx, change, refusal)?);
+                        let mut cx = self.statement_context()?;
+                        plain = Some(sql_ddl::within_transaction(&cx.editor(), change, refusal)?);
                     }
                     None => {}
                 }
@@ -322,13 +322,15 @@ impl Session {
                 cx.open.change = cx.open.alone.then(|| parsed.text.clone());
                 let done = match &called {
                     Some((_, arguments)) => {
-                        let done =
-                            Box::pin(sql_ddl::run(&mut arguments.hiding_writes(&mut cx), change))
-                                .await;
+                        let done = Box::pin(sql_ddl::run(
+                            &mut arguments.hiding_writes(&mut cx).editor(),
+                            change,
+                        ))
+                        .await;
                         arguments.end(&mut cx);
                         done
                     }
-                    None => Box::pin(sql_ddl::run(&mut cx, change)).await,
+                    None => Box::pin(sql_ddl::run(&mut cx.editor(), change)).await,
                 };
                 let (tag, notices) = done?;
                 self.state.validate_reads(false);
@@ -367,7 +369,7 @@ impl Session {
         }
         self.ensure_open();
         self.state.validate_reads(true);
-        sql_ddl::run_first_step(&mut self.statement_context()?, change).await?;
+        sql_ddl::run_first_step(&mut self.statement_context()?.editor(), change).await?;
         self.finish_implicit(sink).await?;
         self.begin_statement(None).await?;
         self.running.changes_schema = true;
@@ -382,7 +384,7 @@ impl Session {
         }
         let cx = &mut self.statement_context()?;
         match commits {
-            true => loads::apply_all(cx).await,
+            true => loads::apply_loads(cx).await,
             false => loads::after_statement(cx).await,
         }
     }

@@ -89,7 +89,7 @@ impl<'c> Execution<'c> {
         as_of: Option<Timestamp>,
     ) -> SqlResult<Self> {
         cx.current_role = cx.current_role().await?;
-        cx.check_superuser(&format!("run {}", command.action.name()))?;
+        cx.current_role.check_superuser(&format!("run {}", command.action.name()))?;
         if matches!(command.action, BackupAction::Restore | BackupAction::Expire) {
             cx.check_not_read_only(command.action.name())?;
         }

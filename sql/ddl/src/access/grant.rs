@@ -11,7 +11,8 @@ use sql_parse::{
     RoleSpec,
 };
 use sql_statement::context::authority::{CurrentRole, denied, denied_for};
-use sql_statement::context::{StatementContext, large_objects, undefined};
+use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::undefined;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -27,7 +28,7 @@ use crate::{lookup, rights};
 impl Run for Grant {
     const NAME: &str = "GRANT";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         apply_grant(cx, &self.0, false).await
     }
 }
@@ -35,7 +36,7 @@ impl Run for Grant {
 impl Run for Revoke {
     const NAME: &str = "REVOKE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         apply_grant(cx, &self.0, true).await
     }
 }
@@ -43,7 +44,7 @@ impl Run for Revoke {
 impl Run for DefaultPrivileges {
     const NAME: &str = "ALTER DEFAULT PRIVILEGES";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let kind = match self.on.as_str() {
             "TABLES" => Securable::Table,
             "SEQUENCES" => Securable::Sequence,
@@ -222,7 +223,7 @@ fn is_all(specs: &[PrivilegeSpec]) -> bool {
 }
 
 async fn resolve_change(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     specs: &[RoleSpec],
     revokes: bool,
     option: bool,
@@ -244,7 +245,7 @@ async fn resolve_change(
 
 /// GRANT, and REVOKE.
 async fn apply_grant(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     granting: &GrantSpec,
     revokes: bool,
 ) -> SqlResult<Done> {
@@ -404,7 +405,7 @@ fn skip_before_upgrade(
 }
 
 async fn grant_on_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     specs: &[PrivilegeSpec],
     change: &GrantChange,
@@ -436,7 +437,7 @@ async fn grant_on_type(
 }
 
 async fn grant_on_language(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
     specs: &[PrivilegeSpec],
     change: &GrantChange,
@@ -465,7 +466,7 @@ async fn grant_on_language(
 }
 
 async fn granted_relation(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     is_sequence: bool,
 ) -> SqlResult<TableId> {
@@ -486,7 +487,7 @@ async fn granted_relation(
 }
 
 async fn grant_on_relation(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     specs: &[PrivilegeSpec],
     change: &GrantChange,
@@ -560,7 +561,7 @@ async fn grant_on_relation(
 }
 
 async fn grant_on_routine(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     group: TableId,
     oid: u32,
     specs: &[PrivilegeSpec],
@@ -578,7 +579,7 @@ async fn grant_on_routine(
 }
 
 async fn grant_on_large_objects(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     oids: &[u32],
     specs: &[PrivilegeSpec],
     change: &GrantChange,
@@ -586,7 +587,7 @@ async fn grant_on_large_objects(
     let (kind, mut notices) = (Securable::LargeObject, Vec::new());
     let wanted = (wanted(specs, kind)?, is_all(specs));
     for oid in oids {
-        if let Some(mut seen) = large_objects::before_lock(cx, *oid).await? {
+        if let Some(mut seen) = cx.peek_large_object(*oid).await? {
             let (before, rights) = (seen.header.rights.clone(), &mut seen.header.rights);
             let role = &cx.current_role;
             let warning = change.apply_as(role, rights, kind, &oid.to_string(), wanted)?;
@@ -595,7 +596,7 @@ async fn grant_on_large_objects(
                 continue;
             }
         }
-        let mut object = large_objects::lock(cx, *oid).await?;
+        let mut object = cx.lock_large_object(*oid).await?;
         let (rights, name) = (&mut object.header.rights, oid.to_string());
         notices.extend(change.apply_as(&cx.current_role, rights, kind, &name, wanted)?);
         object.save(&mut cx.open.txn).await?;

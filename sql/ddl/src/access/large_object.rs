@@ -4,8 +4,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::large_object::{Header, span};
 use sql_parse::AlterLargeObject;
-use sql_statement::context::StatementContext;
-use sql_statement::context::large_objects::{lock, lock_owned, unlink};
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 use crate::change::{Done, Run};
@@ -17,9 +16,9 @@ const MAX_REPORTED: usize = 100;
 impl Run for AlterLargeObject {
     const NAME: &str = "ALTER LARGE OBJECT";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let role = rights::role_of(cx, &self.owner).await?;
-        let mut object = lock_owned(cx, self.oid).await?;
+        let mut object = cx.lock_own_large_object(self.oid).await?;
         rights::check_may_become(&cx.current_role, role, &self.owner)?;
         object.header.rights.give_to(role);
         object.save(&mut cx.open.txn).await?;
@@ -29,7 +28,7 @@ impl Run for AlterLargeObject {
 
 /// Lists large objects that keep a role from being dropped.
 pub(super) async fn uses_of_role(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     database: DatabaseId,
     role: u32,
 ) -> SqlResult<Vec<String>> {
@@ -46,7 +45,7 @@ pub(super) async fn uses_of_role(
 
 /// Gives a role's large objects to `heir`. Without one, deletes them and revokes the role's grants.
 pub(super) async fn disown(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: u32,
     heir: Option<u32>,
 ) -> SqlResult<()> {
@@ -57,12 +56,12 @@ pub(super) async fn disown(
             if !header.rights.names(role) {
                 continue;
             }
-            let mut object = lock(cx, oid).await?;
+            let mut object = cx.lock_large_object(oid).await?;
             let rights = &mut object.header.rights;
             match (rights.owner == role, heir) {
                 (true, Some(heir)) => rights.give_to(heir),
                 (true, None) => {
-                    Box::pin(unlink(cx, object)).await?;
+                    Box::pin(cx.unlink_large_object(object)).await?;
                     continue;
                 }
                 (false, Some(_)) => continue,

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_exec::sink::Notice;
 use sql_parse::{DatabaseOption, LoginSpec, SetHbaRules};
-use sql_statement::context::{SessionContext, StatementContext};
+use sql_statement::context::editor::{CatalogEditor, EditorSession};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::secret::Secret;
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -22,8 +22,8 @@ const MAX_PASSWORD_BYTES: usize = 1_024;
 impl Run for SetHbaRules {
     const NAME: &str = "ALTER SYSTEM";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        cx.check_superuser("change hba_rules")?;
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
+        cx.current_role.check_superuser("change hba_rules")?;
         if let Some(text) = &self.0
             && rules::parse(text)?.iter().any(|rule| rule.method == rules::Method::Jwt)
         {
@@ -41,7 +41,7 @@ impl Run for SetHbaRules {
 
 /// Applies a role's login options. The caller has checked the privileges.
 pub(super) async fn set_role_login(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: u32,
     spec: &LoginSpec,
 ) -> SqlResult<Vec<Notice>> {
@@ -82,7 +82,7 @@ pub(super) async fn set_role_login(
 /// `password` afterwards.
 #[txn::boxed]
 pub async fn set_initial_root_password(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     password: &str,
 ) -> SqlResult<bool> {
     change::enter(cx).await?;
@@ -99,7 +99,7 @@ pub async fn set_initial_root_password(
 
 /// Applies the CONNECTION LIMIT among a database's options, if there is one.
 pub(crate) async fn set_database_limit(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     database: DatabaseId,
     options: &[DatabaseOption],
 ) -> SqlResult<()> {
@@ -117,7 +117,7 @@ pub(crate) async fn set_database_limit(
 /// Changes the login settings. Storing any requires the version gate, because a node of the
 /// previous version would not enforce them.
 async fn change_logins(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     change: impl FnOnce(&mut Logins),
 ) -> SqlResult<()> {
     let gate = cx.session.engine.env.version.require(Gate::Authentication);
@@ -153,7 +153,7 @@ fn verifier_of(password: &str, env: &Env) -> SqlResult<Option<Verifier>> {
     Ok((!verifier.matches("")).then_some(verifier))
 }
 
-fn expiry(session: &SessionContext<'_>, text: &str) -> SqlResult<i64> {
+fn expiry(session: &EditorSession<'_>, text: &str) -> SqlResult<i64> {
     let present = session.settings.present();
     let format = TextFormat::new(&present.time_zone, session.statement_time);
     match Datum::parse_text(SqlType::TimestampTz(None), text, &format.with_style(present.style))? {

@@ -8,8 +8,8 @@ use sql_parse::{DropOwned, ReassignOwned, RoleSpec};
 use sql_schema::level::Level;
 use sql_schema::links;
 use sql_schema::store::concurrent_change;
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::SqlResult;
 
 use super::{large_object, schedule};
@@ -22,7 +22,7 @@ use crate::{lookup, publications, rights};
 impl Run for ReassignOwned {
     const NAME: &str = "REASSIGN OWNED";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let to = rights::role_of(cx, &self.to).await?;
         rights::check_may_become(&cx.current_role, to, &self.to)?;
         let mut notices = Vec::new();
@@ -77,10 +77,10 @@ impl Run for ReassignOwned {
     }
 }
 
-impl Run for DropOwned {
+impl Run<WithRows> for DropOwned {
     const NAME: &str = "DROP OWNED";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut all) = (Vec::new(), Vec::new());
         for spec in &self.roles {
             let role = rights::role_of(cx, spec).await?;
@@ -155,7 +155,7 @@ async fn objects_of(
 }
 
 /// Revokes all of a role's grants, and removes it from policies.
-async fn forget_grants(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<()> {
+async fn forget_grants(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<()> {
     cx.open.catalog.browse_present(&mut cx.open.txn).await?;
     let has_policy = |object: &Descriptor| {
         object.relation().is_some_and(|table| table.row_security.naming(role).next().is_some())
@@ -198,12 +198,12 @@ async fn forget_grants(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<()
 
 /// Changes the owner of a relation or type, including owned sequences.
 pub(crate) async fn give_to(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: TableId,
     to: &RoleSpec,
 ) -> SqlResult<()> {
     if let Some(seen) = cx.before_lock(table).await? {
-        cx.check_owns(&seen)?;
+        cx.current_role.check_owns(&seen)?;
         new_owner(cx, &seen.schema, to).await?;
     }
     let old = cx.begin_object_change(table).await?;
@@ -222,7 +222,7 @@ pub(crate) async fn give_to(
 
 /// Resolves the new owner of an object in `schema`. Fails with 42501 if not permitted.
 pub(crate) async fn new_owner(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     schema: &str,
     to: &RoleSpec,
 ) -> SqlResult<u32> {
@@ -243,7 +243,7 @@ pub(crate) async fn new_owner(
 }
 
 /// Removes a dropped schema's ACL and default privileges.
-pub(crate) async fn forget_schema(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+pub(crate) async fn forget_schema(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<()> {
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     let is_named = |roles: &Roles| {

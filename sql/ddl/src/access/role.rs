@@ -8,8 +8,8 @@ use sql_catalog::descriptor::roles::{
 use sql_catalog::descriptor::{Descriptor, Header};
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
 use sql_schema::store::MAX_ROLES;
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::{denied, name_in_errors, noun};
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::login::set_role_login;
@@ -25,7 +25,7 @@ const MAX_LINES: usize = 100;
 impl Run for CreateRole {
     const NAME: &str = "CREATE ROLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let mut options = RoleOptions {
             superuser: false,
             inherit: true,
@@ -71,7 +71,7 @@ impl Run for CreateRole {
 impl Run for AlterRole {
     const NAME: &str = "ALTER ROLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let role = rights::role_of(cx, &self.role).await?;
         if let AlterRoleAction::Options(attributes, login) = &self.action {
             let is_own_password = role == cx.current_role.role
@@ -82,7 +82,8 @@ impl Run for AlterRole {
             // The bootstrap role has every attribute, and pg_dumpall restates them.
             let is_bootstrap = role == BOOTSTRAP_ROLE && attributes.iter().all(|(_, is_on)| *is_on);
             if is_bootstrap {
-                cx.check_superuser("alter superuser roles or change superuser attribute")?;
+                cx.current_role
+                    .check_superuser("alter superuser roles or change superuser attribute")?;
             }
             if is_own_password || is_bootstrap {
                 return Ok((Self::NAME.into(), set_role_login(cx, role, login).await?));
@@ -99,7 +100,8 @@ impl Run for AlterRole {
         }
         check_may_make_roles(cx, &options, "alter").await?;
         if known.options.superuser {
-            cx.check_superuser("alter superuser roles or change superuser attribute")?;
+            cx.current_role
+                .check_superuser("alter superuser roles or change superuser attribute")?;
         }
         check_may_alter_replication(cx, role).await?;
         let mut notices = Vec::new();
@@ -145,7 +147,7 @@ impl Run for AlterRole {
 impl Run for DropRole {
     const NAME: &str = "DROP ROLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let (mut notices, mut dropped) = (Vec::new(), Vec::new());
         check_may_drop_roles(cx).await?;
         for spec in &self.roles {
@@ -177,7 +179,7 @@ impl Run for DropRole {
             let table = cx.roles().await?;
             let known = table.as_ref().and_then(|table| table.roles()?.role(role));
             if known.is_some_and(|known| known.options.superuser) {
-                cx.check_superuser("drop superusers")?;
+                cx.current_role.check_superuser("drop superusers")?;
             }
             let (open, schema_locks) = (&mut *cx.open, &mut *cx.schema_locks);
             open.catalog.begin_drop_of_role(&mut open.txn, schema_locks, role).await?;
@@ -241,18 +243,18 @@ fn check_name(name: &str) -> SqlResult<()> {
 }
 
 async fn check_may_make_roles(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     options: &RoleOptions,
     how: &str,
 ) -> SqlResult<()> {
     if options.superuser {
-        cx.check_superuser(match how {
+        cx.current_role.check_superuser(match how {
             "create" => "create superusers",
             _ => "alter superuser roles or change superuser attribute",
         })?;
     }
     if options.replication || options.bypass_rls {
-        cx.check_superuser(&format!("{how} replication or bypassrls users"))?;
+        cx.current_role.check_superuser(&format!("{how} replication or bypassrls users"))?;
     }
     match rights::has_option(cx, |own| own.create_role).await? {
         true => Ok(()),
@@ -269,29 +271,29 @@ fn reaches_replication(roles: &Roles, role: u32) -> bool {
 
 /// Fails with 42501 if a role that is no superuser could gain REPLICATION by controlling `role`.
 pub(super) async fn check_may_alter_replication(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: u32,
 ) -> SqlResult<()> {
     let table = cx.roles().await?;
     match table.as_ref().and_then(Descriptor::roles) {
-        Some(roles) if reaches_replication(roles, role) => {
-            cx.check_superuser("alter replication roles or change replication attribute")
-        }
+        Some(roles) if reaches_replication(roles, role) => cx
+            .current_role
+            .check_superuser("alter replication roles or change replication attribute"),
         _ => Ok(()),
     }
 }
 
 /// Checks IN ROLE, through which CREATEROLE must not gain a superuser's rights or REPLICATION.
-async fn check_may_join(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<()> {
+async fn check_may_join(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<()> {
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(Descriptor::roles);
     if roles.is_some_and(|roles| roles.authority(role).is_superuser) {
-        cx.check_superuser("alter superusers")?;
+        cx.current_role.check_superuser("alter superusers")?;
     }
     check_may_alter_replication(cx, role).await
 }
 
-async fn check_may_drop_roles(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+async fn check_may_drop_roles(cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
     match rights::has_option(cx, |own| own.create_role).await? {
         true => Ok(()),
         false => Err(denied("permission denied to drop role")),
@@ -300,7 +302,7 @@ async fn check_may_drop_roles(cx: &mut StatementContext<'_>) -> SqlResult<()> {
 
 /// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording. All descriptors of the
 /// session's database must be loaded.
-async fn uses_of_role(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec<String>> {
+async fn uses_of_role(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<String>> {
     let path = cx.session.settings.present().search_path.clone();
     let mut found: Vec<(u32, String)> = Vec::new();
     let mut use_of = |oid: u32, rights: &Rights, what: String| {
@@ -387,7 +389,7 @@ pub(super) struct MemberChange {
 
 /// Grants or revokes role memberships.
 pub(super) async fn change_members(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     of: &[u32],
     members: &[u32],
     change: MemberChange,
@@ -468,7 +470,7 @@ pub(super) async fn change_members(
 
 /// Lists a role's dependencies on databases and within other databases, in PostgreSQL's
 /// wording.
-async fn uses_in_databases(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec<String>> {
+async fn uses_in_databases(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<String>> {
     let (mut lines, mut elsewhere) = (Vec::new(), Vec::new());
     let table = cx.roles().await?;
     let Some(roles) = table.as_ref().and_then(|table| table.roles()) else {

@@ -8,8 +8,8 @@ use sql_parse::{
     Control, CreateSchedule, DropSchedule, PauseSchedule, ResumeSchedule, Script, Statement,
 };
 use sql_schema::schedules::{self, Schedule, TTL_PREFIX};
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
+use sql_statement::context::editor::CatalogEditor;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
@@ -31,7 +31,7 @@ const SETTINGS: [&str; 4] = ["search_path", "TimeZone", "DateStyle", "IntervalSt
 impl Run for CreateSchedule {
     const NAME: &str = "CREATE SCHEDULE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         schedules::check_available(&cx.open.txn)?;
         rights::check_may_create_schemas(cx).await?;
         if self.name.starts_with(TTL_PREFIX) {
@@ -68,7 +68,7 @@ impl Run for CreateSchedule {
 }
 
 /// Counts a new schedule against the limits of the cluster and of the current role.
-async fn take_room(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+async fn take_room(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<()> {
     let (role, is_superuser) = (cx.current_role.role, cx.current_role.bound.is_none());
     if !is_superuser {
         // Concurrent transactions would each see the whole share as free.
@@ -105,7 +105,7 @@ async fn take_room(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
 }
 
 /// Reports the errors that would fail every run.
-async fn check_statement(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<()> {
+async fn check_statement(cx: &mut CatalogEditor<'_>, text: &str) -> SqlResult<()> {
     if text.len() > MAX_STATEMENT_BYTES {
         let text = format!("a scheduled statement can have at most {MAX_STATEMENT_BYTES} bytes");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
@@ -144,7 +144,7 @@ async fn check_statement(cx: &mut StatementContext<'_>, text: &str) -> SqlResult
 impl Run for PauseSchedule {
     const NAME: &str = "PAUSE SCHEDULE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let schedule = find_owned(cx, &self.0).await?;
         schedules::put(&mut cx.open.txn, &Schedule { next_run: None, ..schedule })?;
         Ok((Self::NAME.into(), Vec::new()))
@@ -154,7 +154,7 @@ impl Run for PauseSchedule {
 impl Run for ResumeSchedule {
     const NAME: &str = "RESUME SCHEDULE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let mut schedule = find_owned(cx, &self.0).await?;
         let next = schedules::next_time(&schedule.cron, cx.session.statement_time)?;
         schedule.next_run.get_or_insert(next);
@@ -166,7 +166,7 @@ impl Run for ResumeSchedule {
 impl Run for DropSchedule {
     const NAME: &str = "DROP SCHEDULE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let schedule = match find_owned(cx, &self.name).await {
             Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                 return Ok((Self::NAME.into(), vec![skipping(&error)]));
@@ -184,7 +184,7 @@ impl Run for DropSchedule {
 }
 
 /// Reads a schedule that the current role may change.
-async fn find_owned(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<Schedule> {
+async fn find_owned(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Schedule> {
     let (txn, database) = (&mut cx.open.txn, cx.session.engine.database.0);
     let unknown = || undefined_object(format!("schedule \"{name}\" does not exist"));
     let mut schedule = schedules::get(txn, database, name).await?.ok_or_else(unknown)?;
@@ -205,7 +205,7 @@ async fn committed(
 }
 
 /// Lists a role's schedules in all databases. TTL schedules follow their tables instead.
-pub(super) async fn owned_by(cx: &mut StatementContext<'_>, role: u32) -> SqlResult<Vec<Schedule>> {
+pub(super) async fn owned_by(cx: &mut CatalogEditor<'_>, role: u32) -> SqlResult<Vec<Schedule>> {
     let is_owned = |schedule: &Schedule| schedule.owner == role && schedule.ttl_table.is_none();
     let mut owned = Vec::new();
     for listed in committed(cx.session.engine, is_owned).await? {
@@ -218,7 +218,7 @@ pub(super) async fn owned_by(cx: &mut StatementContext<'_>, role: u32) -> SqlRes
 /// Gives a role's schedules in this database to `heir`, or drops them. A transferred schedule is
 /// paused, because its statement would otherwise gain the new owner's privileges unseen.
 pub(super) async fn disown(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: u32,
     heir: Option<u32>,
 ) -> SqlResult<Vec<Notice>> {
@@ -239,7 +239,7 @@ pub(super) async fn disown(
 }
 
 /// Drops the schedules of a database.
-pub(crate) async fn drop_all_in(cx: &mut StatementContext<'_>, database: u32) -> SqlResult<()> {
+pub(crate) async fn drop_all_in(cx: &mut CatalogEditor<'_>, database: u32) -> SqlResult<()> {
     for schedule in committed(cx.session.engine, |known| known.database == database).await? {
         schedules::delete(&mut cx.open.txn, database, &schedule.name)?;
     }

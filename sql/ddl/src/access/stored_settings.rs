@@ -6,9 +6,8 @@ use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
 };
 use sql_schema::databases;
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
-use sql_statement::context::set_config::check_may_set;
+use sql_statement::context::editor::CatalogEditor;
 use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnOptions;
@@ -28,7 +27,7 @@ const SHARE_BYTES: usize = MAX_BYTES / 16;
 impl Run for AlterRoleSettings {
     const NAME: &str = "ALTER ROLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         alter(cx, self.role.as_ref(), self.database.as_deref(), &self.clause).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
@@ -37,14 +36,14 @@ impl Run for AlterRoleSettings {
 impl Run for AlterDatabaseSettings {
     const NAME: &str = "ALTER DATABASE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         alter(cx, None, Some(&self.name), &self.clause).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 async fn alter(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: Option<&RoleSpec>,
     database: Option<&str>,
     clause: &SettingClause,
@@ -58,7 +57,7 @@ async fn alter(
         None => None,
     };
     match (role, &database) {
-        (None, None) => cx.check_superuser("alter settings globally")?,
+        (None, None) => cx.current_role.check_superuser("alter settings globally")?,
         (None, Some(database)) => rights::check_owns_database(cx, database).await?,
         (Some(_), _) => {}
     }
@@ -72,7 +71,7 @@ async fn alter(
         SettingClause::Reset(Reset(Some(name))) => (name, None),
         SettingClause::Reset(Reset(None)) => return reset_all(cx, role, database).await,
     };
-    check_may_set(cx, name).await?;
+    cx.check_may_set(name).await?;
     let name = cx.session.settings.storable(name, value.as_deref())?;
     let is_superuser = cx.current_role.bound.is_none();
     let mut txn = cx.session.engine.db.begin(TxnOptions::default());
@@ -128,7 +127,7 @@ fn usage(
 
 /// RESET ALL, which keeps the settings that the current user may not change.
 async fn reset_all(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     role: Option<u32>,
     database: Option<DatabaseId>,
 ) -> SqlResult<()> {
@@ -145,7 +144,7 @@ async fn reset_all(
 
 /// Resolves a role whose defaults the current user may change: itself or, with CREATEROLE, any
 /// non-superuser.
-async fn alterable_role(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> SqlResult<u32> {
+async fn alterable_role(cx: &mut CatalogEditor<'_>, spec: &RoleSpec) -> SqlResult<u32> {
     let role = rights::role_of(cx, spec).await?;
     if let Some(name) = predefined_name(role) {
         let text = format!("role name \"{name}\" is reserved");
@@ -154,7 +153,7 @@ async fn alterable_role(cx: &mut StatementContext<'_>, spec: &RoleSpec) -> SqlRe
     let table = cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
     if roles.is_none_or(|roles| roles.authority(role).is_superuser) {
-        cx.check_superuser("alter superusers")?;
+        cx.current_role.check_superuser("alter superusers")?;
     } else if role != cx.current_role.role && !rights::has_option(cx, |own| own.create_role).await?
     {
         return Err(denied("permission denied"));

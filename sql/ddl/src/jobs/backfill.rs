@@ -37,7 +37,8 @@ use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::change_log_of;
-use sql_statement::context::{StatementContext, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy};
@@ -106,7 +107,7 @@ async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Optio
 /// row locks, because writers could otherwise fail every attempt.
 #[txn::boxed]
 pub async fn write_batch(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     job: &Job,
     count: usize,
     waits: bool,
@@ -180,7 +181,7 @@ async fn replace_row(
 
 /// Fails with 23502 or 23514 if a row and its shadow columns violate the new schema.
 pub(super) async fn check_next_form(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     transition: &Transition,
     rows: &[Row],
@@ -200,32 +201,34 @@ pub(super) async fn check_next_form(
 
 /// Fails with 23503 if a row violates a foreign key of the new schema (U4, U5).
 async fn check_next_keys(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     transition: &Transition,
     rows: &[Row],
     holds: bool,
 ) -> SqlResult<()> {
     for key in table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid)) {
-        cx.check_referring(table, key, rows, holds).await?;
+        cx.statements().check_referring(table, key, rows, holds).await?;
     }
     Ok(())
 }
 
 async fn all_satisfy(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     condition: &str,
     rows: &[Row],
 ) -> SqlResult<bool> {
     let condition = cx.bind_condition(condition, table).await?;
     let (input, predicate) = (values(table, rows), Expr::Not(Box::new(condition)));
-    Ok(rows_of(cx, Node::Filter(node::Filter { input, predicate })).await?.is_empty())
+    Ok(rows_of(&mut cx.statements(), Node::Filter(node::Filter { input, predicate }))
+        .await?
+        .is_empty())
 }
 
 /// Writes the entries of rows that are locked (U3).
 async fn put_entries(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     index: &IndexDescriptor,
     rows: &[Row],
@@ -259,7 +262,7 @@ async fn put_entries(
 
 /// Validates a constraint of a large table with one query.
 async fn validate_at_once(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     job: &Job,
     table: &Table,
     constraint: Constraint,
@@ -271,7 +274,8 @@ async fn validate_at_once(
         (Constraint::Check(_), Some(column)) => rows::check_no_nulls(cx, table, column).await?,
         (Constraint::Check(at), None) => rows::check_rows(cx, table, &table.checks[at]).await?,
     }
-    let counted = cx.query(&format!("select count(*) from only {}", quoted(table))).await?;
+    let counted =
+        cx.statements().query(&format!("select count(*) from only {}", quoted(table))).await?;
     let [Datum::Int8(rows)] = counted.concat()[..] else {
         return Err(SqlError::internal("expected a row count"));
     };
@@ -281,7 +285,7 @@ async fn validate_at_once(
 /// Validates the next batch. The transaction must read at the job's fixed timestamp (U4).
 #[txn::boxed]
 pub async fn validate_batch(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     job: &Job,
     count: usize,
 ) -> SqlResult<Progress> {
@@ -312,7 +316,7 @@ pub async fn validate_batch(
     }
     match constraint_of(job, &table).ok_or_else(|| gone(job))? {
         Constraint::ForeignKey(at) => {
-            cx.check_referring(&table, &table.foreign_keys[at], &rows, false).await?
+            cx.statements().check_referring(&table, &table.foreign_keys[at], &rows, false).await?
         }
         Constraint::Check(at) => {
             if !all_satisfy(cx, &table, &table.checks[at].expr, &rows).await? {
@@ -327,7 +331,7 @@ pub async fn validate_batch(
 }
 
 /// Acquires the schema lock of the job's table. Returns `None` if the table was dropped.
-async fn change_for(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<Option<Table>> {
+async fn change_for(cx: &mut CatalogEditor<'_>, job: &Job) -> SqlResult<Option<Table>> {
     let (id, mut locked) = (job.place().id, Ok(()));
     if cx.open.catalog.change_level() == Level::Writes {
         locked = crate::level::lock_one_when_unused(cx, id).await;
@@ -344,7 +348,7 @@ async fn change_for(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<Optio
 
 /// Finishes a job by publishing its index, validated constraint or new schema.
 #[txn::boxed]
-pub async fn complete_job(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+pub async fn complete_job(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     publish_result(cx, job).await?;
     drop_change_log(&mut Catalog::of(cx), job).await
 }
@@ -363,7 +367,7 @@ async fn drop_change_log(catalog: &mut Catalog<'_>, job: &Job) -> SqlResult<()> 
     catalog.store.update(catalog.txn, &old, table)
 }
 
-async fn publish_result(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+async fn publish_result(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     let only_validates = !job.adds
         && matches!(job.task, Some(Task::ForeignKey(_) | Task::Check(_)))
         && not_null_of(job).is_none();
@@ -400,12 +404,12 @@ async fn publish_result(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<(
 
 /// Undoes any remaining effects of the job's statement.
 #[txn::boxed]
-pub async fn revert_job(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+pub async fn revert_job(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     undo_statement(cx, job).await?;
     drop_change_log(&mut Catalog::of(cx), job).await
 }
 
-async fn undo_statement(cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+async fn undo_statement(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
         return Ok(());
     }

@@ -3,8 +3,8 @@
 use sql_parse::{CancelJob, PauseJob, ResumeJob};
 use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, Status};
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::change::{Done, Run};
@@ -13,7 +13,7 @@ use crate::errors::undefined_object;
 impl Run for PauseJob {
     const NAME: &str = "PAUSE JOB";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         steer(cx, self.0, "paused", |job| set_if_active(job, Status::Paused)).await?;
         Ok(("PAUSE JOBS 1".into(), Vec::new()))
     }
@@ -22,7 +22,7 @@ impl Run for PauseJob {
 impl Run for ResumeJob {
     const NAME: &str = "RESUME JOB";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         steer(cx, self.0, "resumed", |job| set_if_active(job, Status::Running)).await?;
         Ok(("RESUME JOBS 1".into(), Vec::new()))
     }
@@ -31,7 +31,7 @@ impl Run for ResumeJob {
 impl Run for CancelJob {
     const NAME: &str = "CANCEL JOB";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         steer(cx, self.0, "canceled", |job| match job.status() {
             Status::Running | Status::Paused => {
                 job.cancel();
@@ -56,7 +56,7 @@ fn set_if_active(job: &mut Job, status: Status) -> bool {
 /// Changes a job's status; `change` returns false if that is not allowed. Fences the current
 /// runner (J2 of `sql_schema::jobs`). Any new runner starts on this node.
 async fn steer(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: u64,
     done: &str,
     change: impl Fn(&mut Job) -> bool,

@@ -26,7 +26,7 @@ use sql_schema::codec;
 use sql_schema::division::{Helper, IndexArguments, Part, Round, Team, Totals, Work, Worker};
 use sql_schema::jobs::Job;
 use sql_schema::staging::Staging;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::ingest::{Checksum, IngestOptions, RunSource};
@@ -44,7 +44,7 @@ const MAX_SAMPLED_SPANS: usize = 128;
 
 /// Works on the parts of a build, on the coordinator or on a helper.
 struct Builder<'a, 'c> {
-    cx: &'a mut StatementContext<'c>,
+    cx: &'a mut CatalogEditor<'c>,
     work: Work,
     at: Timestamp,
     /// See V3.
@@ -55,7 +55,7 @@ struct Builder<'a, 'c> {
 }
 
 impl<'a, 'c> Builder<'a, 'c> {
-    async fn new(cx: &'a mut StatementContext<'c>, round: &Round) -> SqlResult<Self> {
+    async fn new(cx: &'a mut CatalogEditor<'c>, round: &Round) -> SqlResult<Self> {
         let arguments: IndexArguments = codec::decode(&round.arguments)?;
         let table = |bytes: &Bytes| -> SqlResult<Table> {
             change::as_relation(&codec::decode_table(bytes)?).cloned()
@@ -173,7 +173,7 @@ impl Worker for Builder<'_, '_> {
 
 /// Works on the parts of another node's index build. The context has the job's role and settings.
 #[txn::boxed]
-pub async fn help_build(cx: &mut StatementContext<'_>, helper: &Helper) -> SqlResult<()> {
+pub async fn help_build(cx: &mut CatalogEditor<'_>, helper: &Helper) -> SqlResult<()> {
     helper.run(&mut Builder::new(cx, &helper.round).await?).await
 }
 
@@ -195,7 +195,7 @@ pub(super) struct DividedScan {
 impl DividedScan {
     /// Plans the scan of a table as of `at`. Returns `None` if no other node can help.
     pub(super) async fn plan(
-        cx: &mut StatementContext<'_>,
+        cx: &mut CatalogEditor<'_>,
         table: &Table,
         staging: &Staging,
         at: Timestamp,
@@ -225,7 +225,7 @@ impl DividedScan {
     /// are complete. A failed step can be repeated (V1).
     pub(super) async fn step(
         &mut self,
-        cx: &mut StatementContext<'_>,
+        cx: &mut CatalogEditor<'_>,
         job: &Job,
     ) -> SqlResult<Option<Timestamp>> {
         if !self.unread.is_empty() {
@@ -259,7 +259,7 @@ impl DividedScan {
     /// Runs a round at the start of `span`. Returns its totals and the rest of the span.
     async fn round(
         &mut self,
-        cx: &mut StatementContext<'_>,
+        cx: &mut CatalogEditor<'_>,
         job: &Job,
         (work, at): (Work, u64),
         span: Range<Bytes>,

@@ -11,7 +11,8 @@ use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::Progress;
-use sql_statement::context::{StatementContext, quoted};
+use sql_statement::context::editor::DataEditor;
+use sql_statement::context::quoted;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
@@ -27,7 +28,7 @@ use crate::table::ttl;
 /// preceding `failures` halves the batch.
 #[txn::boxed]
 pub async fn expire_batch(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     id: TableId,
     progress: &Progress,
     failures: u32,
@@ -54,7 +55,9 @@ pub async fn expire_batch(
     let rows: Vec<Row> = large::decode_rows(&mut reader, &table, found).await?;
     let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
     let (candidates, mut expired) = (*values(&table, &rows), Collected::default());
-    cx.run(&Plan::of(filter(candidates, is_expired.clone())), &[], &mut expired).await?;
+    cx.statements()
+        .run(&Plan::of(filter(candidates, is_expired.clone())), &[], &mut expired)
+        .await?;
     let deleted = delete(cx, &table, &expired.0, is_expired).await?;
     Ok(Progress { next: Some(next), rows: progress.rows + deleted, ..Progress::default() })
 }
@@ -86,7 +89,7 @@ fn filter(input: Node, predicate: Expr) -> Node {
 /// Deletes rows by primary key (X1), which SQL text cannot do for a hidden key. Locked rows are
 /// left to the next run.
 async fn delete(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     rows: &[Row],
     mut is_expired: Expr,
@@ -121,5 +124,5 @@ async fn delete(
     if let Node::Delete(delete) = &mut plan.root {
         *delete.input = input;
     }
-    cx.run(&plan, &[], &mut Collected::default()).await
+    cx.statements().run(&plan, &[], &mut Collected::default()).await
 }

@@ -36,7 +36,7 @@ use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::jobs::{Job, Status, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::{Staging, change_log_of};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -117,7 +117,7 @@ pub struct Rebuild {
 impl Rebuild {
     /// Runs the job's next step and updates `job`. Returns false if the job must work in batches.
     #[txn::boxed]
-    pub async fn step(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<bool> {
+    pub async fn step(&mut self, cx: &mut DataEditor<'_>, job: &mut Job) -> SqlResult<bool> {
         let table = backfill::table_of_job(&mut Catalog::of(cx), job).await?.filter(|table| {
             table.layout.change_logs.contains(&change_log_of(job.id))
                 && job.progress.next.is_none()
@@ -165,12 +165,7 @@ impl Rebuild {
 
     /// Gives further rows the values of a new index's expressions. Returns true if none was left,
     /// so that any snapshot from now on has them all.
-    async fn fill(
-        &mut self,
-        cx: &mut StatementContext<'_>,
-        job: &Job,
-        table: &Table,
-    ) -> SqlResult<bool> {
+    async fn fill(&mut self, cx: &mut DataEditor<'_>, job: &Job, table: &Table) -> SqlResult<bool> {
         let index = backfill::building_of(job, table).map(|at| &table.building[at]);
         let columns = index.map(|it| index_values::left_to_job(table, it)).unwrap_or_default();
         if columns.is_empty() || !index_values::can_amend(&cx.open.txn) {
@@ -226,7 +221,7 @@ struct Build {
 
 impl Build {
     async fn begin(
-        cx: &mut StatementContext<'_>,
+        cx: &mut CatalogEditor<'_>,
         job: &Job,
         table: Table,
         recipe: Recipe,
@@ -266,7 +261,7 @@ impl Build {
             && Recipe::of(job, table, txn).as_ref() == Some(&self.recipe)
     }
 
-    async fn step(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
+    async fn step(&mut self, cx: &mut DataEditor<'_>, job: &mut Job) -> SqlResult<()> {
         let done = if self.divided.is_some() {
             Box::pin(self.scan_divided(cx, job)).await
         } else if self.scan.is_some() {
@@ -282,7 +277,7 @@ impl Build {
         done
     }
 
-    async fn scan_divided(&mut self, cx: &mut StatementContext<'_>, job: &Job) -> SqlResult<()> {
+    async fn scan_divided(&mut self, cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
         let Some(divided) = &mut self.divided else { return Ok(()) };
         let done = divided.step(cx, job).await;
         self.rows = divided.totals.rows;
@@ -294,7 +289,7 @@ impl Build {
         Ok(())
     }
 
-    async fn scan(&mut self, cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    async fn scan(&mut self, cx: &mut DataEditor<'_>) -> SqlResult<()> {
         let Some((pages, writer)) = &mut self.scan else { return Ok(()) };
         let (table, interrupt) = (&self.table, cx.session.interrupt);
         let is_plain = self.recipe.computed.is_empty()
@@ -342,7 +337,7 @@ impl Build {
     /// Returns the keys of the rows that have changed up to `to`, unless there are too many.
     async fn changed_keys(
         &mut self,
-        cx: &mut StatementContext<'_>,
+        cx: &mut DataEditor<'_>,
         to: Timestamp,
     ) -> SqlResult<Option<Vec<Bytes>>> {
         let (engine, span) = (cx.session.engine, row::prefix_span(&self.log));
@@ -370,7 +365,7 @@ impl Build {
     }
 
     /// Runs a round that advances the staged indexes to `to`, or abandons the build.
-    async fn catch_up(&mut self, cx: &mut StatementContext<'_>, to: Timestamp) -> SqlResult<()> {
+    async fn catch_up(&mut self, cx: &mut DataEditor<'_>, to: Timestamp) -> SqlResult<()> {
         let db = &cx.session.engine.db;
         let (mut before, mut after) =
             (pages::snapshot(db, self.snapshot.read_ts()), pages::snapshot(db, to));
@@ -417,7 +412,7 @@ impl Build {
     }
 
     /// Runs the last round (I3) and completes the job, unless the build must be abandoned.
-    async fn publish(&mut self, cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
+    async fn publish(&mut self, cx: &mut DataEditor<'_>, job: &mut Job) -> SqlResult<()> {
         let adds_only_an_index = matches!(job.task, Some(Task::Index(_)))
             && !self.staging.replaced.contains(&self.table.primary_id());
         let level = if adds_only_an_index {
@@ -493,7 +488,7 @@ fn read_ahead(
 
 /// Gives stored rows their hidden values, and checks them against the new schema.
 async fn convert(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     recipe: &Recipe,
     rows: Vec<Row>,
@@ -510,7 +505,7 @@ async fn convert(
 
 /// Returns whether converting a row again yields the same keys, which a round relies on.
 async fn has_stable_keys(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     recipe: &Recipe,
 ) -> SqlResult<bool> {

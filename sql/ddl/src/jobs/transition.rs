@@ -34,7 +34,7 @@ use sql_exec::sink::Notice;
 use sql_parse::{AlterTable, Ddl, Parsed, Statement};
 use sql_rows::{OrSql, row};
 use sql_schema::jobs::{Alteration, Task};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::dry_run::{DryRun, Origin};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
@@ -73,7 +73,7 @@ fn is_as_planned(table: &TableDescriptor, form: &TransitionPlan) -> bool {
         && held.map(link).eq(form.foreign_keys.iter().map(link))
 }
 
-impl Transition for StatementContext<'_> {
+impl Transition for DataEditor<'_> {
     async fn alter_by_transition(
         &mut self,
         old: &Table,
@@ -112,7 +112,7 @@ impl Transition for StatementContext<'_> {
 /// Runs the actions without touching rows. Returns the notices, skipped work and new
 /// descriptor.
 async fn dry_run_actions(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     alter: &AlterTable,
     prepared: Vec<ColumnDescriptor>,
@@ -125,7 +125,7 @@ async fn dry_run_actions(
 }
 
 async fn begin_transition(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     form: TransitionPlan,
     notes: &DryRun,
     text: String,
@@ -179,7 +179,7 @@ async fn keep_zones(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
 }
 
 /// Stops writes for the new schema, keeping shadow columns and built entries.
-async fn end_transition(cx: &mut StatementContext<'_>, during: &Table) -> SqlResult<Table> {
+async fn end_transition(cx: &mut CatalogEditor<'_>, during: &Table) -> SqlResult<Table> {
     let mut table = (**during).clone();
     table.building.clear();
     let transition = table.layout.transition.take().unwrap_or_default();
@@ -192,7 +192,7 @@ async fn end_transition(cx: &mut StatementContext<'_>, during: &Table) -> SqlRes
 
 /// Runs the statement again once all rows are migrated.
 pub(super) async fn complete_transition(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     during: &Table,
     text: &str,
 ) -> SqlResult<()> {
@@ -254,10 +254,7 @@ fn adopt_shadow_data(
 }
 
 /// Drops the transition's columns and indexes, restoring the old schema.
-pub(super) async fn revert_transition(
-    cx: &mut StatementContext<'_>,
-    during: &Table,
-) -> SqlResult<()> {
+pub(super) async fn revert_transition(cx: &mut DataEditor<'_>, during: &Table) -> SqlResult<()> {
     if during.layout.transition.is_none() {
         return Ok(());
     }

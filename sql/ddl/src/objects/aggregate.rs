@@ -9,7 +9,7 @@ use sql_catalog::function::{Callable, ParamType, Volatility};
 use sql_parse::{CreateAggregate, Name};
 use sql_plan::RequiredPrivilege;
 use sql_planner::bind::{self, Environment};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -21,7 +21,7 @@ use crate::{lookup, names};
 impl Run for CreateAggregate {
     const NAME: &str = "CREATE AGGREGATE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let warning = |name: &String| {
             let text = format!("aggregate attribute \"{name}\" not recognized");
             SqlError::new(SqlState::WARNING, text)
@@ -120,7 +120,7 @@ impl Candidate {
 
 /// Resolves a function by name and argument types.
 async fn function_for(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     given: &[ParamType],
 ) -> SqlResult<Found> {
@@ -177,10 +177,7 @@ async fn function_for(
     }
 }
 
-async fn create_aggregate(
-    cx: &mut StatementContext<'_>,
-    create: &CreateAggregate,
-) -> SqlResult<()> {
+async fn create_aggregate(cx: &mut CatalogEditor<'_>, create: &CreateAggregate) -> SqlResult<()> {
     let schema = names::target_schema(cx, &create.name).await?;
     let mut parameters: Vec<Parameter> = Vec::with_capacity(create.parameters.len());
     for spec in &create.parameters {

@@ -12,9 +12,8 @@ use sql_catalog::function::{
 };
 use sql_catalog::system;
 use sql_parse::{CastMethodSpec, CastTypes, CreateCast, DropCast, RoutineKind, RoutineName};
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
-use sql_statement::context::usage::check_type;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -26,7 +25,7 @@ use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, lookup, object_locks};
 
-async fn resolve(cx: &mut StatementContext<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
+async fn resolve(cx: &mut CatalogEditor<'_>, specs: &CastTypes) -> SqlResult<[SqlType; 2]> {
     let mut types = [SqlType::Unknown; 2];
     for (at, side) in ["source", "target"].into_iter().enumerate() {
         types[at] = match lookup::parameter_type(cx, &specs[at]).await? {
@@ -58,12 +57,12 @@ async fn definer(catalog: &mut Catalog<'_>, ty: SqlType) -> SqlResult<Option<Des
 }
 
 /// Fails with 42501 unless the current role owns one of the types.
-async fn check_owns(cx: &mut StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()> {
+async fn check_owns(cx: &mut CatalogEditor<'_>, types: [SqlType; 2]) -> SqlResult<()> {
     for ty in types {
         let built_in = Rights { owner: BOOTSTRAP_ROLE, grants: None };
         let rights =
             definer(&mut Catalog::of(cx), ty).await?.map_or(built_in, |it| it.rights.own.clone());
-        if cx.check_owner(&rights, "type").is_ok() {
+        if cx.current_role.check_owner(&rights, "type").is_ok() {
             return Ok(());
         }
     }
@@ -82,7 +81,7 @@ fn is_built_in([source, target]: [SqlType; 2]) -> bool {
 
 /// Looks up a cast that the current role may change. Fails with 42704 if it is missing.
 pub(super) async fn find_own(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     specs: &CastTypes,
 ) -> SqlResult<Descriptor> {
     let types = resolve(cx, specs).await?;
@@ -102,7 +101,7 @@ pub(super) async fn find_own(
 }
 
 async fn find_function(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     wanted: &RoutineName,
 ) -> SqlResult<(Callable, FunctionRef)> {
     if let Some((group, oid)) = lookup::find_visible_routine(cx, RoutineKind::Any, wanted).await?
@@ -169,8 +168,8 @@ fn check_function(function: &Function, [source, target]: [SqlType; 2]) -> SqlRes
     }))
 }
 
-fn check_binary(cx: &StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()> {
-    cx.check_superuser("create a cast WITHOUT FUNCTION")?;
+fn check_binary(cx: &CatalogEditor<'_>, types: [SqlType; 2]) -> SqlResult<()> {
+    cx.current_role.check_superuser("create a cast WITHOUT FUNCTION")?;
     let [source, target] = types.map(|ty| (ty.typlen(), ty.def().align));
     if source != target {
         return Err(invalid_object("source and target data types are not physically compatible"));
@@ -193,7 +192,7 @@ fn check_binary(cx: &StatementContext<'_>, types: [SqlType; 2]) -> SqlResult<()>
 }
 
 /// Fails if a stored definition, which so far converts through text, would call the new cast.
-async fn check_changes_nothing(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+async fn check_changes_nothing(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     let Some((user, _)) = definition::applying_cast(cx, id).await?.pop() else {
         return Ok(());
     };
@@ -205,11 +204,11 @@ async fn check_changes_nothing(cx: &mut StatementContext<'_>, id: TableId) -> Sq
 impl Run for CreateCast {
     const NAME: &str = "CREATE CAST";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let types = resolve(cx, &self.types).await?;
         check_owns(cx, types).await?;
         for ty in types {
-            check_type(cx, ty).await?;
+            cx.check_type(ty).await?;
             if definer(&mut Catalog::of(cx), ty)
                 .await?
                 .is_some_and(|it| system::is_temporary_schema(&it.schema))
@@ -264,10 +263,10 @@ impl Run for CreateCast {
     }
 }
 
-impl Run for DropCast {
+impl Run<WithRows> for DropCast {
     const NAME: &str = "DROP CAST";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let notices = match find_own(cx, &self.types).await {
             Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                 vec![skipping(&error)]

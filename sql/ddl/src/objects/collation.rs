@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId, collation_name};
 use sql_parse::{AlterCollation, CreateCollation, DropCollation, no_collation};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CollationDef, DEFAULT_COLLATION, Datum, SqlType, TextFormat};
 
@@ -66,7 +66,7 @@ fn parse_options(options: &[(String, String)]) -> SqlResult<(String, bool, bool)
 impl Run for CreateCollation {
     const NAME: &str = "CREATE COLLATION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let schema = names::target_schema(cx, &self.name).await?;
         let (locale, is_icu, is_deterministic) = match &self.from {
             None => parse_options(&self.options)?,
@@ -99,10 +99,10 @@ impl Run for CreateCollation {
     }
 }
 
-impl Run for DropCollation {
+impl Run<WithRows> for DropCollation {
     const NAME: &str = "DROP COLLATION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.0.names {
             match lookup::find_collation(cx, name).await? {
@@ -127,7 +127,7 @@ impl Run for DropCollation {
 impl Run for AlterCollation {
     const NAME: &str = "ALTER COLLATION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         match (lookup::collation_named(cx, &self.name).await?, &self.owner) {
             ((_, Some(made)), Some(owner)) => owner::give_to(cx, made.id, owner).await?,
             (_, Some(_)) => {

@@ -8,7 +8,8 @@ use sql_catalog::descriptor::{Object, ObjectKind};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT, LARGE_OBJECT_PAGES};
 use sql_parse::{Comment, CommentTarget, Name};
 use sql_schema::comments::{self, PG_CLASS, PG_CONSTRAINT, PG_DATABASE};
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::UserType;
 
@@ -30,7 +31,7 @@ const PG_EXTENSION: u32 = 3_079;
 impl Run for Comment {
     const NAME: &str = "COMMENT";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let commented = match commented(cx, &self.on).await {
             // A dump may be restored into a database with another name.
             Err(error) if error.state == SqlState::INVALID_CATALOG_NAME => {
@@ -55,7 +56,7 @@ impl Run for Comment {
 
 /// Resolves a comment's target, or returns `None` if the comment could never be read.
 async fn commented(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     on: &CommentTarget,
 ) -> SqlResult<Option<(u32, comments::Place)>> {
     Ok(Some(match on {
@@ -63,7 +64,7 @@ async fn commented(
             let found = cx.find_object(name).await?;
             let Object { kind: found, oid, table } = found.ok_or_else(|| undefined(name))?;
             if let Some(table) = Catalog::of(cx).descriptor_by_id(table).await? {
-                cx.check_owns(&table)?;
+                cx.current_role.check_owns(&table)?;
             }
             if found.keyword().to_lowercase() != *kind {
                 let kind = ObjectKind::with_keyword(kind).map_or("", ObjectKind::noun);
@@ -99,7 +100,7 @@ async fn commented(
         CommentTarget::DomainConstraint(name, domain) => {
             let found =
                 lookup::find_type(cx, domain).await?.ok_or_else(|| undefined_type(domain))?;
-            cx.check_owns(&found)?;
+            cx.current_role.check_owns(&found)?;
             let oid = match found.user_type() {
                 Some(UserType::Domain(ty)) => {
                     ty.get().checks.iter().find(|check| check.name == *name).map(|check| check.oid)
@@ -115,7 +116,7 @@ async fn commented(
             (PG_POLICY, (crate::table::policy::find(&table, name)?.oid, 0))
         }
         CommentTarget::LargeObject(oid) => {
-            sql_statement::context::large_objects::lock_owned(cx, *oid).await?;
+            cx.lock_own_large_object(*oid).await?;
             (LARGE_OBJECT_PAGES.0, (*oid, LARGE_OBJECT_COMMENT))
         }
         CommentTarget::Trigger(name, table) => {
@@ -130,12 +131,12 @@ async fn commented(
             if matches!(on, CommentTarget::Domain(_)) && !is_domain {
                 return Err(wrong_type(format!("\"{}\" is not a domain", name.name)));
             }
-            cx.check_owns(&found)?;
+            cx.current_role.check_owns(&found)?;
             (PG_TYPE, (found.id.0, 0))
         }
         CommentTarget::Statistics(name) => {
             let found = super::statistics::find(cx, name).await?;
-            cx.check_owns(&found)?;
+            cx.current_role.check_owns(&found)?;
             (PG_STATISTIC_EXT, (found.id.0, 0))
         }
         CommentTarget::Publication(name) => {
@@ -144,13 +145,13 @@ async fn commented(
         CommentTarget::Cast(types) => (PG_CAST, (super::cast::find_own(cx, types).await?.id.0, 0)),
         CommentTarget::SearchObject(kind, name) => {
             let found = super::text_search::find_stored(cx, *kind, name).await?;
-            cx.check_owns(&found)?;
+            cx.current_role.check_owns(&found)?;
             (found.search_object().map_or(0, |(_, object)| object.class()), (found.id.0, 0))
         }
         CommentTarget::Routine(kind, name) => match lookup::find_routine(cx, *kind, name).await? {
             Some((group, oid)) => {
                 let what = format!("function {}", group.routine_name());
-                cx.check_owner(&group.rights.of_routine(oid), &what)?;
+                cx.current_role.check_owner(&group.rights.of_routine(oid), &what)?;
                 (PG_PROC, (oid, 0))
             }
             None => return Err(lookup::no_routine(cx, *kind, name).await),
@@ -159,7 +160,7 @@ async fn commented(
             let oid = Catalog::of(cx).schema(name).await?;
             let oid = oid.ok_or_else(|| no_schema(name))?;
             let rights = rights::rights_of_schema(cx, name).await?;
-            cx.check_owner(&rights, &format!("schema {name}"))?;
+            cx.current_role.check_owner(&rights, &format!("schema {name}"))?;
             (PG_NAMESPACE, (oid, 0))
         }
         CommentTarget::Database(name) => {
@@ -172,7 +173,7 @@ async fn commented(
             let found = extension::find(cx, name).await?;
             let owned = found
                 .ok_or_else(|| extension::missing(name))
-                .and_then(|found| cx.check_owns(&found).map(|()| found));
+                .and_then(|found| cx.current_role.check_owns(&found).map(|()| found));
             // Dumps have this statement, and release 0.1.0 skipped it for every role.
             let tolerated = [SqlState::UNDEFINED_OBJECT, SqlState::INSUFFICIENT_PRIVILEGE];
             let Some(found) = cx.tolerating(&tolerated, owned)? else { return Ok(None) };
@@ -181,8 +182,8 @@ async fn commented(
     }))
 }
 
-async fn found_table(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Table> {
+async fn found_table(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<Table> {
     let found = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-    cx.check_owns(&found)?;
+    cx.current_role.check_owns(&found)?;
     Ok(found)
 }

@@ -8,8 +8,7 @@ use sql_parse::{AlterTypeAction, ColumnSpec, Name};
 use sql_plan::Expr;
 use sql_schema::level::Level;
 use sql_schema::links;
-use sql_statement::context::StatementContext;
-use sql_statement::context::schema_change::check_unused;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Datum, Field, Handle, SqlType, UserType};
 use txn::db::Txn;
@@ -27,7 +26,7 @@ use crate::type_users::{self, check_in_no_key};
 use crate::{definition, field_users, ingestion, lookup};
 
 /// Builds a field from its definition.
-async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
+async fn field(cx: &mut CatalogEditor<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
     let spec = lookup::typed(cx, spec).await?;
     if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
         return Err(
@@ -42,7 +41,7 @@ async fn field(cx: &mut StatementContext<'_>, spec: &ColumnSpec) -> SqlResult<Fi
 }
 
 pub(super) async fn create_composite(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     specs: &[ColumnSpec],
 ) -> SqlResult<()> {
@@ -70,7 +69,7 @@ pub(super) async fn create_composite(
 /// Runs ALTER TYPE … ATTRIBUTE. Fields are stored by position, so new ones go last, and
 /// dropping one rewrites the tables that use the type.
 pub(super) async fn alter_composite(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Descriptor,
     handle: Handle<CompositeType>,
     action: &AlterTypeAction,
@@ -168,7 +167,7 @@ pub(super) async fn alter_composite(
 
 /// Returns the definitions that read an attribute.
 pub(crate) async fn readers(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     ty: &Descriptor,
     name: &str,
 ) -> SqlResult<Vec<ObjectAddress>> {
@@ -195,7 +194,7 @@ pub(crate) async fn can_lose_attributes(
 
 /// Drops an attribute that no definition reads.
 pub(crate) async fn remove_attribute(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     ty: TableId,
     name: &str,
 ) -> SqlResult<()> {
@@ -238,7 +237,7 @@ async fn can_rewrite(txn: &mut Txn, table: &Table, oid: u32) -> SqlResult<bool> 
 
 /// Drops the definitions that read an attribute. Fails with 2BP01 if there is one, unless `cascade`.
 async fn drop_readers(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     ty: &Descriptor,
     name: &str,
     cascade: bool,
@@ -262,7 +261,7 @@ async fn drop_readers(
 
 /// Prepares a change after which a value of the old type is none of the new one.
 async fn exclude_users(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Descriptor,
     handle: Handle<CompositeType>,
 ) -> SqlResult<()> {
@@ -272,12 +271,12 @@ async fn exclude_users(
 
 /// Rewrites a table's values of `ty` without the field that was at position `dropped`.
 async fn drop_from_rows(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     user: &Table,
     ty: Handle<CompositeType>,
     dropped: usize,
 ) -> SqlResult<()> {
-    check_unused(cx, "ALTER TABLE", user).await?;
+    cx.check_unused("ALTER TABLE", user).await?;
     let old = cx.follow_change(user.id).await?;
     if !can_rewrite(&mut cx.open.txn, &old, ty.oid()).await? {
         let what = format!("dropping an attribute of a type that \"{}\" has values of", old.name);
@@ -318,7 +317,7 @@ async fn check_no_definition_uses(txn: &mut Txn, ty: &Descriptor) -> SqlResult<(
 
 /// RENAME TO, of a type of any kind.
 pub(super) async fn rename_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Descriptor,
     name: &str,
 ) -> SqlResult<()> {

@@ -13,9 +13,8 @@ use sql_parse::{
 use sql_rows::{OrSql, row};
 use sql_schema::databases::{self, MAX_DATABASES};
 use sql_schema::presence::{announce_eviction, is_unused, is_unused_now};
-use sql_statement::context::StatementContext;
 use sql_statement::context::authority::denied;
-use sql_statement::context::monitoring::prepare_eviction;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::db::Txn;
@@ -39,7 +38,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Run for CreateDatabase {
     const NAME: &str = "CREATE DATABASE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         if self.template().is_some() {
             return Err(SqlError::unsupported("copying a database from a function"));
         }
@@ -59,7 +58,7 @@ impl Run for CreateDatabase {
 
 /// Does all of CREATE DATABASE except storing the new database.
 async fn prepare(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     create: &CreateDatabase,
 ) -> SqlResult<(Database, Vec<SqlError>)> {
     let mut new = Database::new(DatabaseId::FIRST, &create.name);
@@ -113,7 +112,7 @@ async fn prepare(
 /// template and notices.
 #[txn::boxed]
 pub async fn prepare_copy(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     create: &CreateDatabase,
     is_historical: bool,
 ) -> SqlResult<(Database, Database, Vec<SqlError>)> {
@@ -185,7 +184,7 @@ fn ignored_locale(name: &str) -> SqlError {
 impl Run for DropDatabase {
     const NAME: &str = "DROP DATABASE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let Some(database) = lookup::find_database(cx, &self.name).await? else {
             let error = databases::unknown(&self.name);
             let skipped = skipping(&error);
@@ -245,7 +244,7 @@ fn check_not_fixed(database: &Database, doing: &str) -> SqlResult<()> {
 impl Run for AlterDatabase {
     const NAME: &str = "ALTER DATABASE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let old = lookup::database_named(cx, &self.name).await?;
         rights::check_owns_database(cx, &old).await?;
         let mut new = old.clone();
@@ -291,7 +290,7 @@ impl Run for AlterDatabase {
     }
 }
 
-async fn check_no_database(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
+async fn check_no_database(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<()> {
     if lookup::find_database(cx, name).await?.is_none() {
         return Ok(());
     }
@@ -300,7 +299,7 @@ async fn check_no_database(cx: &mut StatementContext<'_>, name: &str) -> SqlResu
 
 /// Waits until the database has no sessions (P1 of `sql_schema::presence`), or fails with 55006.
 async fn wait_until_unused(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     database: &Database,
     force: bool,
 ) -> SqlResult<()> {
@@ -310,7 +309,7 @@ async fn wait_until_unused(
     let (mut notice_due, mut interval) = (Duration::ZERO, FIRST_POLL_INTERVAL);
     let mut wake_due = Duration::ZERO;
     loop {
-        let evicts = force && prepare_eviction(cx, database.id).await?;
+        let evicts = force && cx.prepare_eviction(database.id).await?;
         if is_unused_now(&cx.session.engine.db, database.id, evicts).await? {
             break;
         }

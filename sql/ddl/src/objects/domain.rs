@@ -6,7 +6,8 @@ use sql_catalog::system::{PostgresVersion, not_null_name};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
 use sql_planner::bind::{self, Environment};
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainCheck, DomainType, SqlType, UserType};
 use txn::version::Gate;
@@ -26,16 +27,16 @@ use crate::{definition, level, lookup, object_locks, relocate, type_users};
 impl Run for CreateDomain {
     const NAME: &str = "CREATE DOMAIN";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         create_domain(cx, self).await?;
         Ok(("CREATE DOMAIN".into(), Vec::new()))
     }
 }
 
-impl Run for AlterDomain {
+impl Run<WithRows> for AlterDomain {
     const NAME: &str = "ALTER DOMAIN";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         Ok(("ALTER DOMAIN".into(), alter_domain(cx, self).await?))
     }
 }
@@ -71,7 +72,7 @@ fn missing(domain: &DomainType, name: &str) -> SqlError {
     ))
 }
 
-async fn create_domain(cx: &mut StatementContext<'_>, create: &CreateDomain) -> SqlResult<()> {
+async fn create_domain(cx: &mut CatalogEditor<'_>, create: &CreateDomain) -> SqlResult<()> {
     let value = lookup::typed(cx, &create.value).await?;
     if is_pseudo(value.ty) {
         let text = format!("\"{}\" is not a valid base type for a domain", value.ty.name());
@@ -114,14 +115,14 @@ async fn create_domain(cx: &mut StatementContext<'_>, create: &CreateDomain) -> 
 }
 
 /// Verifies that the domain's checks bind.
-async fn check_domain(cx: &mut StatementContext<'_>, ty: UserType) -> SqlResult<()> {
+async fn check_domain(cx: &mut CatalogEditor<'_>, ty: UserType) -> SqlResult<()> {
     let name = format!("{}.{}", quote(&ty.schema()), quote(&ty.name()));
     cx.bind_only(&format!("select null::{name}")).await
 }
 
 /// Type-checks a default and returns its stored form.
 async fn domain_default(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     default: Option<&str>,
     ty: SqlType,
 ) -> SqlResult<Option<Cow<'static, str>>> {
@@ -134,10 +135,7 @@ async fn domain_default(
     Ok(Some(Cow::Owned(default)))
 }
 
-async fn alter_domain(
-    cx: &mut StatementContext<'_>,
-    alter: &AlterDomain,
-) -> SqlResult<Vec<Notice>> {
+async fn alter_domain(cx: &mut DataEditor<'_>, alter: &AlterDomain) -> SqlResult<Vec<Notice>> {
     if matches!(alter.action, AlterDomainAction::Rename(_) | AlterDomainAction::SetSchema(_)) {
         definition::upgrade_users(cx, &alter.name.name).await?;
     }
@@ -246,7 +244,7 @@ async fn alter_domain(
 /// Fails with 23514 or 23502 if a stored value violates the domain. Dependents' schema locks must
 /// be shut for writers.
 async fn check_values(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     ty: UserType,
     not_null: bool,
     check: Option<&DomainCheck>,
@@ -278,7 +276,7 @@ async fn check_values(
             let text = format!(
                 "select 1 from (select {name} as value from {target}) t where {condition} limit 1"
             );
-            if !cx.query(&text).await?.is_empty() {
+            if !cx.statements().query(&text).await?.is_empty() {
                 let name = column_name(&table, id);
                 let text = format!("column \"{name}\" of table \"{}\" contains {what}", table.name);
                 return Err(SqlError::new(state, text).about(about(&table, Some(name), None)));

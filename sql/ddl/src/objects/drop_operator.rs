@@ -2,7 +2,7 @@
 
 use sql_catalog::function::ParamType;
 use sql_parse::DropOperator;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::change::{Done, Run};
@@ -12,7 +12,7 @@ use crate::lookup;
 impl Run for DropOperator {
     const NAME: &str = "DROP OPERATOR";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let mut sides = Vec::with_capacity(2);
         for side in &self.sides {
             sides.push(match side {

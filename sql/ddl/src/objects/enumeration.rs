@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{EnumType, Label, UserType, place_between, places};
 
@@ -24,7 +24,7 @@ const MAX_LABELS: usize = 10_000;
 impl Run for CreateType {
     const NAME: &str = "CREATE TYPE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         match &self.new {
             NewType::Enum(labels) => create_enum(cx, &self.name, labels).await?,
             NewType::Composite(fields) => {
@@ -36,10 +36,10 @@ impl Run for CreateType {
     }
 }
 
-impl Run for AlterType {
+impl Run<WithRows> for AlterType {
     const NAME: &str = "ALTER TYPE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let mut notices = Vec::new();
         // As in PostgreSQL, the drops come first.
         let mut actions: Vec<_> = self.actions.iter().collect();
@@ -60,11 +60,7 @@ fn check_label(label: &str) -> SqlResult<()> {
     Ok(())
 }
 
-async fn create_enum(
-    cx: &mut StatementContext<'_>,
-    name: &Name,
-    labels: &[String],
-) -> SqlResult<()> {
+async fn create_enum(cx: &mut CatalogEditor<'_>, name: &Name, labels: &[String]) -> SqlResult<()> {
     if labels.len() > MAX_LABELS {
         let text = format!("an enum may have {MAX_LABELS} labels at most");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
@@ -98,7 +94,7 @@ async fn create_enum(
 }
 
 async fn alter_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     alter: &AlterType,
     action: &AlterTypeAction,
 ) -> SqlResult<Vec<Notice>> {
@@ -109,7 +105,7 @@ async fn alter_type(
         owner::give_to(cx, found.id, to).await?;
         return Ok(Vec::new());
     }
-    cx.check_owns(&found)?;
+    cx.current_role.check_owns(&found)?;
     definition::upgrade_users(cx, &found.name).await?;
     let is_passive = match action {
         AlterTypeAction::Rename(_) | AlterTypeAction::SetSchema(_) => true,

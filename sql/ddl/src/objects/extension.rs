@@ -5,7 +5,7 @@ use sql_catalog::descriptor::extension::{descriptor_name, recorded_version, type
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::system::{EXTENSIONS, is_temporary_schema, is_virtual_schema};
 use sql_parse::{AlterExtension, CreateExtension, DropExtension};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use txn::version::Gate;
@@ -25,10 +25,7 @@ pub(super) fn is_built_in(name: &str) -> bool {
 }
 
 /// Finds an installed extension. The reads conflict with a concurrent installation in any schema.
-pub(super) async fn find(
-    cx: &mut StatementContext<'_>,
-    name: &str,
-) -> SqlResult<Option<Descriptor>> {
+pub(super) async fn find(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Option<Descriptor>> {
     let Some(extension) = Extension::named(name) else { return Ok(None) };
     Catalog::of(cx).browse().await?;
     let schemas = cx.bind_with(&[], |environment| Ok(environment.catalog.schemas())).await?;
@@ -50,7 +47,7 @@ fn numbers(version: &str) -> Vec<u32> {
 }
 
 /// Returns whether all nodes know recorded versions, and look for extensions in `pg_catalog`.
-fn is_upgraded(cx: &StatementContext<'_>) -> bool {
+fn is_upgraded(cx: &CatalogEditor<'_>) -> bool {
     cx.open.txn.version().is_active(Gate::NewerSql)
 }
 
@@ -81,7 +78,7 @@ async fn check_type_names(
 
 /// Returns the named schema, or the first on the search path. The members are trusted, so the role
 /// needs no privilege on it.
-async fn target_schema(cx: &mut StatementContext<'_>, named: Option<String>) -> SqlResult<String> {
+async fn target_schema(cx: &mut CatalogEditor<'_>, named: Option<String>) -> SqlResult<String> {
     let path = cx.session.settings.present().search_path.to_vec();
     for schema in named.clone().map_or(path, |named| vec![named]) {
         if is_virtual_schema(&schema) || is_temporary_schema(&schema) {
@@ -103,7 +100,7 @@ async fn target_schema(cx: &mut StatementContext<'_>, named: Option<String>) -> 
 impl Run for CreateExtension {
     const NAME: &str = "CREATE EXTENSION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let name = &self.name;
         if is_built_in(name) {
             return Ok((Self::NAME.into(), Vec::new()));
@@ -152,7 +149,7 @@ impl Run for CreateExtension {
 
 /// Records another version of an installed extension. Returns false if it has that version.
 async fn update(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     extension: Extension,
     found: &Descriptor,
     wanted: Option<&str>,
@@ -177,7 +174,7 @@ async fn update(
 impl Run for AlterExtension {
     const NAME: &str = "ALTER EXTENSION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let name = &self.name;
         object_locks::admit_queries(cx);
         match (Extension::named(name).zip(find(cx, name).await?), &self.schema) {
@@ -192,7 +189,7 @@ impl Run for AlterExtension {
                 return Ok((Self::NAME.into(), Vec::new()));
             }
             (Some((extension, found)), None) => {
-                cx.check_owns(&found)?;
+                cx.current_role.check_owns(&found)?;
                 check_version(extension, self.version.as_deref())?;
                 if update(cx, extension, &found, self.version.as_deref()).await? {
                     return Ok((Self::NAME.into(), Vec::new()));
@@ -208,10 +205,10 @@ impl Run for AlterExtension {
     }
 }
 
-impl Run for DropExtension {
+impl Run<WithRows> for DropExtension {
     const NAME: &str = "DROP EXTENSION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for (at, name) in self.names.iter().enumerate() {
             if is_built_in(name) {
@@ -222,7 +219,7 @@ impl Run for DropExtension {
             match find(cx, name).await? {
                 Some(_) if self.names[..at].contains(name) => {}
                 Some(found) => {
-                    cx.check_owns(&found)?;
+                    cx.current_role.check_owns(&found)?;
                     dropped.push(ObjectAddress::Object(found));
                 }
                 None if self.if_exists => {

@@ -9,7 +9,7 @@ use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_parse::{AlterPublication, AlterPublicationAction, CreatePublication, DropPublication};
 use sql_schema::store::{MAX_PUBLICATIONS, PublicationLock};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::unscoped;
@@ -19,17 +19,17 @@ use crate::errors::{duplicate_object, skipping, syntax_error, undefined_object};
 use crate::table::storage_parameters::boolean;
 use crate::{publications, rights};
 
-impl Run for CreatePublication {
+impl Run<WithRows> for CreatePublication {
     const NAME: &str = "CREATE PUBLICATION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         // Both need CREATE on the database.
         rights::check_may_create_schemas(cx).await?;
         if self.all_tables {
-            cx.check_superuser("create FOR ALL TABLES publication")?;
+            cx.current_role.check_superuser("create FOR ALL TABLES publication")?;
         }
         if !self.objects.schemas.is_empty() {
-            cx.check_superuser("create FOR TABLES IN SCHEMA publication")?;
+            cx.current_role.check_superuser("create FOR TABLES IN SCHEMA publication")?;
         }
         if !Catalog::of(cx).is_named(NO_SCHEMA, DESCRIPTOR_NAME).await? {
             unscoped::create(cx, DESCRIPTOR_NAME, ObjectDefinition::Publications(Vec::new()))
@@ -59,10 +59,10 @@ impl Run for CreatePublication {
     }
 }
 
-impl Run for AlterPublication {
+impl Run<WithRows> for AlterPublication {
     const NAME: &str = "ALTER PUBLICATION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let mut publication = lock_own(cx, &self.name).await?;
         match &self.action {
             AlterPublicationAction::Add(objects) => {
@@ -100,7 +100,7 @@ impl Run for AlterPublication {
 impl Run for DropPublication {
     const NAME: &str = "DROP PUBLICATION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.names {
             match lock_own(cx, name).await {
@@ -118,13 +118,13 @@ impl Run for DropPublication {
 }
 
 /// Locks and returns a publication that the current role owns.
-pub(super) async fn lock_own(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<Publication> {
-    let find = |cx: &StatementContext<'_>, all: Vec<Publication>| {
+pub(super) async fn lock_own(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Publication> {
+    let find = |cx: &CatalogEditor<'_>, all: Vec<Publication>| {
         let found = all.into_iter().find(|it| it.name == name);
         let found = found
             .ok_or_else(|| undefined_object(format!("publication \"{name}\" does not exist")))?;
         let rights = Rights { owner: found.owner, grants: None };
-        cx.check_owner(&rights, &format!("publication {name}")).map(|()| found)
+        cx.current_role.check_owner(&rights, &format!("publication {name}")).map(|()| found)
     };
     // A statement that is about to be denied must not make others wait.
     let seen = publications::all(cx).await?;

@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_catalog::function::ParamType;
 use sql_parse::{Name, NewRange};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{RangeType, SqlType, UserType};
 
@@ -25,7 +25,7 @@ fn multirange_name(name: &str) -> String {
 }
 
 pub(super) async fn create_range(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     new: &NewRange,
 ) -> SqlResult<()> {
@@ -84,7 +84,7 @@ pub(super) async fn create_range(
 
 /// Fails with 42883 unless a matching `subtype_diff` function exists.
 async fn check_difference(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     subtype: SqlType,
 ) -> SqlResult<()> {

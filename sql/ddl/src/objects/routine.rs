@@ -23,10 +23,10 @@ use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
 use sql_schema::store::TxnCatalog;
 use sql_statement::context::authority::denied;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
-use sql_statement::context::set_config::check_may_set;
-use sql_statement::context::{StatementContext, schema_change, usage};
+use sql_statement::context::schema_change;
 use sql_statement::plpgsql::validate_function;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -45,26 +45,26 @@ use crate::{bodies, definition, level, names, object_locks, rights};
 impl Run for CreateRoutine {
     const NAME: &str = "CREATE FUNCTION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         create_routine(cx, self).await?;
         let tag = if self.is_procedure { "CREATE PROCEDURE" } else { Self::NAME };
         Ok((tag.into(), Vec::new()))
     }
 }
 
-impl Run for AlterRoutine {
+impl Run<WithRows> for AlterRoutine {
     const NAME: &str = "ALTER FUNCTION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         alter_routine(cx, self).await?;
         Ok((format!("ALTER {}", word(self.kind)), Vec::new()))
     }
 }
 
-impl Run for DropRoutine {
+impl Run<WithRows> for DropRoutine {
     const NAME: &str = "DROP FUNCTION";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let notices = drop_routines(cx, self).await?;
         Ok((format!("DROP {}", word(self.kind)), notices))
     }
@@ -199,7 +199,7 @@ fn check_polymorphic(parameters: &[Parameter], result: ParamType) -> SqlResult<(
 }
 
 pub(super) async fn parameter(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     spec: &ParameterSpec,
 ) -> SqlResult<Parameter> {
     let ty = lookup::parameter_type(cx, &spec.ty).await?;
@@ -224,7 +224,7 @@ pub(super) async fn parameter(
     Ok(Parameter { name: spec.name.clone(), mode: mode(spec.mode), ty, default })
 }
 
-async fn create_routine(cx: &mut StatementContext<'_>, create: &CreateRoutine) -> SqlResult<()> {
+async fn create_routine(cx: &mut CatalogEditor<'_>, create: &CreateRoutine) -> SqlResult<()> {
     let name = &create.name.name;
     let schema = names::target_schema(cx, &create.name).await?;
     let (form, text) = match &create.body {
@@ -248,7 +248,7 @@ async fn create_routine(cx: &mut StatementContext<'_>, create: &CreateRoutine) -
             return Err(undefined_object(format!("language \"{other}\" does not exist")));
         }
     };
-    usage::check_language(cx, create.language.as_deref().unwrap_or("sql")).await?;
+    cx.check_language(create.language.as_deref().unwrap_or("sql")).await?;
     let mut parameters = Vec::with_capacity(create.parameters.len());
     for spec in &create.parameters {
         parameters.push(parameter(cx, spec).await?);
@@ -320,7 +320,7 @@ fn may_lack_itself(error: &SqlError, name: &str, routine: &RoutineDescriptor) ->
 
 /// Adds a function to the overloads of its name.
 pub(super) async fn add_routine(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     schema: &str,
     name: &str,
     replace: bool,
@@ -331,7 +331,7 @@ pub(super) async fn add_routine(
         _ => None,
     };
     for ty in routine.types().chain(state).collect::<Vec<_>>() {
-        usage::check_type(cx, ty).await?;
+        cx.check_type(ty).await?;
     }
     let group = Catalog::of(cx).group(schema, name).await?;
     let Some(found) = group else {
@@ -369,7 +369,7 @@ pub(super) async fn add_routine(
         Some(known) => {
             check_may_replace(name, known, &routine)?;
             let rights = old.rights.of_routine(known.oid);
-            cx.check_owner(&rights, &format!("function {name}"))?;
+            cx.current_role.check_owner(&rights, &format!("function {name}"))?;
             *known = RoutineDescriptor { oid: known.oid, ..routine };
         }
     }
@@ -379,7 +379,7 @@ pub(super) async fn add_routine(
 
 /// Makes the statement's next change of a function wait for no transaction. Returns the previous
 /// level.
-fn admit_callers(cx: &mut StatementContext<'_>, group: &Descriptor) -> Level {
+fn admit_callers(cx: &mut CatalogEditor<'_>, group: &Descriptor) -> Level {
     let wanted = if group.is_unbound { Level::Structure } else { Level::Privileges };
     let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
     if cx.open.catalog.change_level() == Level::Privileges {
@@ -396,7 +396,7 @@ fn parts_of_new(catalog: &TxnCatalog, schema: &str, oid: u32) -> BTreeMap<u32, R
 }
 
 async fn set_options(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     routine: &mut RoutineDescriptor,
     options: &RoutineOptions,
 ) -> SqlResult<()> {
@@ -443,7 +443,7 @@ async fn set_options(
                 SetValue::Values(values) => (&set.name, Some(values.join(", "))),
             },
         };
-        check_may_set(cx, name).await?;
+        cx.check_may_set(name).await?;
         routine.settings.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         let Some(value) = value else { continue };
         if Settings::is_of_transaction(name) {
@@ -456,13 +456,13 @@ async fn set_options(
 
 /// Binds a function body to report errors and determine whether it writes.
 async fn check_body(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
     routine: &mut RoutineDescriptor,
 ) -> SqlResult<()> {
     let is_off = cx.session.settings.get("check_function_bodies").as_deref() == Some("off");
     if !is_off {
-        sql_statement::context::routines::check_quotes(cx, &routine.text)?;
+        cx.check_quotes(routine)?;
     }
     if routine.language == Language::Procedural {
         let (text, mut trees) = (&routine.text, cx.memory().reserve());
@@ -502,7 +502,7 @@ async fn check_body(
 }
 
 async fn check_statements(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     routine: &RoutineDescriptor,
     statements: &[sql_parse::Parsed],
     types: &[SqlType],
@@ -567,7 +567,7 @@ async fn check_statements(
 /// True for `ALTER FUNCTION unaccent(text) IMMUTABLE`, which migrations run before they index the
 /// function. It is already immutable.
 async fn makes_unaccent_immutable(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     alter: &AlterRoutine,
 ) -> SqlResult<bool> {
     let name = &alter.name.name;
@@ -582,7 +582,7 @@ async fn makes_unaccent_immutable(
     Ok(cx.bind_with(&[], find).await?.is_some())
 }
 
-async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> SqlResult<()> {
+async fn alter_routine(cx: &mut DataEditor<'_>, alter: &AlterRoutine) -> SqlResult<()> {
     if matches!(alter.action, AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_)) {
         definition::upgrade_users(cx, &alter.name.name.name).await?;
     }
@@ -600,7 +600,7 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
         return Err(lookup::no_routine(cx, alter.kind, &alter.name).await);
     };
     let what = format!("function {}", old.routine_name());
-    cx.check_owner(&old.rights.of_routine(oid), &what)?;
+    cx.current_role.check_owner(&old.rights.of_routine(oid), &what)?;
     let (schema, name) = match &alter.action {
         AlterRoutineAction::Owner(to) => {
             let role = owner::new_owner(cx, &old.schema, to).await?;
@@ -679,7 +679,7 @@ async fn alter_routine(cx: &mut StatementContext<'_>, alter: &AlterRoutine) -> S
 
 /// Renames the descriptor of a function without overloads. References to it stay valid.
 async fn rename_group(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Descriptor,
     schema: &str,
     name: &str,
@@ -720,7 +720,7 @@ fn followed(user: &Descriptor, moved: Callable, group: u32) -> Descriptor {
 }
 
 /// Updates triggers and aggregates after their function moves to another descriptor.
-async fn follow_move(cx: &mut StatementContext<'_>, moved: Callable, group: u32) -> SqlResult<()> {
+async fn follow_move(cx: &mut CatalogEditor<'_>, moved: Callable, group: u32) -> SqlResult<()> {
     let users = cx.open.catalog.known().filter(|table| followed(table, moved, group) != **table);
     for user in users.map(|user| user.id).collect::<Vec<_>>() {
         let old = cx.follow_object_change(user).await?;
@@ -729,10 +729,7 @@ async fn follow_move(cx: &mut StatementContext<'_>, moved: Callable, group: u32)
     Ok(())
 }
 
-async fn drop_routines(
-    cx: &mut StatementContext<'_>,
-    drop: &DropRoutine,
-) -> SqlResult<Vec<Notice>> {
+async fn drop_routines(cx: &mut DataEditor<'_>, drop: &DropRoutine) -> SqlResult<Vec<Notice>> {
     let (mut notices, mut dropped) = (Vec::new(), Vec::new());
     for name in &drop.names {
         let found = lookup::find_routine(cx, drop.kind, name).await;

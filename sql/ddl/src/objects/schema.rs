@@ -5,7 +5,7 @@ use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::system;
 use sql_parse::{AlterSchema, AlterSchemaAction, CreateSchema, Ddl, DropSchema, RoleSpec};
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -16,10 +16,10 @@ use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{dispatch, publications, relocate, rights};
 
-impl Run for CreateSchema {
+impl Run<WithRows> for CreateSchema {
     const NAME: &str = "CREATE SCHEMA";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let owner = match &self.owner {
             Some(owner) => Some(rights::role_of(cx, owner).await?),
             None => None,
@@ -98,10 +98,10 @@ fn within(change: &Ddl, schema: &str) -> SqlResult<Ddl> {
     Ok(change)
 }
 
-impl Run for DropSchema {
+impl Run<WithRows> for DropSchema {
     const NAME: &str = "DROP SCHEMA";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let mut notices = Vec::new();
         let mut dropped = Vec::new();
         for name in &self.0.names {
@@ -125,14 +125,14 @@ impl Run for DropSchema {
     }
 }
 
-impl Run for AlterSchema {
+impl Run<WithRows> for AlterSchema {
     const NAME: &str = "ALTER SCHEMA";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let oid = Catalog::of(cx).schema(&self.name).await?;
         let oid = oid.ok_or_else(|| no_schema(&self.name))?;
         let mut rights = rights::rights_of_schema(cx, &self.name).await?;
-        cx.check_owner(&rights, &format!("schema {}", self.name))?;
+        cx.current_role.check_owner(&rights, &format!("schema {}", self.name))?;
         let to = match &self.action {
             AlterSchemaAction::Rename(to) => to,
             AlterSchemaAction::Owner(spec) => {
@@ -178,7 +178,7 @@ impl Run for AlterSchema {
 
 /// Runs a change as if this schema were first on the search path.
 fn in_schema<'w>(
-    cx: &'w mut StatementContext<'_>,
+    cx: &'w mut DataEditor<'_>,
     schema: &'w str,
     change: &'w Ddl,
 ) -> BoxFuture<'w, SqlResult<Done>> {

@@ -4,7 +4,8 @@ use sql_catalog::descriptor::statistics_object::{KINDS, StatisticsObject, descri
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition};
 use sql_parse::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics, Name};
 use sql_planner::bind::Usage;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 use txn::version::Gate;
@@ -41,7 +42,7 @@ fn skipped(txn: &Txn, command: &'static str) -> Option<Done> {
 }
 
 /// Looks a statistics object up. Fails with 42704 if it is missing.
-pub(super) async fn find(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Descriptor> {
+pub(super) async fn find(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<Descriptor> {
     name.within(cx.session.database)?;
     for schema in cx.schemas_for(name).await? {
         let found = Catalog::of(cx).descriptor(&schema, &descriptor_name(&name.name)).await?;
@@ -56,7 +57,7 @@ pub(super) async fn find(cx: &mut StatementContext<'_>, name: &Name) -> SqlResul
 /// Like [`find`]. A missing object gives a notice with `if_exists`, and otherwise a warning: it may
 /// have been created under release 0.1.0, which stored none.
 async fn find_or_skip(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     if_exists: bool,
     notices: &mut Vec<SqlError>,
@@ -72,7 +73,7 @@ async fn find_or_skip(
 
 /// Validates and binds a new definition.
 async fn define(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     create: &CreateStatistics,
     table: &Table,
 ) -> SqlResult<StatisticsObject> {
@@ -126,10 +127,10 @@ async fn define(
 impl Run for CreateStatistics {
     const NAME: &str = "CREATE STATISTICS";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let table = cx.find_table(&self.table).await?;
         let table = table.ok_or_else(|| undefined(&self.table))?;
-        cx.check_owns(&table)?;
+        cx.current_role.check_owns(&table)?;
         if let Some(done) = skipped(&cx.open.txn, Self::NAME) {
             return Ok(done);
         }
@@ -171,7 +172,7 @@ impl Run for CreateStatistics {
 impl Run for AlterStatistics {
     const NAME: &str = "ALTER STATISTICS";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         if let Some(done) = skipped(&cx.open.txn, Self::NAME) {
             return Ok(done);
         }
@@ -217,10 +218,10 @@ async fn check_free(catalog: &mut Catalog<'_>, schema: &str, name: &str) -> SqlR
     Err(duplicate_object(text))
 }
 
-impl Run for DropStatistics {
+impl Run<WithRows> for DropStatistics {
     const NAME: &str = "DROP STATISTICS";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         if let Some(done) = skipped(&cx.open.txn, Self::NAME) {
             return Ok(done);
         }

@@ -11,7 +11,7 @@ use sql_parse::{
     AlterSearchAction, AlterSearchObject, CreateSearchObject, DropSearchObject, MappingChange,
     Name, SearchOption,
 };
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{SqlType, regconfig};
@@ -44,7 +44,7 @@ fn missing(noun: &str, name: &Name) -> SqlError {
 }
 
 /// Returns whether a name can mean the built-in object with this OID.
-async fn is_visible(cx: &mut StatementContext<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
+async fn is_visible(cx: &mut CatalogEditor<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
     let schema = name.schema.as_deref();
     let Some(extension) = Extension::of_oid(oid) else {
         return Ok(schema.is_none_or(|schema| schema == "pg_catalog"));
@@ -55,7 +55,7 @@ async fn is_visible(cx: &mut StatementContext<'_>, oid: u32, name: &Name) -> Sql
 
 /// Returns an object's OID, with its descriptor unless it is built in.
 async fn find(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     kind: SqlType,
     name: &Name,
 ) -> SqlResult<(u32, Option<Descriptor>)> {
@@ -76,7 +76,7 @@ async fn find(
 
 /// Looks up an object that can be changed.
 pub(super) async fn find_stored(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     kind: SqlType,
     name: &Name,
 ) -> SqlResult<Descriptor> {
@@ -92,7 +92,7 @@ fn value_of((option, value): &SearchOption) -> SqlResult<&Name> {
 }
 
 async fn configuration(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     options: &[SearchOption],
 ) -> SqlResult<Mappings> {
     let refused = |text: String| Err(syntax_error(text));
@@ -114,7 +114,7 @@ async fn configuration(
 }
 
 async fn dictionary(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     options: &[SearchOption],
 ) -> SqlResult<SearchDictionary> {
     let Some(option) = options.iter().rfind(|(option, _)| option == "template") else {
@@ -151,7 +151,7 @@ async fn check_free(
 impl Run for CreateSearchObject {
     const NAME: &str = "CREATE TEXT SEARCH";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let schema = names::target_schema(cx, &self.name).await?;
         if system::is_temporary_schema(&schema) {
             return Err(SqlError::unsupported(format!("a temporary {}", noun(self.kind))));
@@ -184,7 +184,7 @@ impl Run for CreateSearchObject {
 }
 
 async fn change_mappings(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     mappings: &mut Mappings,
     token_types: &[String],
     change: &MappingChange,
@@ -235,7 +235,7 @@ async fn change_mappings(
 impl Run for AlterSearchObject {
     const NAME: &str = "ALTER TEXT SEARCH";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let found = find_stored(cx, self.kind, &self.name).await?;
         object_locks::admit_queries(cx);
         let old = cx.begin_object_change(found.id).await?;
@@ -278,10 +278,10 @@ impl Run for AlterSearchObject {
     }
 }
 
-impl Run for DropSearchObject {
+impl Run<WithRows> for DropSearchObject {
     const NAME: &str = "DROP TEXT SEARCH";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for name in &self.drop.names {
             match find_stored(cx, self.kind, name).await {

@@ -10,7 +10,7 @@ use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{Drop, DropDomain, DropType, Name};
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::SqlResult;
 use sql_values::types::{Identity, UserType};
 
@@ -21,24 +21,24 @@ use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{definition, level, lookup, names, object_locks, type_users};
 
-impl Run for DropType {
+impl Run<WithRows> for DropType {
     const NAME: &str = "DROP TYPE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         Ok(("DROP TYPE".into(), drop_types(cx, &self.0, false).await?))
     }
 }
 
-impl Run for DropDomain {
+impl Run<WithRows> for DropDomain {
     const NAME: &str = "DROP DOMAIN";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         Ok(("DROP DOMAIN".into(), drop_types(cx, &self.0, true).await?))
     }
 }
 
 async fn drop_types(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     drop: &Drop,
     is_domain: bool,
 ) -> SqlResult<Vec<Notice>> {
@@ -72,7 +72,7 @@ async fn drop_types(
 
 /// Creates the type that `make` builds from a new OID. Its array type gets the next OID.
 pub(super) async fn create_type(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     more: u32,
     make: impl FnOnce(u32, &str) -> SqlResult<UserType>,
@@ -89,7 +89,7 @@ pub(super) async fn create_type(
 
 /// Converts the stored definitions that contain `word` to the next version of the type `id`.
 pub(super) async fn respell(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     id: TableId,
     ty: UserType,
     word: &str,
@@ -118,7 +118,7 @@ pub(super) async fn respell(
 /// making them queue behind a long transaction. Until all nodes can find the deadlocks of such a
 /// wait, the caller's ordinary locks apply.
 pub(super) async fn lock_users_when_unused(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     ty: UserType,
     mut others: Vec<TableId>,

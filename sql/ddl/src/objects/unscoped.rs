@@ -5,12 +5,12 @@ use crate::change;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::unscoped::{Marker, NO_SCHEMA};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 /// Creates a descriptor. It belongs to the bootstrap role, so it keeps no role from being dropped.
 pub(super) async fn create(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &str,
     kind: ObjectDefinition,
 ) -> SqlResult<TableId> {
@@ -22,7 +22,7 @@ pub(super) async fn create(
 }
 
 /// Creates a marker unless it exists.
-pub(super) async fn mark(cx: &mut StatementContext<'_>, marker: Marker) -> SqlResult<()> {
+pub(super) async fn mark(cx: &mut CatalogEditor<'_>, marker: Marker) -> SqlResult<()> {
     if !Catalog::of(cx).is_named(NO_SCHEMA, marker.name()).await? {
         create(cx, marker.name(), ObjectDefinition::Marker).await?;
     }

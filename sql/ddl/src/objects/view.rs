@@ -13,9 +13,9 @@ use sql_parse::{
 use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_planner::bind::Arguments;
 use sql_planner::bind::{Environment, QueryDescription};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::exemption::{Exemption, exempt};
-use sql_statement::context::restricted::Restriction;
-use sql_statement::context::{StatementContext, quoted, undefined, usage};
+use sql_statement::context::{quoted, undefined};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -30,11 +30,11 @@ use crate::table::view_options::{check_option, writable};
 use crate::table::{create, drop};
 use crate::{definition, names, rows};
 
-impl Run for CreateView {
+impl Run<WithRows> for CreateView {
     const NAME: &str = "CREATE VIEW";
     const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         match self.materialized {
             true => create_materialized_view(cx, self).await,
             false => create_view(cx, self).await,
@@ -42,18 +42,18 @@ impl Run for CreateView {
     }
 }
 
-impl Run for CreateTableAs {
+impl Run<WithRows> for CreateTableAs {
     const NAME: &str = "CREATE TABLE AS";
     const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         create_table_as(cx, self, None, (&[], &[])).await
     }
 }
 
 /// Runs CREATE TABLE AS. In a function, the query may use variables as its parameters.
 pub(crate) async fn create_table_as(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     create: &CreateTableAs,
     variables: Option<Arc<Arguments>>,
     parameters: (&[SqlType], &[Datum]),
@@ -85,10 +85,10 @@ pub(crate) async fn create_table_as(
     Ok((format!("SELECT {count}"), Vec::new()))
 }
 
-impl Run for DropView {
+impl Run<WithRows> for DropView {
     const NAME: &str = "DROP VIEW";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let kind = match self.materialized {
             true => ObjectKind::MaterializedView,
             false => ObjectKind::View,
@@ -97,10 +97,10 @@ impl Run for DropView {
     }
 }
 
-impl Run for Refresh {
+impl Run<WithRows> for Refresh {
     const NAME: &str = "REFRESH MATERIALIZED VIEW";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let found = cx.find_table(&self.name).await?;
         let found = found.ok_or_else(|| undefined(&self.name))?;
         if found.object_kind() != ObjectKind::MaterializedView {
@@ -191,7 +191,7 @@ fn descriptors(columns: &[Column]) -> Vec<ColumnDescriptor> {
 }
 
 /// Returns a defining query's columns and dependencies.
-async fn describe(cx: &mut StatementContext<'_>, query: &Parsed) -> SqlResult<QueryDescription> {
+async fn describe(cx: &mut CatalogEditor<'_>, query: &Parsed) -> SqlResult<QueryDescription> {
     let Statement::Query(query) = &query.statement else {
         return Err(SqlError::internal("one query was expected"));
     };
@@ -208,14 +208,14 @@ fn check_only_reads(query: &QueryDescription, rule: &str) -> SqlResult<()> {
 }
 
 /// Expands `*` in a view's query and qualifies its columns.
-async fn spelled_out(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<String> {
+async fn spelled_out(cx: &mut CatalogEditor<'_>, text: &str) -> SqlResult<String> {
     let bind = |environment: &Environment<'_>| sql_planner::spelled_out(text, environment);
     cx.bind_with(&[], bind).await
 }
 
 /// If the relation exists, returns a notice when `skips` and otherwise fails with 42P07.
 async fn skip_existing(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     persistence_spec: PersistenceSpec,
     skips: bool,
@@ -231,7 +231,7 @@ async fn skip_existing(
     Ok(Some(SqlError::new(SqlState::DUPLICATE_TABLE, text)))
 }
 
-async fn create_view(cx: &mut StatementContext<'_>, create: &CreateView) -> SqlResult<Done> {
+async fn create_view(cx: &mut CatalogEditor<'_>, create: &CreateView) -> SqlResult<Done> {
     let tag = || "CREATE VIEW".to_owned();
     let described = describe(cx, &create.query).await?;
     check_only_reads(&described, "views must not contain")?;
@@ -239,7 +239,7 @@ async fn create_view(cx: &mut StatementContext<'_>, create: &CreateView) -> SqlR
     let columns = named(&described.columns, &create.columns, too_many)?;
     check_columns(&columns)?;
     for (_, ty) in &columns {
-        usage::check_type(cx, *ty).await?;
+        cx.check_type(*ty).await?;
     }
     let text = spelled_out(cx, &create.query.text).await?;
     let mut view = described.definition(&text);
@@ -290,10 +290,7 @@ async fn create_view(cx: &mut StatementContext<'_>, create: &CreateView) -> SqlR
     Ok((tag(), notices))
 }
 
-async fn create_materialized_view(
-    cx: &mut StatementContext<'_>,
-    create: &CreateView,
-) -> SqlResult<Done> {
+async fn create_materialized_view(cx: &mut DataEditor<'_>, create: &CreateView) -> SqlResult<Done> {
     let skipped = skip_existing(cx, &create.name, create.persistence, create.if_not_exists).await?;
     if let Some(skipped) = skipped {
         return Ok(("CREATE MATERIALIZED VIEW".into(), vec![skipped]));
@@ -312,10 +309,10 @@ async fn create_materialized_view(
     let mut count = 0;
     if create.with_data {
         // A query that REFRESH would refuse must fail now.
-        let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
+        let restriction = cx.restrict(table.rights.own.owner).await?;
         let owner = &mut cx.as_role(Some(restriction.role()));
         count = fill(owner, &table, &create.query.text, (&[], &[])).await?;
-        restriction.finish(cx)?;
+        cx.end_restriction(restriction)?;
     }
     let text = spelled_out(cx, &create.query.text).await?;
     let mut view = definition::view(cx, &table, described.definition(&text)).await?;
@@ -331,7 +328,7 @@ async fn create_materialized_view(
 
 /// Makes a table with these columns.
 async fn create_plain_table(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     name: &Name,
     columns: &[Column],
     persistence_spec: PersistenceSpec,
@@ -360,7 +357,7 @@ async fn create_plain_table(
 
 /// Inserts the rows of a query. Returns how many there were.
 async fn fill(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     query: &str,
     parameters: (&[SqlType], &[Datum]),
@@ -371,13 +368,13 @@ async fn fill(
             true => format!("insert into {} {query}", quoted(table)),
             false => format!("insert into {} select * from ({query}\n) q", quoted(table)),
         };
-    sql_statement::context::fill::run(cx, table.id, &text, parameters).await
+    sql_statement::context::fill::run(&mut cx.statements(), table.id, &text, parameters).await
 }
 
 /// Gives a materialized view the rows of its query, which runs as the view's owner.
-async fn make_rows(cx: &mut StatementContext<'_>, view: &Table) -> SqlResult<()> {
+async fn make_rows(cx: &mut DataEditor<'_>, view: &Table) -> SqlResult<()> {
     let bind = |environment: &Environment<'_>| sql_planner::rows_of_view(view, environment);
-    let restriction = Restriction::begin(cx, view.rights.own.owner).await?;
+    let restriction = cx.restrict(view.rights.own.owner).await?;
     let mut owner = cx.as_role(Some(restriction.role()));
     let rows = owner.bind_with(&[], bind).await?;
     let mut plan = owner.bind_text(&format!("insert into {} default values", quoted(view))).await?;
@@ -394,8 +391,8 @@ async fn make_rows(cx: &mut StatementContext<'_>, view: &Table) -> SqlResult<()>
         exprs[at] = Expr::Slot(slot, column.ty);
     }
     **input = Node::Project(node::Project { input: rows, exprs });
-    exempt(&mut owner, Exemption::Target(view.id))
+    exempt(&mut owner.statements(), Exemption::Target(view.id))
         .run(&plan, &[], &mut Collected::default())
         .await?;
-    restriction.finish(cx)
+    cx.end_restriction(restriction)
 }

@@ -4,7 +4,7 @@ use sql_catalog::descriptor::{CheckDescriptor, IndexDescriptor, IndexId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::Usage;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::DataEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::constraint::{self, key_constraint, several_primary_keys};
@@ -22,7 +22,7 @@ use crate::{definition, names};
 
 /// ADD CONSTRAINT.
 pub(super) async fn alter_add_constraint(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     constraint: &ConstraintSpec,
 ) -> SqlResult<()> {
@@ -82,7 +82,7 @@ pub(super) async fn alter_add_constraint(
 /// Runs ADD PRIMARY KEY, rewriting the rows under the new key. A deferrable key becomes a
 /// secondary index instead.
 async fn add_primary_key(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     constraint: &ConstraintSpec,
     columns: &[String],
@@ -127,7 +127,7 @@ async fn add_primary_key(
 
 /// Runs ADD CONSTRAINT … USING INDEX, which renames a unique index and makes it a constraint.
 pub(super) async fn adopt_index(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     name: Option<&str>,
     index: &str,

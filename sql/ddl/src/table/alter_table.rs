@@ -12,8 +12,9 @@ use sql_planner::bind::bind_default;
 use sql_rows::row::encode_datum;
 use sql_schema::jobs::{NamedCheck, Task};
 use sql_schema::store::commit_mark::Step;
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::exemption::{Exemption, exempt};
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::{quote, quoted};
 use sql_statement::dry_run::Origin;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -43,10 +44,10 @@ use crate::{bodies, definition, ingestion, lookup, names, relocate, type_users, 
 /// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
 
-impl Run for AlterTable {
+impl Run<WithRows> for AlterTable {
     const NAME: &str = "ALTER TABLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         // The tag repeats the statement's keyword, whichever kind of relation it finds.
         let tag = format!("ALTER {}", self.kind.unwrap_or("table").to_ascii_uppercase());
         if self.if_exists
@@ -168,7 +169,7 @@ fn default_of_domain(ty: SqlType) -> Option<String> {
     domain.default.as_deref().map(str::to_owned).or_else(|| default_of_domain(domain.over))
 }
 
-impl Alter for StatementContext<'_> {
+impl Alter for DataEditor<'_> {
     async fn alter(
         &mut self,
         old: Table,
@@ -473,7 +474,7 @@ impl Alter for StatementContext<'_> {
 
 /// Fails with 42809 if ALTER VIEW, ALTER MATERIALIZED VIEW or ALTER INDEX names another kind of
 /// relation.
-async fn check_kind(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<()> {
+async fn check_kind(cx: &mut CatalogEditor<'_>, alter: &AlterTable) -> SqlResult<()> {
     let Some(kind) = alter.kind.and_then(ObjectKind::with_keyword) else { return Ok(()) };
     // PostgreSQL is lenient in these cases, for old dumps.
     match alter.actions.as_slice() {
@@ -487,7 +488,7 @@ async fn check_kind(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlRes
 
 /// Runs the actions on a table whose schema lock is already held.
 pub(crate) async fn take_actions(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     found: &Table,
     alter: &AlterTable,
 ) -> SqlResult<Vec<Notice>> {
@@ -570,11 +571,7 @@ pub(crate) async fn take_actions(
 }
 
 /// Alters a relation other than a table.
-async fn alter_other(
-    cx: &mut StatementContext<'_>,
-    found: &Table,
-    alter: &AlterTable,
-) -> SqlResult<()> {
+async fn alter_other(cx: &mut DataEditor<'_>, found: &Table, alter: &AlterTable) -> SqlResult<()> {
     let kind = found.object_kind();
     for action in &alter.actions {
         match action {
@@ -625,7 +622,7 @@ async fn alter_other(
 
 /// Sets or resets storage parameters, including the locality.
 async fn set_options(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     options: &[(String, String)],
     is_reset: bool,
@@ -642,7 +639,7 @@ async fn set_options(
 
 /// Runs SET NOT NULL or DROP NOT NULL.
 async fn set_not_null(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     name: &str,
     not_null: bool,
@@ -675,7 +672,7 @@ async fn set_not_null(
 
 /// Runs SET NOT NULL on a large table. A check enforces it until a job has validated the rows.
 async fn defer_not_null(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     name: &str,
     constraint: Option<String>,
@@ -703,7 +700,7 @@ async fn defer_not_null(
 
 /// Renames a column, including in stored expression texts.
 async fn rename_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     from: &str,
     to: &str,
@@ -740,7 +737,7 @@ async fn rename_column(
 
 /// Writes a new column's default to each row, without firing triggers or evaluating checks.
 /// `table` is the descriptor without the column.
-async fn fill_column(cx: &mut StatementContext<'_>, table: &Table, name: &str) -> SqlResult<()> {
+async fn fill_column(cx: &mut DataEditor<'_>, table: &Table, name: &str) -> SqlResult<()> {
     if ingestion::must_move(cx, table).await? {
         return move_with_column(cx, table, name).await;
     }
@@ -757,13 +754,15 @@ async fn fill_column(cx: &mut StatementContext<'_>, table: &Table, name: &str) -
         rules.checks.clear();
     }
     plan.refused_writes.clear();
-    exempt(cx, Exemption::NamedTables).run(&plan, &[], &mut Collected::default()).await?;
+    exempt(&mut cx.statements(), Exemption::NamedTables)
+        .run(&plan, &[], &mut Collected::default())
+        .await?;
     cx.open.catalog.statistics.set_written(table.id, was_written);
     Ok(())
 }
 
 /// Like [`fill_column`], by moving the rows to new indexes.
-async fn move_with_column(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> SqlResult<()> {
+async fn move_with_column(cx: &mut DataEditor<'_>, old: &Table, name: &str) -> SqlResult<()> {
     let current = cx.follow_change(old.id).await?;
     let added = column(&current, name)?;
     let value = match &added.generated {
@@ -779,7 +778,7 @@ async fn move_with_column(cx: &mut StatementContext<'_>, old: &Table, name: &str
 
 /// The default of the last column, if it is the same for all rows.
 async fn constant_default(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<Option<Datum>> {
     let Some(column) = table.columns.last() else { return Ok(None) };
@@ -787,7 +786,7 @@ async fn constant_default(
     if expr.is_volatile() {
         return Ok(None);
     }
-    let value = cx.value_of(expr, column.ty).await?;
+    let value = cx.statements().value_of(expr, column.ty).await?;
     // It becomes part of the descriptor, which every transaction reads.
     Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
 }

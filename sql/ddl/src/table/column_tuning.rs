@@ -4,7 +4,7 @@
 
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_parse::{ColumnSpec, TuningChange};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::Txn;
 use txn::version::Gate;
@@ -35,7 +35,7 @@ fn apply(column: &mut ColumnDescriptor, change: &TuningChange) {
 
 /// Applies a change to a column of one table.
 pub(super) fn tune_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     name: &str,
     change: &TuningChange,

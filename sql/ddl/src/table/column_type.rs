@@ -9,7 +9,8 @@ use sql_parse::{AlterAction, SequenceOption};
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::links;
-use sql_statement::context::{StatementContext, quote};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::quote;
 use sql_statement::dry_run::{Origin, Value};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
@@ -102,7 +103,7 @@ impl Conversion<'_> {
 
 /// Runs the type changes of a statement, once on a table and once on each of its descendants.
 pub(super) async fn set_types(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     actions: &[&AlterAction],
 ) -> SqlResult<()> {
@@ -140,7 +141,7 @@ pub(super) async fn set_types(
 
 /// Runs SET EXPRESSION on one table, and recomputes the column.
 pub(super) async fn set_expression(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     name: &str,
     text: &str,
@@ -162,7 +163,7 @@ pub(super) async fn set_expression(
 
 /// Checks a type change. Returns the new value over the old row, and its relation to the old.
 async fn converted_value(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     conversion: &Conversion<'_>,
 ) -> SqlResult<(Expr, Origin)> {
@@ -172,7 +173,7 @@ async fn converted_value(
     if let Some(text) = using.filter(|_| conversion.is_generation) {
         return Ok((rows::generated_value(cx, old, text, name, ty).await?, Origin::Other));
     }
-    sql_statement::context::usage::check_type(cx, ty).await?;
+    cx.check_type(ty).await?;
     if using.is_some() && found.generated.is_some() {
         let text = "cannot specify USING when altering type of generated column";
         return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
@@ -244,7 +245,7 @@ async fn converted_value(
 
 /// Converts columns in one pass. Rows are rewritten only if a stored value changes.
 async fn convert_table(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     conversions: &[Conversion<'_>],
 ) -> SqlResult<()> {
@@ -319,7 +320,7 @@ async fn convert_table(
 /// Makes checks and index expressions over converted columns keep the types of their constants
 /// and their implicit casts. Where those do not fit the new type, they are resolved again.
 async fn keep_casts(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     table: &mut TableDescriptor,
     conversions: &[Conversion<'_>],
@@ -360,7 +361,7 @@ async fn keep_casts(
 }
 
 /// Returns whether the session prints values as a job does.
-fn has_usual_style(cx: &StatementContext<'_>) -> bool {
+fn has_usual_style(cx: &CatalogEditor<'_>) -> bool {
     let style = cx.session.settings.present().style;
     // Any number of extra digits gives the shortest text that is exact.
     TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT
@@ -368,7 +369,7 @@ fn has_usual_style(cx: &StatementContext<'_>) -> bool {
 
 /// During a dry run, describes a conversion for the planned job.
 fn conversion_note(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     conversion: &Conversion<'_>,
     value: &Expr,
@@ -389,7 +390,7 @@ fn conversion_note(
 
 /// Fails with 42804 if a column's default cannot be assigned to its new type.
 async fn check_default_fits(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     column: &ColumnDescriptor,
 ) -> SqlResult<()> {
     let Some(default) = &column.default else { return Ok(()) };
@@ -414,7 +415,7 @@ fn unassignable(error: SqlError, what: &str, column: &str, ty: SqlType) -> SqlEr
 
 /// Returns whether an index expression or predicate reads the column.
 async fn is_computed_with(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<bool> {
@@ -430,7 +431,7 @@ async fn is_computed_with(
 
 /// Fails with 0A000 if a view or a bound function body uses a column.
 async fn check_type_unviewed(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<()> {
@@ -466,7 +467,7 @@ async fn check_type_unviewed(
 
 /// Fails with 0A000 if a generated column, a publication or a trigger uses the column.
 async fn check_type_unused(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     id: ColumnId,
 ) -> SqlResult<()> {
@@ -505,7 +506,7 @@ async fn check_type_unused(
 /// Recomputes index expressions and predicates that read a converted column. `values` holds
 /// each column's expression over the old row.
 async fn renew_expressions(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     changed: &[ColumnId],
     values: &mut [Expr],
@@ -536,7 +537,7 @@ async fn renew_expressions(
 
 /// Fails with 42P17 unless generated columns are immutable and read only plain columns.
 pub(super) async fn check_generated(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<()> {
     if table.columns.iter().all(|column| column.generated.is_none()) {

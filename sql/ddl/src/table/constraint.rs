@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{
 };
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::Usage;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use txn::db::Txn;
@@ -23,7 +23,7 @@ use crate::rows::{self, check_no_index_build};
 use crate::{columns, definition, ingestion, names};
 
 /// Drops the primary key, rewriting the rows under a hidden key.
-pub(super) async fn drop_primary_key(cx: &mut StatementContext<'_>, old: &Table) -> SqlResult<()> {
+pub(super) async fn drop_primary_key(cx: &mut DataEditor<'_>, old: &Table) -> SqlResult<()> {
     check_no_index_build(old)?;
     let mut table = (**old).clone();
     let hidden = hidden_primary(&mut table, Catalog::of(cx).allocate(1).await?);
@@ -102,7 +102,7 @@ pub(super) async fn add_primary(
 
 /// Adds UNIQUE or CHECK to a descriptor. The caller handles any existing rows.
 pub(super) async fn add_constraint(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     constraint: &ConstraintSpec,
 ) -> SqlResult<()> {
@@ -223,7 +223,7 @@ pub(super) fn several_primary_keys(table: &TableDescriptor) -> SqlError {
 }
 
 /// Applies `default_row_id` to a new hidden key. Ascending IDs send every insert to one range.
-pub(super) fn choose_row_ids(cx: &StatementContext<'_>, table: &mut TableDescriptor) {
+pub(super) fn choose_row_ids(cx: &CatalogEditor<'_>, table: &mut TableDescriptor) {
     if cx.session.settings.get("default_row_id").as_deref() == Some("random") {
         for column in table.columns.iter_mut().filter(|column| column.is_row_id()) {
             column.default = Some("gen_random_uuid()".into());

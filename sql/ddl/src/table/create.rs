@@ -4,7 +4,7 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Object, ObjectKind, RelationKind, TableDescriptor, TableId,
 };
 use sql_parse::{ColumnSpec, ConstraintKind, CreateTable};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::generated::{self, check_spec};
@@ -16,20 +16,17 @@ use crate::columns::{MAX_COLUMNS, is_pseudo, of_column, separate_hidden_ids, too
 use crate::errors::{invalid_table, taken, type_exists, wrong_type};
 use crate::{definition, lookup, names, zone};
 
-impl Run for CreateTable {
+impl Run<WithRows> for CreateTable {
     const NAME: &str = "CREATE TABLE";
     const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         create_table(cx, self).await
     }
 }
 
 /// CREATE TABLE.
-pub(crate) async fn create_table(
-    cx: &mut StatementContext<'_>,
-    create: &CreateTable,
-) -> SqlResult<Done> {
+pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) -> SqlResult<Done> {
     let (schema, persistence) = names::place_of(cx, &create.name, create.persistence).await?;
     let name = &create.name.name;
     if Catalog::of(cx).is_named(&schema, name).await? {

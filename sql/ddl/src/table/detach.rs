@@ -9,7 +9,7 @@ use sql_catalog::descriptor::family::Bound;
 use sql_catalog::partition;
 use sql_parse::{AlterAction, AlterTable, ConstraintKind, DetachMode, Name};
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::partition::check_none_leaving;
@@ -29,7 +29,7 @@ pub(crate) fn concurrently(alter: &AlterTable) -> Option<&Name> {
 }
 
 /// Resolves a partition of `parent`.
-async fn find(cx: &mut StatementContext<'_>, parent: &Table, name: &Name) -> SqlResult<Table> {
+async fn find(cx: &mut CatalogEditor<'_>, parent: &Table, name: &Name) -> SqlResult<Table> {
     let child = cx.stored_table(name).await?;
     if parent.family.bound_of(child.id).is_none() {
         let text = format!(
@@ -60,7 +60,7 @@ fn refusal(parent: &Table, child: &Table, mode: DetachMode) -> Option<SqlError> 
 /// Fails with 23503 if the partition's rows are referenced through its parent. The referencing
 /// tables are kept from writers, whose rows would otherwise invalidate the search.
 async fn check_not_referred(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: &Table,
     child: &Table,
 ) -> SqlResult<()> {
@@ -73,7 +73,7 @@ async fn check_not_referred(
 }
 
 /// Runs the first transaction of DETACH CONCURRENTLY, which hides the partition from new plans.
-pub(crate) async fn hide(cx: &mut StatementContext<'_>, alter: &AlterTable) -> SqlResult<()> {
+pub(crate) async fn hide(cx: &mut DataEditor<'_>, alter: &AlterTable) -> SqlResult<()> {
     // The second transaction reports any other kind of relation.
     let found = cx.find_table(&alter.name).await?;
     let found = found.filter(|table| table.is_partitioned() && !table.is_unbound);
@@ -85,7 +85,7 @@ pub(crate) async fn hide(cx: &mut StatementContext<'_>, alter: &AlterTable) -> S
     let parent = cx.begin_change(found.id).await?;
     online::check_no_validation(cx, parent.id).await?;
     let child = find(cx, &parent, name).await?;
-    cx.check_owns(&child)?;
+    cx.current_role.check_owns(&child)?;
     if parent.family.leaving() == Some(child.id)
         || refusal(&parent, &child, DetachMode::Concurrently).is_some()
     {
@@ -101,7 +101,7 @@ pub(crate) async fn hide(cx: &mut StatementContext<'_>, alter: &AlterTable) -> S
 
 /// Takes the schema locks of DETACH CONCURRENTLY or FINALIZE, without making users queue for long.
 pub(super) async fn lock_when_unused(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     parent: &Table,
     alter: &AlterTable,
 ) -> SqlResult<()> {
@@ -110,9 +110,9 @@ pub(super) async fn lock_when_unused(
     else {
         return Ok(());
     };
-    cx.check_owns(parent)?;
+    cx.current_role.check_owns(parent)?;
     let child = find(cx, parent, name).await?;
-    cx.check_owns(&child)?;
+    cx.current_role.check_owns(&child)?;
     let is_visible = parent.family.leaving() != Some(child.id);
     if is_visible {
         check_none_leaving(cx, parent).await?;
@@ -129,7 +129,7 @@ pub(super) async fn lock_when_unused(
 
 /// Runs DETACH PARTITION, which leaves a standalone table.
 pub(super) async fn detach(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: &Table,
     name: &Name,
     mode: DetachMode,
@@ -160,7 +160,7 @@ pub(super) async fn detach(
 
 /// Turns a former partition's range or list into a check constraint, as PostgreSQL 15 does. The
 /// rows satisfy it already.
-async fn keep_bound(cx: &mut StatementContext<'_>, parent: &Table, child: &Table) -> SqlResult<()> {
+async fn keep_bound(cx: &mut DataEditor<'_>, parent: &Table, child: &Table) -> SqlResult<()> {
     let bound = parent.family.bound_of(child.id).filter(|it| !matches!(it, Bound::Hash { .. }));
     let Some(condition) = bound.and_then(|bound| partition::condition(parent, bound)) else {
         return Ok(());

@@ -6,8 +6,8 @@ use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_schema::links;
 use sql_schema::store::commit_mark::{Step, Truncation};
-use sql_statement::context::schema_change::check_unused;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{DataEditor, WithRows};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};
 
 use super::propagate::check_only;
@@ -19,25 +19,25 @@ use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{lookup, rows};
 
-impl Run for DropTable {
+impl Run<WithRows> for DropTable {
     const NAME: &str = "DROP TABLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         drop_relations(cx, &self.0, ObjectKind::Table).await
     }
 }
 
-impl Run for Truncate {
+impl Run<WithRows> for Truncate {
     const NAME: &str = "TRUNCATE TABLE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         truncate(cx, self).await
     }
 }
 
 /// Drops the named relations, which must be of `kind`.
 pub(crate) async fn drop_relations(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     drop: &Drop,
     kind: ObjectKind,
 ) -> SqlResult<Done> {
@@ -70,7 +70,7 @@ pub(crate) async fn drop_relations(
 }
 
 /// Runs TRUNCATE, by span or as a deletion of all rows.
-async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResult<Done> {
+async fn truncate(cx: &mut DataEditor<'_>, truncate: &Truncate) -> SqlResult<Done> {
     let mut tables: Vec<Table> = Vec::new();
     for (name, only) in &truncate.tables {
         if cx.find_table(name).await?.is_none() {
@@ -78,7 +78,7 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
             checked.map_err(|error| SqlError { hint: None, ..error })?;
         }
         let table = cx.stored_table(name).await?;
-        cx.check_may(&table, Privileges::TRUNCATE, &[])?;
+        cx.current_role.check_may(&table, Privileges::TRUNCATE, &[])?;
         check_only(&table, *only)?;
         let below = if *only { Vec::new() } else { Catalog::of(cx).tables_below(table.id).await? };
         let mut all = vec![table];
@@ -101,7 +101,7 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
             |table: &Table| notice(format!("truncate cascades to table \"{}\"", table.name));
         notices.extend(referring.iter().map(cascades));
         for table in &referring {
-            cx.check_may(table, Privileges::TRUNCATE, &[])?;
+            cx.current_role.check_may(table, Privileges::TRUNCATE, &[])?;
         }
         tables.extend(referring);
     } else if let Some(other) = referring.first() {
@@ -116,8 +116,8 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
             )));
     }
     for table in &tables {
-        check_unused(cx, "TRUNCATE", table).await?;
-        cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
+        cx.check_unused("TRUNCATE", table).await?;
+        cx.statements().fire_statement(table, Event::Truncate, Timing::Before).await?;
     }
     let truncation = Truncation {
         cascade: truncate.cascade,
@@ -139,15 +139,15 @@ async fn truncate(cx: &mut StatementContext<'_>, truncate: &Truncate) -> SqlResu
         }
     }
     for table in &tables {
-        cx.fire_statement(table, Event::Truncate, Timing::After).await?;
+        cx.statements().fire_statement(table, Event::Truncate, Timing::After).await?;
     }
     Ok(("TRUNCATE TABLE".into(), notices))
 }
 
-impl Run for DropSequence {
+impl Run<WithRows> for DropSequence {
     const NAME: &str = "DROP SEQUENCE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         drop_relations(cx, &self.0, ObjectKind::Sequence).await
     }
 }

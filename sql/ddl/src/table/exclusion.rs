@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::TableId;
 use sql_parse::{ConstraintSpec, CreateIndex, ExclusionSpec, Name};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::DataEditor;
 use sql_values::error::{SqlError, SqlResult};
 
 use super::foreign_key::deferral_of;
@@ -12,7 +12,7 @@ use crate::errors::{duplicate_constraint, not_supported};
 
 /// Builds the constraint's index and checks the existing rows, within the transaction.
 pub(super) async fn add_exclusion(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: TableId,
     constraint: &ConstraintSpec,
     spec: &ExclusionSpec,

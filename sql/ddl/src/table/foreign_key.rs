@@ -13,7 +13,8 @@ use sql_catalog::function::CastContext;
 use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
 use sql_schema::jobs::Task;
 use sql_schema::level::Level;
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::db::Isolation;
@@ -177,7 +178,7 @@ fn check_types(
 
 /// Adds a foreign key and validates existing rows, unless the table is new.
 pub(super) async fn add_foreign_key(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: TableId,
     constraint: &ConstraintSpec,
     spec: &ForeignKeySpec,
@@ -192,14 +193,14 @@ pub(super) async fn add_foreign_key(
     if let Some(seen) = cx.before_lock(target).await? {
         let seen = change::as_relation(&seen)?;
         let (columns, _) = referred(seen, &spec.target_columns)?;
-        cx.check_may(seen, Privileges::REFERENCES, &columns)?;
+        cx.current_role.check_may(seen, Privileges::REFERENCES, &columns)?;
     }
     let target = begin_change_of_target(cx, target).await?;
     let old = cx.begin_change(table).await?;
     check_persistence(&old, &target)?;
     let columns = columns_named(&old, &spec.columns)?;
     let (target_columns, target_index) = referred(&target, &spec.target_columns)?;
-    cx.check_may(&target, Privileges::REFERENCES, &target_columns)?;
+    cx.current_role.check_may(&target, Privileges::REFERENCES, &target_columns)?;
     if columns.len() != target_columns.len() {
         let text = "number of referencing and referenced columns for foreign key disagree";
         return Err(invalid(text));
@@ -275,7 +276,7 @@ pub(super) async fn add_foreign_key(
 /// Acquires the schema lock of a table whose back-references change. Its readers do not depend on
 /// them, whatever else the statement changes.
 pub(super) async fn begin_change_of_target(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     target: TableId,
 ) -> SqlResult<Table> {
     let outer = cx.open.catalog.set_change_level(Level::Writes);
@@ -285,10 +286,7 @@ pub(super) async fn begin_change_of_target(
 }
 
 /// Keeps writers from a referenced table and its partitions.
-pub(super) async fn exclude_writers(
-    cx: &mut StatementContext<'_>,
-    target: TableId,
-) -> SqlResult<()> {
+pub(super) async fn exclude_writers(cx: &mut CatalogEditor<'_>, target: TableId) -> SqlResult<()> {
     if begin_change_of_target(cx, target).await?.is_partitioned() {
         for part in Catalog::of(cx).tables_below(target).await? {
             begin_change_of_target(cx, part).await?;
@@ -299,7 +297,7 @@ pub(super) async fn exclude_writers(
 
 /// Adds the back-reference to the referenced table.
 pub(crate) async fn enter_reference(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: TableId,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
@@ -316,7 +314,7 @@ pub(crate) async fn enter_reference(
 /// Returns whether to validate in a job. Excludes partitioned tables, whose per-partition keys
 /// would all have to track it.
 async fn is_validated_by_a_job(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     target: &Table,
 ) -> SqlResult<bool> {
@@ -325,7 +323,7 @@ async fn is_validated_by_a_job(
 
 /// Fails with 23503 if a row references a missing key.
 pub(crate) async fn check_foreign_key(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
@@ -365,7 +363,7 @@ pub(crate) async fn check_foreign_key(
         there.first().map_or("", String::as_str),
         is_set.join(if key.match_full { " or " } else { " and " })
     );
-    let Some(row) = cx.query(&text).await?.pop() else { return Ok(()) };
+    let Some(row) = cx.statements().query(&text).await?.pop() else { return Ok(()) };
     let name = &key.name;
     let text = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{name}\"",
@@ -385,7 +383,7 @@ pub(crate) async fn check_foreign_key(
 /// Revalidates the foreign keys on either side of a converted column, including in descendants
 /// (23503).
 pub(super) async fn check_keys_with(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: TableId,
     name: &str,
 ) -> SqlResult<()> {
@@ -406,7 +404,7 @@ pub(super) async fn check_keys_with(
 }
 
 async fn check_again(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
@@ -427,7 +425,7 @@ async fn with_tables_below(catalog: &mut Catalog<'_>, table: TableId) -> SqlResu
 
 /// Removes a foreign key from those of its tables that are not being dropped.
 pub(crate) async fn remove_foreign_key(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: TableId,
     oid: u32,
     goes: impl Fn(TableId) -> bool,
@@ -459,7 +457,7 @@ pub(crate) async fn remove_foreign_key(
 
 /// VALIDATE CONSTRAINT: of a foreign key or a check.
 pub(super) async fn validate_constraint(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     name: &str,
 ) -> SqlResult<()> {
@@ -480,7 +478,7 @@ pub(super) async fn validate_constraint(
     validate(cx, old, name).await
 }
 
-async fn validate(cx: &mut StatementContext<'_>, old: &Table, name: &str) -> SqlResult<()> {
+async fn validate(cx: &mut DataEditor<'_>, old: &Table, name: &str) -> SqlResult<()> {
     let mut table = (**old).clone();
     if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) {
         if key.validated {

@@ -6,7 +6,7 @@ use sql_exec::sink::Notice;
 use sql_parse::{Generated, IdentityChange, SequenceOption};
 use sql_planner::bind::Usage;
 use sql_schema::links;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -59,7 +59,7 @@ pub(super) fn check_spec(table: &TableDescriptor, spec: &sql_parse::ColumnSpec) 
 
 /// Creates a new column's sequence, if it needs one. Does not write the table.
 pub(crate) async fn generate(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     spec: &sql_parse::ColumnSpec,
 ) -> SqlResult<()> {
@@ -81,7 +81,7 @@ pub(crate) async fn generate(
 
 /// Makes the sequence of a column.
 async fn sequence_of_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     id: ColumnId,
     identity: Option<Identity>,
@@ -120,7 +120,7 @@ async fn sequence_of_column(
 
 /// Binds the defaults and generation expressions of the columns from position `first` on.
 pub(super) async fn bind_columns(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     first: usize,
 ) -> SqlResult<()> {
@@ -163,7 +163,7 @@ pub(super) fn drop_expression(
 
 /// ADD GENERATED … AS IDENTITY.
 pub(super) async fn add_identity(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     name: &str,
     always: bool,
@@ -197,7 +197,7 @@ pub(super) async fn add_identity(
 
 /// SET GENERATED, SET with an option of the sequence, RESTART.
 pub(super) async fn alter_identity(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     name: &str,
     changes: &[IdentityChange],
@@ -238,7 +238,7 @@ pub(super) async fn alter_identity(
 
 /// DROP IDENTITY.
 pub(super) async fn drop_identity(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     name: &str,
     if_exists: bool,

@@ -9,8 +9,8 @@ use sql_catalog::descriptor::{
 use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::jobs::Task;
-use sql_statement::context::restricted::Restriction;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::undefined;
 use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -39,16 +39,16 @@ fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> Column
     id
 }
 
-impl Run for CreateIndex {
+impl Run<WithRows> for CreateIndex {
     const NAME: &str = "CREATE INDEX";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let method = index_method::named(self.method.as_deref())?;
         storage_parameters::check_index(cx, method, &self.options)?;
         // Index expressions run as the table's owner, and the settings they change are discarded.
         let mut owner = None;
         if let Some(table) = cx.find_table(&self.table).await? {
-            cx.check_owns(&table)?;
+            cx.current_role.check_owns(&table)?;
             cx.check_may_create(&table.schema).await?;
             owner = cx.owner_of(&table).await?;
         }
@@ -63,10 +63,10 @@ impl Run for CreateIndex {
     }
 }
 
-impl Run for DropIndex {
+impl Run<WithRows> for DropIndex {
     const NAME: &str = "DROP INDEX";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         drop_indexes(cx, &self.0).await
     }
 
@@ -76,10 +76,7 @@ impl Run for DropIndex {
 }
 
 /// CREATE INDEX.
-pub(super) async fn create_index(
-    cx: &mut StatementContext<'_>,
-    create: &CreateIndex,
-) -> SqlResult<Done> {
+pub(super) async fn create_index(cx: &mut DataEditor<'_>, create: &CreateIndex) -> SqlResult<Done> {
     let tag = || "CREATE INDEX".to_owned();
     let found = match cx.find_table(&create.table).await? {
         Some(found) if matches!(found.object_kind(), ObjectKind::Sequence | ObjectKind::View) => {
@@ -99,7 +96,7 @@ pub(super) async fn create_index(
         return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
     }
     if create.concurrently {
-        cx.check_owns(&found)?;
+        cx.current_role.check_owns(&found)?;
         level::lock_one_when_unused(cx, found.id).await?;
     }
     create_on(cx, found.id, create, Default::default()).await?;
@@ -108,7 +105,7 @@ pub(super) async fn create_index(
 
 /// Creates an index on a table. With operators, it enforces an exclusion constraint.
 pub(super) async fn create_on(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: TableId,
     create: &CreateIndex,
     (exclusion, deferral): (Vec<ExclusionOperator>, Deferral),
@@ -186,7 +183,7 @@ pub(super) async fn create_on(
 /// Builds a new index's key. Expressions and the predicate become hidden generated columns,
 /// which existing rows receive now or during the backfill.
 async fn key_of_parts(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: TableId,
     create: &CreateIndex,
     may_use_job: bool,
@@ -259,7 +256,7 @@ async fn key_of_parts(
             let text = guard.as_ref().map_or_else(|| text.to_owned(), |guard| guarded(guard, text));
             values[at] = rows::generated_value(cx, &old, &text, &column.name, column.ty).await?;
         }
-        let restriction = Restriction::begin(cx, old.rights.own.owner).await?;
+        let restriction = cx.restrict(old.rights.own.owner).await?;
         let owner = &mut cx.as_role(Some(restriction.role()));
         // Ingestion is faster, but moves the rows to a span where other readers would not find them.
         if !has_job && owner.open.catalog.has_exclusive_use(old.id) {
@@ -269,7 +266,7 @@ async fn key_of_parts(
             let added = &values[old.columns.len()..];
             Box::pin(index_values::add_columns(owner, &old, &mut table, added)).await?;
         }
-        restriction.finish(cx)?;
+        cx.end_restriction(restriction)?;
     }
     Catalog::of(cx).update(&old, table)?;
     Ok((cx.begin_change(old.id).await?, key))
@@ -277,7 +274,7 @@ async fn key_of_parts(
 
 /// Runs ALTER INDEX ... SET or RESET.
 pub(super) async fn set_index_options(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     changes: &[(String, String)],
     is_reset: bool,
@@ -301,7 +298,7 @@ pub(super) async fn set_index_options(
 
 /// ALTER INDEX … RENAME.
 pub(super) async fn rename_index(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &Name,
     to: &str,
 ) -> SqlResult<Done> {
@@ -321,7 +318,7 @@ pub(super) async fn rename_index(
 /// Adds an index to an existing table. Backfills immediately in a block or for a small table,
 /// and otherwise online after the commit.
 pub(super) async fn add_index(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &TableDescriptor,
     mut table: TableDescriptor,
     index: IndexDescriptor,
@@ -341,7 +338,7 @@ pub(super) async fn add_index(
 }
 
 /// DROP INDEX.
-async fn drop_indexes(cx: &mut StatementContext<'_>, drop: &Drop) -> SqlResult<Done> {
+async fn drop_indexes(cx: &mut DataEditor<'_>, drop: &Drop) -> SqlResult<Done> {
     let mut notices = Vec::new();
     for name in &drop.names {
         let Some((found, index)) = lookup::find_index(cx, name).await? else {
@@ -354,7 +351,7 @@ async fn drop_indexes(cx: &mut StatementContext<'_>, drop: &Drop) -> SqlResult<D
             continue;
         };
         if drop.concurrently {
-            cx.check_owns(&found)?;
+            cx.current_role.check_owns(&found)?;
             level::lock_one_when_unused(cx, found.id).await?;
         }
         let old = cx.begin_change(found.id).await?;
@@ -386,7 +383,7 @@ async fn drop_indexes(cx: &mut StatementContext<'_>, drop: &Drop) -> SqlResult<D
 
 /// Removes an index. Its entries are deleted after the commit.
 pub(crate) async fn remove_index(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     id: IndexId,
 ) -> SqlResult<()> {

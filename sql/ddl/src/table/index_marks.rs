@@ -5,7 +5,8 @@ use sql_catalog::descriptor::{
     ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
 };
 use sql_parse::{Cluster, FullVacuum};
-use sql_statement::context::{StatementContext, statistics, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::{statistics, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::reindex::{computed_indexes, renew_computed_indexes};
@@ -14,11 +15,11 @@ use crate::change::{Done, Run};
 use crate::columns::column_name;
 use crate::errors::{invalid_table, not_supported, undefined_object};
 
-impl Run for Cluster {
+impl Run<WithRows> for Cluster {
     const NAME: &str = "CLUSTER";
 
     /// Moves no rows, because they are always stored in the order of their primary key.
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         if let Some(vacuum) = &self.vacuum {
             return Box::pin(vacuum_full(cx, vacuum)).await;
         }
@@ -28,7 +29,7 @@ impl Run for Cluster {
             return Box::pin(renew_computed_indexes(cx, tables)).await.map(done);
         };
         let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-        cx.check_owns(&table)?;
+        cx.current_role.check_owns(&table)?;
         // Earlier releases did not record the index, so a table without one is no error.
         match &self.index {
             Some(index) if table.is_partitioned() => {
@@ -55,8 +56,8 @@ impl Run for Cluster {
     }
 }
 
-async fn vacuum_full(cx: &mut StatementContext<'_>, vacuum: &FullVacuum) -> SqlResult<Done> {
-    let (allowed, mut warnings) = statistics::tables_to_vacuum(cx, &vacuum.tables).await?;
+async fn vacuum_full(cx: &mut DataEditor<'_>, vacuum: &FullVacuum) -> SqlResult<Done> {
+    let (allowed, mut warnings) = cx.tables_to_vacuum(&vacuum.tables).await?;
     let mut tables = Vec::new();
     for named in &allowed {
         let table = cx.find_table(&named.name).await?.ok_or_else(|| undefined(&named.name))?;
@@ -69,7 +70,7 @@ async fn vacuum_full(cx: &mut StatementContext<'_>, vacuum: &FullVacuum) -> SqlR
     }
     // This comes first, while the transaction has written nothing and can use another one.
     if vacuum.analyze && (vacuum.tables.is_empty() || !allowed.is_empty()) {
-        warnings.extend(Box::pin(statistics::analyze(cx, &allowed)).await?);
+        warnings.extend(Box::pin(statistics::analyze(&mut cx.statements(), &allowed)).await?);
     }
     warnings.extend(Box::pin(renew_computed_indexes(cx, tables)).await?);
     Ok(("VACUUM".into(), warnings))
@@ -77,7 +78,7 @@ async fn vacuum_full(cx: &mut StatementContext<'_>, vacuum: &FullVacuum) -> SqlR
 
 /// Lists the database's tables that have an index with an expression or a predicate.
 async fn tables_to_renew(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     only_clustered: bool,
 ) -> SqlResult<Vec<TableId>> {
     Catalog::of(cx).browse().await?;

@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_rows::row::key_column;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
@@ -61,7 +61,7 @@ pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResu
 
 /// Checks that the extensions of a new index's operator classes are installed.
 pub(super) async fn check_extensions(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {

@@ -11,7 +11,7 @@ use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
 use sql_planner::bind::Usage;
 use sql_schema::level::Level;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -155,7 +155,7 @@ fn expr_of(constraint: &ConstraintSpec) -> Option<&str> {
 
 /// The columns and constraints of a new table with those of the tables that it inherits from.
 pub(super) async fn with_parents(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     create: &CreateTable,
     own: Vec<ColumnSpec>,
     constraints: Vec<ConstraintSpec>,
@@ -313,7 +313,7 @@ pub(super) fn merge_column(known: &mut ColumnSpec, own: ColumnSpec) -> SqlResult
 }
 
 /// Locks a table that is about to gain a child, without blocking its users.
-async fn begin_change_of_parent(cx: &mut StatementContext<'_>, found: &Table) -> SqlResult<Table> {
+async fn begin_change_of_parent(cx: &mut CatalogEditor<'_>, found: &Table) -> SqlResult<Table> {
     let wanted = if found.is_unbound { Level::Structure } else { Level::Privileges };
     let outer = level::narrow_to(&mut Catalog::of(cx), wanted);
     let parent = cx.begin_change(found.id).await;
@@ -323,7 +323,7 @@ async fn begin_change_of_parent(cx: &mut StatementContext<'_>, found: &Table) ->
 
 /// Links a parent, which `begin_change_of_parent` has locked, and an already compatible child.
 pub(super) async fn enter_child(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     parent: TableId,
     child: TableId,
 ) -> SqlResult<()> {
@@ -351,11 +351,7 @@ pub(super) async fn enter_child(
 }
 
 /// Runs ALTER TABLE INHERIT.
-pub(super) async fn inherit(
-    cx: &mut StatementContext<'_>,
-    child: &Table,
-    name: &Name,
-) -> SqlResult<()> {
+pub(super) async fn inherit(cx: &mut DataEditor<'_>, child: &Table, name: &Name) -> SqlResult<()> {
     check_may_change(child)?;
     let parent = cx.stored_table(name).await?;
     let parent = begin_change_of_parent(cx, &parent).await?;
@@ -373,7 +369,7 @@ pub(super) async fn inherit(
 
 /// Validates the NOT VALID checks of a new child that are valid in its parent.
 pub(super) async fn validate_checks(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: &Table,
     child: &Table,
 ) -> SqlResult<()> {
@@ -392,7 +388,7 @@ pub(super) async fn validate_checks(
 
 /// Runs NO INHERIT. Inherited columns and checks become local.
 pub(super) async fn disinherit(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     child: &Table,
     name: &Name,
 ) -> SqlResult<()> {
@@ -410,7 +406,7 @@ pub(super) async fn disinherit(
 
 /// Removes `gone` from a table's parents.
 pub(crate) async fn leave_parents(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     child: TableId,
     gone: &[TableId],
 ) -> SqlResult<()> {
@@ -432,7 +428,7 @@ pub(crate) async fn leave_parents(
 
 /// Fails with 42P16 if an action alters an inherited definition or must include children (H2).
 pub(super) async fn check_family(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     action: &AlterAction,
     only: bool,
@@ -538,7 +534,7 @@ pub(super) async fn check_family(
 
 /// True if a descendant also inherits a column from a table that is not below `table`.
 async fn is_inherited_from_outside(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     name: &str,
 ) -> SqlResult<bool> {
@@ -561,7 +557,7 @@ async fn is_inherited_from_outside(
 
 /// Propagates an action to all descendants. `old` is the table before the action.
 pub(super) async fn alter_below(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     action: &AlterAction,
     notices: &mut Vec<Notice>,
@@ -601,7 +597,7 @@ pub(super) async fn alter_below(
 
 /// Applies an action to a direct child. Returns its old descriptor if its children need the action.
 async fn change_below(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     above: &Table,
     child: TableId,
     action: &AlterAction,

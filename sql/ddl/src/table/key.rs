@@ -6,7 +6,7 @@ use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, IndexDescriptor, TableDescriptor};
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, Environment};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::db::Txn;
@@ -84,7 +84,7 @@ fn check_covers(table: &TableDescriptor, key: &[(ColumnId, bool)], what: &str) -
 
 /// Returns the columns that the partition key uses, including in expressions.
 pub(super) async fn columns_of_key(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
 ) -> SqlResult<Vec<ColumnId>> {
     let mut found = Vec::new();

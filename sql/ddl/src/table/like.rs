@@ -14,7 +14,8 @@ use sql_parse::{
 };
 use sql_schema::comments::{self, Place};
 use sql_statement::context::authority::denied_for;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};
 
 use super::counterpart::is_like;
@@ -63,7 +64,7 @@ pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> Constr
 
 /// Returns a new table's columns and constraints with LIKE clauses expanded in place.
 pub(super) async fn with_likes<'l>(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     create: &'l CreateTable,
 ) -> SqlResult<(Vec<ColumnSpec>, Vec<ConstraintSpec>, Vec<LikeSource<'l>>)> {
     let (mut columns, mut models) = (Vec::new(), Vec::new());
@@ -149,7 +150,7 @@ async fn column_like(
 
 /// Copies indexes and comments from the LIKE sources to the new table.
 pub(super) async fn follow_models(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     id: TableId,
     models: &[LikeSource<'_>],
 ) -> SqlResult<()> {
@@ -173,7 +174,7 @@ pub(super) async fn follow_models(
 }
 
 pub(super) async fn index_like(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     id: TableId,
     source: &TableDescriptor,
     index: &IndexDescriptor,

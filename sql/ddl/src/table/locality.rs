@@ -9,7 +9,7 @@ use sql_catalog::descriptor::ttl::parameter;
 use sql_exec::sink::Notice;
 use sql_parse::LOCALITY_CLAUSE;
 use sql_schema::regions;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -43,7 +43,7 @@ pub(super) fn inherit(partition: &mut TableDescriptor, parent: &TableDescriptor)
 
 /// Checks the locality that a statement has put into a table's options, or removed from them.
 pub(super) async fn apply(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
 ) -> SqlResult<Option<Notice>> {
     cx.open.catalog.note_new_home(table.id);
@@ -81,7 +81,7 @@ pub(super) async fn apply(
 }
 
 /// Passes a changed locality on to the partitions that shared the old one.
-pub(super) async fn propagate(cx: &mut StatementContext<'_>, old: &Table) -> SqlResult<()> {
+pub(super) async fn propagate(cx: &mut CatalogEditor<'_>, old: &Table) -> SqlResult<()> {
     let new = cx.open.catalog.known_by_id(old.id).and_then(|it| it.relation()).cloned();
     let Some(new) = new.filter(|new| stored(new) != stored(old)) else { return Ok(()) };
     let mut parents = vec![new.clone()];

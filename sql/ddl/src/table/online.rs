@@ -4,7 +4,7 @@ use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
 use sql_rows::OrSql;
 use sql_schema::jobs::{self, Job, NamedCheck, Task};
 use sql_schema::staging::change_log_of;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::cut_bytes;
@@ -22,7 +22,7 @@ pub(super) fn of_check(check: &CheckDescriptor) -> Task {
 
 /// Returns whether to use a job: the table is large and the statement is its own transaction.
 pub(crate) async fn needs_job(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
     Ok(cx.open.alone
@@ -33,7 +33,7 @@ pub(crate) async fn needs_job(
 /// Creates a job for a table or its named index, constraint or column. The statement waits for
 /// it after committing. If `adds`, a failed job drops the object. Returns the job's ID.
 pub(crate) async fn create_job(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     name: &str,
     task: Task,
@@ -77,7 +77,7 @@ pub(crate) async fn create_job(
 
 /// Lets a backfill job use ingestion if the table is large, by giving it a change log.
 pub(crate) async fn offer_ingestion(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &mut TableDescriptor,
     job: u32,
 ) -> SqlResult<()> {
@@ -89,7 +89,7 @@ pub(crate) async fn offer_ingestion(
 
 /// Fails with 55006 during a validation or transition, which needs a stable table definition.
 pub(super) async fn check_no_validation(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: TableId,
 ) -> SqlResult<()> {
     // The statement has already checked, or belongs to that job.

@@ -1,7 +1,7 @@
 //! Keeps ALTER TABLE ONLY from declaring something that the table's rows need not obey.
 
 use sql_parse::{AlterAction, ConstraintKind};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::DataEditor;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
@@ -12,7 +12,7 @@ use crate::recursion::Alter;
 
 /// Checks an action on a table that has children, and extends a NOT NULL to its partitions.
 pub(super) async fn check(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     action: &AlterAction,
 ) -> SqlResult<()> {

@@ -19,7 +19,8 @@ use sql_parse::{
 use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
 use sql_schema::store::concurrent_change;
-use sql_statement::context::{StatementContext, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
@@ -95,7 +96,7 @@ fn check_apart(
 
 /// Binds a PARTITION BY clause.
 pub(super) async fn partitioning_of(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
     by: &PartitionBy,
 ) -> SqlResult<Partitioning> {
@@ -139,7 +140,7 @@ pub(super) async fn partitioning_of(
 }
 
 async fn key_part(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     part: &PartitionKeyPart,
 ) -> SqlResult<KeyPart> {
@@ -185,7 +186,7 @@ async fn key_part(
 
 /// The value of a constant in a bound.
 async fn bound_value(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     part: usize,
     text: &str,
@@ -217,11 +218,11 @@ async fn bound_value(
         },
         _ => error,
     })?;
-    cx.value_of(expr, part.ty).await
+    cx.statements().value_of(expr, part.ty).await
 }
 
 async fn edges(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &TableDescriptor,
     edges: &[PartitionEdge],
     word: &str,
@@ -259,7 +260,7 @@ async fn edges(
 
 /// Evaluates a partition's bound and checks it for overlap.
 pub(super) async fn bound_for(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     name: &str,
     spec: &PartitionBound,
@@ -336,7 +337,7 @@ pub(super) async fn bound_for(
 
 /// Merges the parent's columns with a new partition's column options.
 pub(super) async fn columns_of_partition(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     create: &CreateTable,
     of: &PartitionOf,
     notices: &mut Vec<Notice>,
@@ -383,7 +384,7 @@ pub(super) async fn columns_of_partition(
 
 /// Registers an existing table as a partition and gives it the parent's definitions.
 pub(super) async fn enter_partition(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: TableId,
     child: TableId,
     bound: Bound,
@@ -396,7 +397,7 @@ pub(super) async fn enter_partition(
         let default = Catalog::of(cx).table_by_id(default).await?;
         let default = default.ok_or_else(|| SqlError::internal("partition not found"))?;
         let text = format!("select 1 from {} where {condition} limit 1", quoted(&default));
-        if !cx.query(&text).await?.is_empty() {
+        if !cx.statements().query(&text).await?.is_empty() {
             let text = format!(
                 "updated partition constraint for default partition \"{}\" would be violated by some row",
                 default.name
@@ -425,7 +426,7 @@ pub(super) async fn enter_partition(
 
 /// Fails with 55000 if a concurrent detach of one of the table's partitions is pending.
 pub(super) async fn check_none_leaving(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     parent: &Table,
 ) -> SqlResult<()> {
     let Some(leaving) = parent.family.leaving() else { return Ok(()) };
@@ -443,7 +444,7 @@ pub(super) async fn check_none_leaving(
 
 /// Keeps writers from a default partition that is about to become narrower, and from its own
 /// partitions. New versions stop the writers that have no lease (G4 of `store::children`).
-async fn narrow_default(cx: &mut StatementContext<'_>, default: TableId) -> SqlResult<()> {
+async fn narrow_default(cx: &mut CatalogEditor<'_>, default: TableId) -> SqlResult<()> {
     let outer = cx.open.catalog.set_change_level(Level::Writes);
     let mut pending = vec![default];
     while let Some(id) = pending.pop() {
@@ -457,7 +458,7 @@ async fn narrow_default(cx: &mut StatementContext<'_>, default: TableId) -> SqlR
 
 /// Keeps all users from a table and its partitions, whatever the level of the parent's change.
 async fn begin_change_of_new_partition(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
 ) -> SqlResult<Table> {
     let outer = cx.open.catalog.set_change_level(Level::Structure);
@@ -481,7 +482,7 @@ async fn begin_change_of_new_partition(
 /// DDL counts as a writer of the ancestors that it loads, so none that is a default partition can
 /// become narrower before this transaction ends.
 async fn check_rows_fit(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: &Table,
     child: &Table,
     bound: &Bound,
@@ -504,7 +505,7 @@ async fn check_rows_fit(
     }
     let condition = conditions.join(" and ");
     let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(child));
-    if cx.query(&text).await?.is_empty() {
+    if cx.statements().query(&text).await?.is_empty() {
         return Ok(());
     }
     let name = &child.name;
@@ -514,7 +515,7 @@ async fn check_rows_fit(
 
 /// ATTACH PARTITION.
 pub(super) async fn attach(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: &Table,
     name: &Name,
     spec: &PartitionBound,

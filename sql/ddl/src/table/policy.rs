@@ -7,7 +7,8 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterPolicy, CreatePolicy, DropPolicy, Name, PolicySpec, RoleSpec};
 use sql_planner::bind::condition_as_view;
-use sql_statement::context::{StatementContext, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -20,7 +21,7 @@ use crate::{definition, rights};
 impl Run for CreatePolicy {
     const NAME: &str = "CREATE POLICY";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let old = lock_table(cx, &self.table).await?;
         let command = PolicyCommand::ALL.into_iter().find(|it| it.keyword() == self.command);
         let mut policy = Policy {
@@ -41,7 +42,7 @@ impl Run for CreatePolicy {
 impl Run for AlterPolicy {
     const NAME: &str = "ALTER POLICY";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let old = lock_table(cx, &self.table).await?;
         let mut policy = find(&old, &self.name)?.clone();
         if let Some(name) = &self.new_name {
@@ -54,10 +55,10 @@ impl Run for AlterPolicy {
     }
 }
 
-impl Run for DropPolicy {
+impl Run<WithRows> for DropPolicy {
     const NAME: &str = "DROP POLICY";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         if self.if_exists {
             let relation = format!("relation \"{}\"", self.table.name);
             let missing = match cx.find_table(&self.table).await? {
@@ -78,9 +79,9 @@ impl Run for DropPolicy {
 }
 
 /// Takes the schema lock of a table that the current role owns.
-async fn lock_table(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Table> {
+async fn lock_table(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<Table> {
     let table = cx.stored_table(name).await?;
-    cx.check_owns(&table)?;
+    cx.current_role.check_owns(&table)?;
     cx.begin_change(table.id).await
 }
 
@@ -120,7 +121,7 @@ fn store(catalog: &mut Catalog<'_>, old: &Table, policy: Policy) -> SqlResult<()
 
 /// Replaces the parts of a policy that `spec` has.
 async fn apply(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     policy: &mut Policy,
     spec: &PolicySpec,
@@ -156,7 +157,7 @@ async fn apply(
 }
 
 async fn bind_condition(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     condition: &str,
 ) -> SqlResult<ViewDescriptor> {

@@ -10,7 +10,8 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, Name};
 use sql_schema::level::Level;
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::counterpart::{is_like, there};
@@ -27,7 +28,7 @@ use crate::errors::{
 use crate::recursion::Propagate;
 use crate::{lookup, names};
 
-impl Propagate for StatementContext<'_> {
+impl Propagate for DataEditor<'_> {
     async fn propagate_below(&mut self, id: TableId, notices: &mut Vec<Notice>) -> SqlResult<()> {
         // The descendants must change atomically.
         self.open.alone = false;
@@ -85,7 +86,7 @@ impl Propagate for StatementContext<'_> {
 }
 
 async fn propagate_checks(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     above: &Table,
     id: TableId,
     notices: &mut Vec<Notice>,
@@ -126,11 +127,7 @@ async fn propagate_checks(
 }
 
 /// Gives a partition its parent's indexes, adopting matching ones.
-async fn propagate_indexes(
-    cx: &mut StatementContext<'_>,
-    above: &Table,
-    id: TableId,
-) -> SqlResult<()> {
+async fn propagate_indexes(cx: &mut DataEditor<'_>, above: &Table, id: TableId) -> SqlResult<()> {
     for whole in above.indexes.iter().filter(|index| !index.name.is_empty()) {
         let below = cx.begin_change(id).await?;
         if below.indexes.iter().any(|part| part.parent == Some(whole.oid)) {
@@ -163,7 +160,7 @@ async fn propagate_indexes(
 }
 
 async fn propagate_foreign_keys(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     above: &Table,
     id: TableId,
 ) -> SqlResult<()> {
@@ -199,7 +196,12 @@ async fn propagate_foreign_keys(
         if part.validated {
             let now = cx.begin_change(id).await?;
             // A removal of a key would not see the partition's rows, and so fail this commit.
-            if !cx.query(&format!("select from only {} limit 1", quoted(&now))).await?.is_empty() {
+            if !cx
+                .statements()
+                .query(&format!("select from only {} limit 1", quoted(&now)))
+                .await?
+                .is_empty()
+            {
                 Box::pin(foreign_key::exclude_writers(cx, part.target)).await?;
             }
             foreign_key::check_foreign_key(cx, &now, &part).await?;
@@ -221,7 +223,7 @@ async fn propagate_foreign_keys(
 
 /// Attaches a partition's equivalent foreign key to the parent's key.
 async fn adopt_foreign_key(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     above: &Table,
     whole: &ForeignKeyDescriptor,
     below: &Table,
@@ -264,10 +266,7 @@ async fn adopt_foreign_key(
 }
 
 /// Makes a detached partition's foreign keys independent.
-pub(super) async fn detach_foreign_keys(
-    cx: &mut StatementContext<'_>,
-    id: TableId,
-) -> SqlResult<()> {
+pub(super) async fn detach_foreign_keys(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.begin_change(id).await?;
     let mut table = (*old).clone();
     let mut own = Vec::new();
@@ -311,10 +310,7 @@ pub(super) async fn detach_foreign_keys(
 }
 
 /// Fails with 23503 if a departing partition's rows are referenced through its parent.
-pub(crate) async fn check_not_referred(
-    cx: &mut StatementContext<'_>,
-    part: &Table,
-) -> SqlResult<()> {
+pub(crate) async fn check_not_referred(cx: &mut DataEditor<'_>, part: &Table) -> SqlResult<()> {
     for reference in &part.references {
         let from = Catalog::of(cx).table_by_id(reference.table).await?;
         let Some(from) = from else { continue };
@@ -332,7 +328,7 @@ pub(crate) async fn check_not_referred(
             quoted(&from),
             quoted(part)
         );
-        if let Some(row) = cx.query(&text).await?.pop() {
+        if let Some(row) = cx.statements().query(&text).await?.pop() {
             let (name, fkey) = (&part.name, &key.name);
             let text =
                 format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");
@@ -347,7 +343,7 @@ pub(crate) async fn check_not_referred(
 
 /// ALTER INDEX … ATTACH PARTITION.
 pub(super) async fn attach_index(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     whole: &Name,
     part: &Name,
 ) -> SqlResult<()> {

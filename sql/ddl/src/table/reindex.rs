@@ -12,9 +12,8 @@ use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, row};
-use sql_statement::context::restricted::Restriction;
-use sql_statement::context::schema_change::check_unused;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -28,10 +27,10 @@ const BATCH_ENTRIES: usize = 1_000;
 /// A table, with the OIDs of the indexes to rebuild.
 type Selection = (TableId, Vec<u32>);
 
-impl Run for Reindex {
+impl Run<WithRows> for Reindex {
     const NAME: &str = "REINDEX";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         // A comparison misses the rows that others write with a replaced function: after an earlier
         // statement's snapshot, or before this transaction commits the function.
         let may_miss_rows =
@@ -61,13 +60,13 @@ impl Run for Reindex {
 /// Returns a warning for each such index that enforces a constraint, and leaves it alone. PostgreSQL
 /// rebuilds it without checking the constraint, but an index here cannot hold duplicates.
 pub(super) async fn renew_computed_indexes(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     mut tables: Vec<TableId>,
 ) -> SqlResult<Vec<SqlError>> {
     let mut warnings = Vec::new();
     while let Some(id) = tables.pop() {
         let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
-        if cx.check_owns(&table).is_err() {
+        if cx.current_role.check_owns(&table).is_err() {
             continue;
         }
         if table.is_partitioned() {
@@ -91,15 +90,15 @@ pub(super) async fn renew_computed_indexes(
 }
 
 /// Returns whether an index's expressions or predicate now give other results.
-async fn is_stale(cx: &mut StatementContext<'_>, table: &Table, index: u32) -> SqlResult<bool> {
-    let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
+async fn is_stale(cx: &mut DataEditor<'_>, table: &Table, index: u32) -> SqlResult<bool> {
+    let restriction = cx.restrict(table.rights.own.owner).await?;
     let mut as_owner = cx.as_role(Some(restriction.role()));
     // Only a warning rests on these reads, so concurrent writes must not fail the commit.
     let relied = as_owner.open.txn.rely(false);
     let changed = Box::pin(changed_values(&mut as_owner, table, &[index])).await;
     as_owner.open.txn.rely(relied);
     let is_stale = changed?.is_some();
-    restriction.finish(cx)?;
+    cx.end_restriction(restriction)?;
     Ok(is_stale)
 }
 
@@ -113,35 +112,32 @@ pub(super) fn computed_indexes(table: &Table) -> Vec<u32> {
 
 /// Runs the index expressions as the table's owner, so that they leave nothing in the session.
 async fn reindex_as_owner(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     indexes: &[u32],
     compares_first: bool,
 ) -> SqlResult<()> {
-    let restriction = Restriction::begin(cx, table.rights.own.owner).await?;
+    let restriction = cx.restrict(table.rights.own.owner).await?;
     let mut as_owner = cx.as_role(Some(restriction.role()));
     Box::pin(reindex(&mut as_owner, table, indexes, compares_first)).await?;
-    restriction.finish(cx)?;
+    cx.end_restriction(restriction)?;
     Ok(())
 }
 
 /// Checks the current role's right to the target, and lists its indexes.
-async fn select(
-    cx: &mut StatementContext<'_>,
-    target: &ReindexTarget,
-) -> SqlResult<Vec<Selection>> {
+async fn select(cx: &mut CatalogEditor<'_>, target: &ReindexTarget) -> SqlResult<Vec<Selection>> {
     let mut tables = match target {
         ReindexTarget::Index(name) => {
             let (table, index) = match lookup::index_or_primary(cx, name, true).await {
                 Err(error) if error.state == SqlState::UNDEFINED_OBJECT => Err(undefined(name)),
                 found => found,
             }?;
-            cx.check_owns(&table)?;
+            cx.current_role.check_owns(&table)?;
             return with_partitions(&mut Catalog::of(cx), &table, index.oid).await;
         }
         ReindexTarget::Table(name) => {
             let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-            cx.check_owns(&table)?;
+            cx.current_role.check_owns(&table)?;
             if !table.is_stored() && !table.is_virtual() {
                 let text = format!("\"{}\" is not a table or materialized view", table.name);
                 return Err(wrong_type(text));
@@ -160,7 +156,7 @@ async fn select(
                 return Ok(Vec::new());
             }
             let rights = rights::rights_of_schema(cx, name).await?;
-            cx.check_owner(&rights, &format!("schema {name}"))?;
+            cx.current_role.check_owner(&rights, &format!("schema {name}"))?;
             let all = Catalog::of(cx).objects_of_schema(name).await?;
             all.into_iter().filter_map(Descriptor::into_relation).collect()
         }
@@ -205,7 +201,7 @@ async fn with_partitions(
 }
 
 async fn reindex(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     indexes: &[u32],
     compares_first: bool,
@@ -229,7 +225,7 @@ async fn reindex(
         }
     }
     cx.check_not_read_only(Reindex::NAME)?;
-    check_unused(cx, "REINDEX", table).await?;
+    cx.check_unused("REINDEX", table).await?;
     let mut old = cx.begin_change(table.id).await?;
     if !outdated.is_empty() {
         let mut new = (*old).clone();
@@ -270,7 +266,7 @@ fn secondary<'t>(table: &'t Table, oids: &[u32]) -> std::vec::IntoIter<&'t Index
 /// Evaluates the indexes' expressions and predicates for all rows. If a result differs from the
 /// stored one, returns the expressions of the corrected rows.
 async fn changed_values(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     table: &Table,
     indexes: &[u32],
 ) -> SqlResult<Option<Vec<Expr>>> {
@@ -289,7 +285,8 @@ async fn changed_values(
     let plan = rows::plan_of_rewrite(table, pairs);
     let mut execution = Execution::new(&plan, &cx.memory());
     while !execution.is_done() {
-        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        let batch =
+            cx.statements().fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
         if batch.iter().any(|row| row.chunks(2).any(|pair| pair[0] != pair[1])) {
             return Ok(Some(values));
         }
@@ -298,11 +295,7 @@ async fn changed_values(
 }
 
 /// Returns whether rebuilding the indexes would change nothing.
-async fn are_intact(
-    cx: &mut StatementContext<'_>,
-    table: &Table,
-    indexes: &[u32],
-) -> SqlResult<bool> {
+async fn are_intact(cx: &mut DataEditor<'_>, table: &Table, indexes: &[u32]) -> SqlResult<bool> {
     if changed_values(cx, table, indexes).await?.is_some() {
         return Ok(false);
     }
@@ -318,7 +311,7 @@ async fn are_intact(
 
 /// Returns whether an index has exactly the entries that the rows call for.
 async fn has_its_entries(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     index: &IndexDescriptor,
 ) -> SqlResult<bool> {

@@ -10,7 +10,8 @@ use sql_parse::{
 };
 use sql_rows::OrSql;
 use sql_schema::sequence::{self, Place, Stored, not_a_sequence};
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::CatalogEditor;
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::version::Gate;
@@ -25,7 +26,7 @@ use crate::{bodies, names, relocate};
 impl Run for CreateSequence {
     const NAME: &str = "CREATE SEQUENCE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let (schema, persistence) = names::place_of(cx, &self.name, self.persistence).await?;
         let name = &self.name.name;
         if Catalog::of(cx).is_named(&schema, name).await? {
@@ -45,7 +46,7 @@ impl Run for CreateSequence {
 impl Run for AlterSequence {
     const NAME: &str = "ALTER SEQUENCE";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let Some(found) = sequence_named(cx, &self.name).await? else {
             if self.if_exists {
                 let name = &self.name.name;
@@ -90,7 +91,7 @@ impl Run for AlterSequence {
 
 /// Writes a new sequence.
 pub(super) async fn make_sequence(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     (schema, name): (&str, &str),
     persistence: Persistence,
     sequence: SequenceDescriptor,
@@ -120,7 +121,7 @@ pub(super) async fn make_sequence(
 
 /// Resolves OWNED BY: `None` if absent, `Some(None)` for NONE.
 async fn owner_in(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     options: &[SequenceOption],
     schema: &str,
 ) -> SqlResult<Option<Option<SequenceOwner>>> {
@@ -148,7 +149,7 @@ async fn owner_in(
             None => error,
         });
     }
-    if cx.check_owns(&table).is_err() {
+    if cx.current_role.check_owns(&table).is_err() {
         let text = "sequence must have same owner as table it is linked to";
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
     }
@@ -161,7 +162,7 @@ async fn owner_in(
 }
 
 /// Looks up a sequence by name.
-async fn sequence_named(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult<Option<Table>> {
+async fn sequence_named(cx: &mut CatalogEditor<'_>, name: &Name) -> SqlResult<Option<Table>> {
     match cx.find_table(name).await? {
         Some(table) if table.sequence().is_some() => Ok(Some(table)),
         Some(table) => Err(not_a_sequence(&table)),
@@ -174,7 +175,7 @@ async fn sequence_named(cx: &mut StatementContext<'_>, name: &Name) -> SqlResult
 
 /// RENAME TO.
 pub(super) async fn rename_sequence(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     name: &str,
 ) -> SqlResult<()> {
@@ -187,7 +188,7 @@ pub(super) async fn rename_sequence(
 
 /// Acquires a sequence's schema lock and locks its state.
 async fn begin_change_of_sequence(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
 ) -> SqlResult<(Table, Stored)> {
     let old = cx.begin_change(id).await?;
@@ -199,7 +200,7 @@ async fn begin_change_of_sequence(
 
 /// Alters a sequence's definition and, with RESTART, its state.
 pub(super) async fn change_sequence(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     options: &[SequenceOption],
 ) -> SqlResult<()> {
@@ -231,7 +232,7 @@ pub(super) async fn change_sequence(
 }
 
 /// Runs TRUNCATE … RESTART IDENTITY. The new descriptor version invalidates cached values.
-pub(super) async fn restart_sequence(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+pub(super) async fn restart_sequence(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     change_sequence(cx, id, &[SequenceOption::Restart(None)]).await
 }
 

@@ -2,7 +2,7 @@
 
 use sql_parse::SplitAt;
 use sql_rows::row;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::change::{Done, Run};
@@ -12,11 +12,11 @@ use crate::lookup;
 /// Maximum split points per statement.
 const MAX_ROWS: usize = 1_000;
 
-impl Run for SplitAt {
+impl Run<WithRows> for SplitAt {
     const NAME: &str = "ALTER TABLE ... SPLIT AT";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
-        cx.check_superuser("split ranges")?;
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+        cx.current_role.check_superuser("split ranges")?;
         let (table, index) = lookup::index_or_primary(cx, &self.name, self.of_index).await?;
         let column = |at| row::key_column(&table, &index, at).map(|(ty, _)| ty);
         let types = (0..index.key.len()).map(column).collect::<SqlResult<Vec<_>>>()?;
@@ -31,7 +31,7 @@ impl Run for SplitAt {
                 let text = format!("index \"{}\" has only {} key columns", index.name, types.len());
                 return Err(syntax_error(text));
             }
-            let values = cx.values_of(values, &types[..values.len()]).await?;
+            let values = cx.statements().values_of(values, &types[..values.len()]).await?;
             keys.extend(row::boundaries(&table, &index, &values)?);
         }
         for key in keys {

@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::statistics_object::{StatisticsObject, descriptor_name};
 use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableId};
 use sql_schema::links;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 
 use crate::catalog::Catalog;
@@ -45,7 +45,7 @@ pub(crate) async fn on_column(
 
 /// Renames a column in the table's statistics objects.
 pub(super) async fn rename_column(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     from: &str,
     to: &str,
@@ -86,11 +86,7 @@ pub(crate) async fn create(
 }
 
 /// Copies the statistics objects of `source` to a new table, for LIKE.
-pub(super) async fn copy(
-    cx: &mut StatementContext<'_>,
-    source: &Table,
-    id: TableId,
-) -> SqlResult<()> {
+pub(super) async fn copy(cx: &mut CatalogEditor<'_>, source: &Table, id: TableId) -> SqlResult<()> {
     let table = cx.follow_change(id).await?;
     for (_, object) in of_table(&mut Catalog::of(cx), source).await? {
         let object = StatisticsObject { table: id, target: -1, ..object };

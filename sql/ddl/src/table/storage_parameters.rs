@@ -6,7 +6,7 @@
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::ttl::is_reserved;
 use sql_parse::{ConstraintKind, ConstraintSpec, CreateTable};
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
@@ -144,7 +144,7 @@ fn find_in(known: &[(&str, Values)], name: &str) -> Option<Values> {
 
 /// Checks parameters of a table or materialized view.
 pub(super) fn check_table(
-    cx: &StatementContext<'_>,
+    cx: &CatalogEditor<'_>,
     parameters: &[(String, String)],
     is_partitioned: bool,
 ) {
@@ -164,7 +164,7 @@ pub(super) fn check_column(parameters: &[(String, String)]) -> SqlResult<()> {
 
 /// Checks parameters of an index. Only B-tree and hash indexes have ever accepted invalid ones.
 pub(super) fn check_index(
-    cx: &StatementContext<'_>,
+    cx: &CatalogEditor<'_>,
     method: IndexMethod,
     parameters: &[(String, String)],
 ) -> SqlResult<()> {
@@ -184,7 +184,7 @@ pub(super) fn check_index(
 
 /// Checks the parameters of the indexes behind constraints.
 pub(super) fn check_keys<'c>(
-    cx: &StatementContext<'_>,
+    cx: &CatalogEditor<'_>,
     constraints: impl IntoIterator<Item = &'c ConstraintSpec>,
 ) -> SqlResult<()> {
     constraints.into_iter().try_for_each(|constraint| {
@@ -198,7 +198,7 @@ pub(super) fn check_keys<'c>(
 
 /// Checks all parameters in CREATE TABLE, and returns those that the table keeps.
 pub(super) fn of_new_table(
-    cx: &StatementContext<'_>,
+    cx: &CatalogEditor<'_>,
     create: &CreateTable,
 ) -> SqlResult<Vec<(String, String)>> {
     let mut parameters = create.options.clone();

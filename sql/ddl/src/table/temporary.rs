@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_schema::links;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -14,7 +14,7 @@ use crate::rows;
 
 /// SET LOGGED and SET UNLOGGED, of a table and the sequences of its columns.
 pub(super) async fn set_logged(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     logged: bool,
 ) -> SqlResult<()> {
@@ -43,7 +43,7 @@ pub(super) async fn set_logged(
 
 /// Runs ON COMMIT actions for the temporary tables that the transaction created or wrote.
 #[txn::boxed]
-pub async fn end_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+pub async fn end_temporary(cx: &mut DataEditor<'_>) -> SqlResult<()> {
     let mut dropped = Vec::new();
     for id in std::mem::take(&mut cx.open.temporary) {
         let Some(table) = Catalog::of(cx).table_by_id(id).await? else { continue };
@@ -60,7 +60,7 @@ pub async fn end_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
 
 /// DISCARD TEMP.
 #[txn::boxed]
-pub async fn drop_temporary(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+pub async fn drop_temporary(cx: &mut DataEditor<'_>) -> SqlResult<()> {
     // Dependent definitions must not see the variables of a calling function.
     let cx = &mut cx.as_role(None);
     let Some(schema) = cx.session.temporary else { return Ok(()) };

@@ -10,8 +10,10 @@ use sql_exec::sink::Notice;
 use sql_parse::{AlterTrigger, CreateTrigger, DropTrigger, RoutineKind, RoutineName, Triggers};
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment};
+use sql_statement::context::authority::CurrentRole;
 use sql_statement::context::authority::{denied, denied_for};
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use txn::version::Gate;
@@ -28,10 +30,10 @@ use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Cascade, Propagate};
 use crate::{definition, lookup};
 
-impl Run for CreateTrigger {
+impl Run<WithRows> for CreateTrigger {
     const NAME: &str = "CREATE TRIGGER";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         create_trigger(cx, self).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
@@ -40,7 +42,7 @@ impl Run for CreateTrigger {
 impl Run for AlterTrigger {
     const NAME: &str = "ALTER TRIGGER";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let table = triggered(cx, &self.table, false).await?;
         let trigger = table.trigger(&self.name).ok_or_else(|| no_trigger(&table, &self.name))?;
 
@@ -56,10 +58,10 @@ impl Run for AlterTrigger {
     }
 }
 
-impl Run for DropTrigger {
+impl Run<WithRows> for DropTrigger {
     const NAME: &str = "DROP TRIGGER";
 
-    async fn run(&self, cx: &mut StatementContext<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
         let notices = drop_trigger(cx, self).await?;
         Ok((Self::NAME.into(), notices))
     }
@@ -228,7 +230,7 @@ fn events_of(words: &[&'static str]) -> Events {
 
 /// Resolves the table of a trigger statement.
 async fn triggered(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &sql_parse::Name,
     is_new: bool,
 ) -> SqlResult<Table> {
@@ -239,8 +241,8 @@ async fn triggered(
     }
     match is_new {
         true => {
-            let check = |cx: &StatementContext<'_>, table: &Descriptor| {
-                cx.check_may(change::as_relation(table)?, Privileges::TRIGGER, &[])
+            let check = |role: &CurrentRole, table: &Descriptor| {
+                role.check_may(change::as_relation(table)?, Privileges::TRIGGER, &[])
             };
             change::as_relation(&cx.begin_checked_change(table.id, check).await?).cloned()
         }
@@ -250,7 +252,7 @@ async fn triggered(
 
 /// Resolves a trigger's function.
 async fn trigger_function(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     name: &sql_parse::Name,
 ) -> SqlResult<Callable> {
     let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
@@ -283,7 +285,7 @@ async fn trigger_function(
     Ok(callable)
 }
 
-async fn create_trigger(cx: &mut StatementContext<'_>, create: &CreateTrigger) -> SqlResult<()> {
+async fn create_trigger(cx: &mut DataEditor<'_>, create: &CreateTrigger) -> SqlResult<()> {
     let table = triggered(cx, &create.table, true).await?;
     check_kind(&table, create)?;
     check_parts(&table, create)?;
@@ -372,7 +374,7 @@ fn replaced(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<Option
 }
 
 /// Drops a trigger's copies from partitions.
-async fn drop_parts(cx: &mut StatementContext<'_>, above: TableId, oid: u32) -> SqlResult<()> {
+async fn drop_parts(cx: &mut CatalogEditor<'_>, above: TableId, oid: u32) -> SqlResult<()> {
     let Some(above) = Catalog::of(cx).table_by_id(above).await? else {
         return Ok(());
     };
@@ -391,7 +393,7 @@ async fn drop_parts(cx: &mut StatementContext<'_>, above: TableId, oid: u32) -> 
 }
 
 /// Removes a detached partition's inherited triggers.
-pub(super) async fn detach_triggers(cx: &mut StatementContext<'_>, id: TableId) -> SqlResult<()> {
+pub(super) async fn detach_triggers(cx: &mut CatalogEditor<'_>, id: TableId) -> SqlResult<()> {
     let old = cx.begin_change(id).await?;
     let gone: Vec<u32> =
         old.triggers.iter().filter(|t| t.parent.is_some()).map(|t| t.oid).collect();
@@ -406,7 +408,7 @@ pub(super) async fn detach_triggers(cx: &mut StatementContext<'_>, id: TableId) 
 
 /// Copies the parent's row triggers to a partition.
 pub(super) async fn propagate_triggers(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     above: &Table,
     id: TableId,
 ) -> SqlResult<()> {
@@ -449,7 +451,7 @@ pub(crate) async fn above(
 }
 
 async fn rename_trigger(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: TableId,
     oid: u32,
     to: &str,
@@ -475,7 +477,7 @@ async fn rename_trigger(
 
 /// Runs ENABLE or DISABLE TRIGGER, including on partitions unless `only`.
 pub(super) async fn enable_triggers(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     old: &Table,
     which: &Triggers,
     enabled: char,
@@ -517,7 +519,7 @@ pub(super) async fn enable_triggers(
     Ok(())
 }
 
-async fn drop_trigger(cx: &mut StatementContext<'_>, drop: &DropTrigger) -> SqlResult<Vec<Notice>> {
+async fn drop_trigger(cx: &mut DataEditor<'_>, drop: &DropTrigger) -> SqlResult<Vec<Notice>> {
     let found = cx.find_table(&drop.table).await?;
     let Some(found) = found else {
         if !drop.if_exists {

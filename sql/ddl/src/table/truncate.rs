@@ -4,7 +4,7 @@ use crate::catalog::Catalog;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::{OrSql, row};
 use sql_schema::staging::Staging;
-use sql_statement::context::{StatementContext, loads};
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::{RowLock, Txn, WaitPolicy};
 use txn::mvcc::Order;
@@ -16,10 +16,10 @@ const PAGE_ROWS: usize = 250;
 /// Returns false if the caller must delete the rows instead: the table is small or split manually,
 /// a job is changing it, or another transaction keeps using it.
 pub(super) async fn by_span(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<bool> {
-    let Some(rows) = loads::threshold(cx) else { return Ok(false) };
+    let Some(rows) = cx.ingest_threshold() else { return Ok(false) };
     if has_job(table) || !is_large(&mut cx.open.txn, table, rows).await? {
         return Ok(false);
     }

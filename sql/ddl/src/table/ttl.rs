@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_parse::{AlterAction, AlterTable, ColumnSpec};
 use sql_planner::bind::Usage;
 use sql_schema::schedules;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
@@ -93,7 +93,7 @@ pub(super) fn rename_column(table: &mut TableDescriptor, from: &str, to: &str) -
 
 /// Validates the TTL of a new or altered table, and updates its schedule.
 pub(super) async fn apply(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     id: TableId,
     old: Option<&Table>,
 ) -> SqlResult<()> {
@@ -111,7 +111,7 @@ pub(super) async fn apply(
     })?;
     if let Some(interval) = parameter(&table.options, EXPIRE_AFTER) {
         let query = format!("SELECT {} > CURRENT_TIMESTAMP", expiration_after(interval));
-        if cx.query(&query).await? != [[Datum::Bool(true)]] {
+        if cx.statements().query(&query).await? != [[Datum::Bool(true)]] {
             return Err(invalid_value(format!("{EXPIRE_AFTER} must be a positive interval")));
         }
     }
@@ -146,7 +146,7 @@ fn check_parameters(table: &TableDescriptor) -> SqlResult<()> {
 /// The expression is stored as written, for dumps. It keeps its meaning because it may name only
 /// columns and built-in objects, and the job evaluates it with fixed settings.
 async fn check_expression(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     ttl: &Ttl<'_>,
 ) -> SqlResult<()> {

@@ -6,7 +6,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_parse::ViewCheck;
 use sql_planner::bind::Writable;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::catalog::Catalog;
@@ -22,7 +22,7 @@ pub(crate) fn check_option(spec: ViewCheck) -> CheckOption {
 
 /// ALTER VIEW … SET and RESET.
 pub(crate) async fn set_view_options(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     id: TableId,
     options: &[(String, String)],
     is_reset: bool,
@@ -43,7 +43,7 @@ pub(crate) async fn set_view_options(
 }
 
 /// Determines a view's updatability. Fails with 0A000 for CHECK OPTION on a read-only view.
-pub(crate) async fn writable(cx: &mut StatementContext<'_>, view: &Table) -> SqlResult<Writable> {
+pub(crate) async fn writable(cx: &mut CatalogEditor<'_>, view: &Table) -> SqlResult<Writable> {
     let writable =
         cx.bind_with(&[], |environment| sql_planner::writable(view, environment)).await?;
     if let (Some(_), Some(reason)) = (view.view().and_then(|view| view.check), writable.refused) {

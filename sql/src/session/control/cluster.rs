@@ -24,7 +24,7 @@ impl Run for ShowCluster {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let mut cx = session.statement_context()?;
         cx.current_role = cx.current_role().await?;
-        cx.check_superuser("see the cluster")?;
+        cx.current_role.check_superuser("see the cluster")?;
         let nodes = cx.session.engine.db.nodes().await.map_err(sql_rows::from_txn)?;
         sink.columns(&output(&COLUMNS))?;
         for node in nodes {

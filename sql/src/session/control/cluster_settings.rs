@@ -28,7 +28,7 @@ const EVENT_COLUMNS: [(&str, SqlType); 5] = [
 async fn check_superuser(session: &mut Session, to: &str) -> SqlResult<()> {
     let mut cx = session.statement_context()?;
     cx.current_role = cx.current_role().await?;
-    cx.check_superuser(to)
+    cx.current_role.check_superuser(to)
 }
 
 impl Run for SetClusterSetting {

@@ -15,7 +15,7 @@ impl Run for ShowHbaRules {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let mut cx = session.statement_context()?;
         cx.current_role = cx.current_role().await?;
-        cx.check_superuser("see hba_rules")?;
+        cx.current_role.check_superuser("see hba_rules")?;
         let table = cx.roles().await?;
         let rules = table.as_ref().and_then(|table| table.roles()?.logins.rules.as_deref());
         sink.columns(&output(&COLUMNS))?;

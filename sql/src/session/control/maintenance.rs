@@ -44,7 +44,7 @@ async fn analyze(
 
 impl Run for Checkpoint {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        as_current_role(session).await?.check_superuser("do CHECKPOINT")?;
+        as_current_role(session).await?.current_role.check_superuser("do CHECKPOINT")?;
         // Commits are already durable.
         Ok("CHECKPOINT".into())
     }

@@ -49,7 +49,7 @@ async fn discard_temporary(session: &mut Session) -> SqlResult<()> {
     }
     session.ensure_open();
     session.state.validate_reads(true);
-    let dropped = sql_ddl::drop_temporary(&mut session.statement_context()?).await;
+    let dropped = sql_ddl::drop_temporary(&mut session.statement_context()?.editor()).await;
     session.state.validate_reads(false);
     session.settings.note_shadows();
     dropped

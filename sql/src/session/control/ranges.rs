@@ -29,9 +29,9 @@ impl Run for ShowRanges {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let mut cx = session.statement_context()?;
         cx.current_role = cx.current_role().await?;
-        cx.check_superuser("see ranges")?;
+        cx.current_role.check_superuser("see ranges")?;
         let database = ZoneTarget::Database(cx.session.database.to_owned());
-        let zone = zone::resolve(&mut cx, self.of.as_ref().unwrap_or(&database)).await?;
+        let zone = zone::resolve(&mut cx.editor(), self.of.as_ref().unwrap_or(&database)).await?;
         // The meta range, which precedes the system range, is not listed.
         let start = zone.span.start.clone().max(bytes::Bytes::from_static(&[row::SYSTEM_PREFIX]));
         let ranges = cx
@@ -43,7 +43,7 @@ impl Run for ShowRanges {
             .map_err(sql_rows::from_txn)?;
         let mut all = Vec::new();
         if zone.table.is_none() {
-            for database in sql_ddl::all_databases(&mut cx).await? {
+            for database in sql_ddl::all_databases(&mut cx.editor()).await? {
                 if zone.span.contains(&bytes::Bytes::from(row::database_prefix(database.id))) {
                     all.extend(descriptors_of(&mut cx.open.txn, database.id).await?);
                 }

@@ -53,7 +53,7 @@ impl Run for ShowRegions {
         let nodes = regions::localities(&cx.session.engine.db).await?;
         match self {
             ShowRegions::Cluster => {
-                let all = sql_ddl::all_databases(&mut cx).await?;
+                let all = sql_ddl::all_databases(&mut cx.editor()).await?;
                 let all = regions::read_all(&mut cx.open.txn, all).await?;
                 sink.columns(&output(&CLUSTER_COLUMNS))?;
                 for region in BTreeSet::from_iter(nodes.iter().filter_map(Locality::region)) {
@@ -69,7 +69,7 @@ impl Run for ShowRegions {
             }
             ShowRegions::Database(name) => {
                 let (database, config) =
-                    sql_ddl::regions::of_database(&mut cx, name.clone()).await?;
+                    sql_ddl::regions::of_database(&mut cx.editor(), name.clone()).await?;
                 let config = config.unwrap_or_default();
                 sink.columns(&output(&DATABASE_COLUMNS))?;
                 for region in &config.regions {
@@ -98,9 +98,9 @@ impl Run for ShowSurvivalGoal {
         let mut cx = session.statement_context()?;
         cx.current_role = cx.current_role().await?;
         let (database, config) =
-            sql_ddl::regions::of_database(&mut cx, self.database.clone()).await?;
+            sql_ddl::regions::of_database(&mut cx.editor(), self.database.clone()).await?;
         // The statement sends a request to each of the database's ranges.
-        sql_ddl::regions::check_owner(&mut cx, &database).await?;
+        sql_ddl::regions::check_owner(&mut cx.editor(), &database).await?;
         let mut values = [Datum::text(database.name), Datum::Null, Datum::Null, Datum::Null];
         if let Some(config) = config {
             let problems = Box::pin(problems(&mut cx, database.id, config.goal())).await?;

@@ -43,7 +43,7 @@ impl Run for ShowSchedules {
             let last = last.as_ref();
             sink.row(&[
                 Datum::text(schedule.name),
-                Datum::text(cx.name_of_role(&roles, schedule.owner)),
+                Datum::text(cx.session.name_of_role(&roles, schedule.owner)),
                 Datum::text(schedule.cron),
                 Datum::text(if schedule.next_run.is_some() { "active" } else { "paused" }),
                 schedule.next_run.map_or(Datum::Null, Datum::TimestampTz),

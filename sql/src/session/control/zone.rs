@@ -24,16 +24,20 @@ impl Run for ShowZone {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let mut cx = session.statement_context()?;
         cx.current_role = cx.current_role().await?;
-        cx.check_superuser("show zone configurations")?;
+        cx.current_role.check_superuser("show zone configurations")?;
         let mut rows = Vec::new();
         match &self.of {
             Some(of) => {
-                let zone = zone::resolve(&mut cx, of).await?;
-                let mut terms = zone::inherited_config(&mut cx, &zone).await?;
-                if let Some(rule) = zone::config_at(&mut cx, &zone.span.start).await? {
+                let zone = zone::resolve(&mut cx.editor(), of).await?;
+                let mut terms = zone::inherited_config(&mut cx.editor(), &zone).await?;
+                if let Some(rule) = zone::config_at(&mut cx.editor(), &zone.span.start).await? {
                     terms = terms.with(&rule);
                 }
-                rows.push((zone.name, ZoneConfig::from(&terms), zone::unmet(&cx, &terms).await));
+                rows.push((
+                    zone.name,
+                    ZoneConfig::from(&terms),
+                    zone::unmet(&cx.editor(), &terms).await,
+                ));
             }
             None => {
                 let names = zone_names(&mut cx).await?;
@@ -72,9 +76,9 @@ fn statement(name: &str, rule: &ZoneConfig) -> String {
 /// Returns the names of all possible zones by start key.
 async fn zone_names(cx: &mut StatementContext<'_>) -> SqlResult<BTreeMap<Bytes, String>> {
     let mut names = BTreeMap::new();
-    let all = zone::resolve(cx, &ZoneTarget::All).await?;
+    let all = zone::resolve(&mut cx.editor(), &ZoneTarget::All).await?;
     names.insert(all.span.start, all.name);
-    for database in sql_ddl::all_databases(cx).await? {
+    for database in sql_ddl::all_databases(&mut cx.editor()).await? {
         let name = format!("DATABASE {}", quote(&database.name));
         names.insert(row::database_prefix(database.id).into(), name);
     }

@@ -68,7 +68,7 @@ async fn build(engine: &Arc<SqlEngine>, job: Job, helper: &Helper) -> SqlResult<
     };
     session.find_schema_of_user().await?;
     session.running.started = engine.now();
-    let result = sql_ddl::help_build(&mut session.statement_context()?, helper).await;
+    let result = sql_ddl::help_build(&mut session.statement_context()?.editor(), helper).await;
     session.roll_back(&mut Collected::default())?;
     result
 }

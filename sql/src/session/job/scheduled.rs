@@ -234,7 +234,8 @@ async fn expire(engine: &Arc<SqlEngine>, mut job: Job, table: TableId) -> SqlRes
         session.running.started = engine.now();
         let (began, deleted) = (clock.monotonic(), job.progress.rows);
         let mut cx = session.statement_context()?;
-        job.progress = sql_ddl::expire_batch(&mut cx, table, &job.progress, failures).await?;
+        job.progress =
+            sql_ddl::expire_batch(&mut cx.editor(), table, &job.progress, failures).await?;
         // A batch without expired rows writes nothing.
         if job.progress.rows > deleted {
             record(&mut cx.open.txn, &job, engine.now()).await?;

@@ -64,6 +64,6 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
 
 async fn upgrade_one(session: &mut Session, id: TableId) -> SqlResult<()> {
     session.running.started = session.engine.now();
-    definition::upgrade(&mut session.statement_context()?, id).await?;
+    definition::upgrade(&mut session.statement_context()?.editor(), id).await?;
     session.commit(&mut Collected::default()).await
 }

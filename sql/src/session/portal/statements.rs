@@ -128,7 +128,7 @@ async fn declared_types(
     let before = cx.open.catalog.looked_up();
     for (ty, named) in &prepare.types {
         types.push(match named {
-            Some(named) => sql_ddl::type_named(cx, named).await?,
+            Some(named) => sql_ddl::type_named(&mut cx.editor(), named).await?,
             None => *ty,
         });
     }

@@ -114,6 +114,79 @@ pub struct CurrentRole {
     pub bound: Option<Arc<Authority>>,
 }
 
+impl CurrentRole {
+    /// Fails with 42501 unless the current role owns the object described by `what`.
+    pub fn check_owner(&self, rights: &Rights, what: &str) -> SqlResult<()> {
+        match &self.bound {
+            Some(bound) if !bound.owns(rights) => Err(denied(format!("must be owner of {what}"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails with 42501 unless the current role owns `table`. DROP separately accepts the schema's
+    /// owner.
+    pub fn check_owns(&self, table: impl Into<Descriptor>) -> SqlResult<()> {
+        let table = &table.into();
+        if table.id == ROLES || table.is_routine_group() {
+            return Ok(());
+        }
+        self.check_owner(&table.rights.own, &format!("{} {}", noun(table), name_in_errors(table)))
+    }
+
+    /// Fails with 42501 unless the current role has a privilege on a relation.
+    pub fn check_may(
+        &self,
+        table: &TableDescriptor,
+        wanted: Privileges,
+        columns: &[ColumnId],
+    ) -> SqlResult<()> {
+        let Some(bound) = &self.bound else { return Ok(()) };
+        let columns = columns.iter().copied().collect();
+        match bound.may_with_columns(table, wanted, &columns) {
+            true => Ok(()),
+            false => Err(denied_for(table)),
+        }
+    }
+
+    /// Fails with 42501 unless the current role is a superuser.
+    pub fn check_superuser(&self, to: &str) -> SqlResult<()> {
+        match &self.bound {
+            Some(_) => Err(denied(format!("must be superuser to {to}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl super::SessionContext<'_> {
+    /// Resolves a role name, or fails with 42704.
+    pub fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
+        let bootstrap = self.identity.connected.bootstrap_name();
+        let role = role_of_name(Some(roles), bootstrap, name);
+        let gate = match role {
+            Some(MONITOR | READ_ALL_STATS | SIGNAL_BACKEND) => Some(Gate::Reports),
+            Some(READ_ALL_DATA | WRITE_ALL_DATA) => Some(Gate::ObjectGrants),
+            _ => None,
+        };
+        if let Some(Err(error)) = gate.map(|gate| self.engine.env.version.require(gate)) {
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                error.to_string(),
+            ));
+        }
+        role.ok_or_else(|| {
+            let text = format!("role \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+        })
+    }
+
+    /// The name of a role.
+    pub fn name_of_role(&self, roles: &Roles, oid: u32) -> String {
+        let bootstrap = self.identity.connected.bootstrap_name();
+        let name = name_of_role(Some(roles), bootstrap, oid);
+        name.unwrap_or_else(|| format!("unknown (OID={oid})"))
+    }
+}
+
 impl LoginIdentity {
     /// Creates the bootstrap role's identity under `name`.
     pub fn first(name: &str) -> Self {
@@ -301,34 +374,6 @@ impl StatementContext<'_> {
         Ok(usable)
     }
 
-    /// Resolves a role name, or fails with 42704.
-    pub fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
-        let bootstrap = self.session.identity.connected.bootstrap_name();
-        let role = role_of_name(Some(roles), bootstrap, name);
-        let gate = match role {
-            Some(MONITOR | READ_ALL_STATS | SIGNAL_BACKEND) => Some(Gate::Reports),
-            Some(READ_ALL_DATA | WRITE_ALL_DATA) => Some(Gate::ObjectGrants),
-            _ => None,
-        };
-        if let Some(Err(error)) = gate.map(|gate| self.session.engine.env.version.require(gate)) {
-            return Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                error.to_string(),
-            ));
-        }
-        role.ok_or_else(|| {
-            let text = format!("role \"{name}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-        })
-    }
-
-    /// The name of a role.
-    pub fn name_of_role(&self, roles: &Roles, oid: u32) -> String {
-        let bootstrap = self.session.identity.connected.bootstrap_name();
-        let name = name_of_role(Some(roles), bootstrap, oid);
-        name.unwrap_or_else(|| format!("unknown (OID={oid})"))
-    }
-
     /// Resolves and authorizes the current role (W2).
     #[txn::boxed]
     pub async fn current_role(&mut self) -> SqlResult<CurrentRole> {
@@ -341,7 +386,7 @@ impl StatementContext<'_> {
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
         let named = |cx: &Self, name: &str| {
-            let found = cx.role_named(roles, name);
+            let found = cx.session.role_named(roles, name);
             found.map_err(|error| SqlError { state: SqlState::INVALID_PARAMETER_VALUE, ..error })
         };
         let session = match &present.session_role {
@@ -418,47 +463,6 @@ impl StatementContext<'_> {
         }
     }
 
-    /// Fails with 42501 unless the current role owns the object described by `what`.
-    pub fn check_owner(&self, rights: &Rights, what: &str) -> SqlResult<()> {
-        match &self.current_role.bound {
-            Some(bound) if !bound.owns(rights) => Err(denied(format!("must be owner of {what}"))),
-            _ => Ok(()),
-        }
-    }
-
-    /// Fails with 42501 unless the current role owns `table`. DROP separately accepts the schema's
-    /// owner.
-    pub fn check_owns(&self, table: impl Into<Descriptor>) -> SqlResult<()> {
-        let table = &table.into();
-        if table.id == ROLES || table.is_routine_group() {
-            return Ok(());
-        }
-        self.check_owner(&table.rights.own, &format!("{} {}", noun(table), name_in_errors(table)))
-    }
-
-    /// Fails with 42501 unless the current role has a privilege on a relation.
-    pub fn check_may(
-        &self,
-        table: &TableDescriptor,
-        wanted: Privileges,
-        columns: &[ColumnId],
-    ) -> SqlResult<()> {
-        let Some(bound) = &self.current_role.bound else { return Ok(()) };
-        let columns = columns.iter().copied().collect();
-        match bound.may_with_columns(table, wanted, &columns) {
-            true => Ok(()),
-            false => Err(denied_for(table)),
-        }
-    }
-
-    /// Fails with 42501 unless the current role is a superuser.
-    pub fn check_superuser(&self, to: &str) -> SqlResult<()> {
-        match &self.current_role.bound {
-            Some(_) => Err(denied(format!("must be superuser to {to}"))),
-            None => Ok(()),
-        }
-    }
-
     /// Borrows the context to run statements as `role`, or as the current role if none is given.
     pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> StatementContext<'w> {
         let mut cx = self.with_settings(self.session.settings);
@@ -484,6 +488,6 @@ impl StatementContext<'_> {
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
         let is_restricted = self.session.identity.definer.is_some_and(|outer| outer.is_restricted);
-        Ok(Definer { role, name: self.name_of_role(roles, role), is_restricted })
+        Ok(Definer { role, name: self.session.name_of_role(roles, role), is_restricted })
     }
 }

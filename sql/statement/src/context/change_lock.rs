@@ -12,6 +12,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::StatementContext;
+use super::authority::CurrentRole;
 
 impl StatementContext<'_> {
     /// Returns the descriptor on which to check privileges before a lock is requested. Returns
@@ -54,20 +55,20 @@ impl StatementContext<'_> {
     pub async fn begin_checked_change(
         &mut self,
         id: TableId,
-        check: impl Fn(&Self, &Descriptor) -> SqlResult<()>,
+        check: impl Fn(&CurrentRole, &Descriptor) -> SqlResult<()>,
     ) -> SqlResult<Descriptor> {
         if let Some(object) = self.before_lock(id).await? {
-            check(self, &object)?;
+            check(&self.current_role, &object)?;
         }
         let object = self.follow_object_change(id).await?;
-        check(self, &object)?;
+        check(&self.current_role, &object)?;
         Ok(object)
     }
 
     /// Acquires an object's schema lock for a change and checks ownership.
     #[txn::boxed]
     pub async fn begin_object_change(&mut self, id: TableId) -> SqlResult<Descriptor> {
-        self.begin_checked_change(id, |cx, object| cx.check_owns(object)).await
+        self.begin_checked_change(id, |role, object| role.check_owns(object)).await
     }
 
     /// Acquires an object's schema lock for a dependent change, without checking ownership.

@@ -34,8 +34,8 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         Request::Create(oid, data) => Datum::Oid(create(cx, oid, bytes_of(&data)?).await?),
         Request::Unlink(oid) => {
             cx.check_not_read_only("lo_unlink()")?;
-            let object = lock_owned(cx, oid).await?;
-            unlink(cx, object).await?;
+            let object = lock_own_large_object(cx, oid).await?;
+            unlink_large_object(cx, object).await?;
             Datum::Int4(1)
         }
         Request::Get(oid, offset, length) => {
@@ -55,10 +55,10 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         }
         Request::Put(oid, offset, data) => {
             cx.check_not_read_only("lo_put()")?;
-            if let Some(seen) = before_lock(cx, oid).await? {
+            if let Some(seen) = peek_large_object(cx, oid).await? {
                 check_privileges(cx, &seen, Privileges::UPDATE).await?;
             }
-            let object = lock(cx, oid).await?;
+            let object = lock_large_object(cx, oid).await?;
             check_privileges(cx, &object, Privileges::UPDATE).await?;
             write(cx, object, checked(offset, "seek")?, bytes_of(&data)?).await?;
             Datum::text("")
@@ -79,7 +79,7 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         }
         Request::Write(number, data) => {
             let (to, data) = (writable(cx, number, "lowrite()")?, bytes_of(&data)?);
-            let object = lock(cx, to.oid).await?;
+            let object = lock_large_object(cx, to.oid).await?;
             write(cx, object, to.position, data).await?;
             move_to(cx, number, to.position + data.len() as u64)?;
             Datum::Int4(data.len() as i32)
@@ -87,7 +87,7 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         Request::Truncate(number, size) => {
             let (oid, size) =
                 (writable(cx, number, "lo_truncate()")?.oid, checked(size, "truncation")?);
-            let mut object = lock(cx, oid).await?;
+            let mut object = lock_large_object(cx, oid).await?;
             preserve(cx, &object, size..MAX_BYTES).await?;
             object.resize(&mut cx.open.txn, size, cx.session.interrupt).await?;
             Datum::Int4(0)
@@ -118,7 +118,7 @@ async fn get(
 
 /// Locks an object for a change, or fails with 42704.
 #[txn::boxed]
-pub async fn lock(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObject> {
+pub async fn lock_large_object(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObject> {
     let found = LargeObject::find(&mut cx.open.txn, cx.session.engine.database, oid, true).await?;
     found.ok_or_else(|| undefined(oid))
 }
@@ -126,7 +126,7 @@ pub async fn lock(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObj
 /// Returns the object on which to check privileges before it is locked. Returns `None` for a
 /// superuser, and for an object that is not in the snapshot.
 #[txn::boxed]
-pub async fn before_lock(
+pub async fn peek_large_object(
     cx: &mut StatementContext<'_>,
     oid: u32,
 ) -> SqlResult<Option<LargeObject>> {
@@ -136,21 +136,27 @@ pub async fn before_lock(
     LargeObject::find(&mut cx.open.txn, cx.session.engine.database, oid, false).await
 }
 
-/// Like [`lock`], but fails with 42501 unless the current role owns the object.
+/// Like [`lock_large_object`], but fails with 42501 unless the current role owns the object.
 #[txn::boxed]
-pub async fn lock_owned(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObject> {
+pub async fn lock_own_large_object(
+    cx: &mut StatementContext<'_>,
+    oid: u32,
+) -> SqlResult<LargeObject> {
     let what = format!("large object {oid}");
-    if let Some(seen) = before_lock(cx, oid).await? {
-        cx.check_owner(&seen.header.rights, &what)?;
+    if let Some(seen) = peek_large_object(cx, oid).await? {
+        cx.current_role.check_owner(&seen.header.rights, &what)?;
     }
-    let object = lock(cx, oid).await?;
-    cx.check_owner(&object.header.rights, &what)?;
+    let object = lock_large_object(cx, oid).await?;
+    cx.current_role.check_owner(&object.header.rights, &what)?;
     Ok(object)
 }
 
 /// Deletes a locked object with its comment, and closes its descriptors.
 #[txn::boxed]
-pub async fn unlink(cx: &mut StatementContext<'_>, object: LargeObject) -> SqlResult<()> {
+pub async fn unlink_large_object(
+    cx: &mut StatementContext<'_>,
+    object: LargeObject,
+) -> SqlResult<()> {
     cx.open.call_state.lock().large_objects.close_object(object.oid);
     let place = (object.oid, LARGE_OBJECT_COMMENT);
     comments::remove_existing(&mut cx.open.txn, object.database, place).await?;

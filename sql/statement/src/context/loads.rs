@@ -300,7 +300,7 @@ pub async fn after_statement(cx: &mut StatementContext<'_>) -> SqlResult<()> {
 
 /// Applies all pending loads (L1). Call it between statements.
 #[txn::boxed]
-pub async fn apply_all(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+pub async fn apply_loads(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     for (staging, ts) in cx.open.catalog.staged.loads.clone() {
         if staging.is_pending(&mut cx.open.txn).await? && !try_publish(cx, &staging).await? {
             copy_entries(cx, &staging, ts).await?;

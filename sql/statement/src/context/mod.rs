@@ -12,6 +12,7 @@ mod constraint_keys;
 mod constraints;
 mod derived_constraints;
 mod descriptors;
+pub mod editor;
 mod epoch;
 mod execute;
 pub mod exemption;

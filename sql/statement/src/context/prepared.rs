@@ -147,7 +147,7 @@ pub async fn evaluate(
     let mut before = None;
     if arguments.may_write() {
         // Earlier writes that are still held back would otherwise be hidden too.
-        loads::apply_all(cx).await?;
+        loads::apply_loads(cx).await?;
         let open = &mut *cx.open;
         if let Some(unwritten) = &mut open.unwritten {
             unwritten.give(&mut open.txn)?;

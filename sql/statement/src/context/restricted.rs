@@ -17,6 +17,7 @@ use sql_values::error::SqlResult;
 
 use super::advisory::{SessionAdvisory, SessionCounts};
 use super::authority::{Definer, denied};
+use super::transaction::OpenTxn;
 use super::{SessionContext, StatementContext};
 use crate::call_state::CallState;
 use crate::cursors::{Cursor, Lent};
@@ -41,21 +42,30 @@ pub struct Restriction<'a> {
 impl<'a> Restriction<'a> {
     /// Begins an operation on behalf of `role`.
     pub async fn begin(cx: &mut StatementContext<'a>, role: u32) -> SqlResult<Box<Self>> {
-        let role = Definer { is_restricted: true, ..cx.definer(role).await? };
-        let mut shared = cx.open.call_state.lock();
-        Ok(Box::new(Restriction {
+        let role = cx.definer(role).await?;
+        Ok(Self::of(role, &cx.session.resources.advisory, cx.open))
+    }
+
+    pub(super) fn of(
+        role: Definer,
+        advisory: &'a SessionAdvisory,
+        open: &mut OpenTxn,
+    ) -> Box<Self> {
+        let role = Definer { is_restricted: true, ..role };
+        let mut shared = open.call_state.lock();
+        Box::new(Restriction {
             role,
-            assignments: cx.open.assignments.clone(),
-            settings: cx.open.assignments.so_far(),
-            call_state: cx.open.call_state.clone(),
+            assignments: open.assignments.clone(),
+            settings: open.assignments.so_far(),
+            call_state: open.call_state.clone(),
             cursors: std::mem::take(&mut shared.cursors.open),
             lent: std::mem::take(&mut shared.cursors.lent),
             large_objects: std::mem::take(&mut shared.large_objects),
-            advisory: &cx.session.resources.advisory,
-            locks: cx.session.resources.advisory.session_counts(),
-            constraint_modes: cx.open.constraints.modes(),
-            deferred: cx.open.constraints.count_deferred(),
-        }))
+            advisory,
+            locks: advisory.session_counts(),
+            constraint_modes: open.constraints.modes(),
+            deferred: open.constraints.count_deferred(),
+        })
     }
 
     /// Returns the role for [`StatementContext::as_role`].

@@ -34,7 +34,7 @@ pub async fn analyze(
     cx: &mut StatementContext<'_>,
     names: &[Maintained],
 ) -> SqlResult<Vec<SqlError>> {
-    super::loads::apply_all(cx).await?;
+    super::loads::apply_loads(cx).await?;
     let mut warnings = Vec::new();
     let target = cx.session.settings.get("default_statistics_target");
     let target = target.and_then(|target| target.parse().ok()).unwrap_or(DEFAULT_TARGET);

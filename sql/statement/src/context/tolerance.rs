@@ -1,7 +1,7 @@
 //! Warnings for statements that PostgreSQL refuses, and that run because an earlier release ran them.
 
 use sql_system::settings::Settings;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlState};
 
 use super::{SessionResources, StatementContext};
 
@@ -19,17 +19,5 @@ impl StatementContext<'_> {
     /// Queues PostgreSQL's error as a warning.
     pub fn tolerate(&self, refusal: SqlError) {
         tolerate(self.session.settings, self.session.resources, refusal);
-    }
-
-    /// Turns an error with one of `states` into a warning and `None`. Others, such as a denied
-    /// privilege or a conflict, remain errors.
-    pub fn tolerating<T>(&self, states: &[SqlState], result: SqlResult<T>) -> SqlResult<Option<T>> {
-        match result {
-            Err(refusal) if states.contains(&refusal.state) => {
-                self.tolerate(refusal);
-                Ok(None)
-            }
-            result => result.map(Some),
-        }
     }
 }

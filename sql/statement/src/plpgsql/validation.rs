@@ -19,7 +19,7 @@ use txn::version::Gate;
 use super::extra_checks::ExtraCheck;
 use super::raise;
 use super::variables::constant_refused;
-use crate::context::StatementContext;
+use crate::context::editor::CatalogEditor;
 use crate::plpgsql_code::compile::{FOUND, in_order, not_bound, unknown_variable};
 
 /// Parses and checks the body of a function, or of a DO block if `routine` is none.
@@ -28,7 +28,11 @@ pub fn validate(text: &str, routine: Option<&RoutineDescriptor>) -> SqlResult<Bl
 }
 
 /// Checks the body of a new function, also with the check `shadowed_variables` if that is on.
-pub fn validate_function(cx: &StatementContext<'_>, routine: &RoutineDescriptor) -> SqlResult<()> {
+pub fn validate_function(
+    editor: &mut CatalogEditor<'_>,
+    routine: &RoutineDescriptor,
+) -> SqlResult<()> {
+    let cx = &editor.context();
     let (_, shadowing) = checked(&routine.text, Some(routine))?;
     let Some(check) = ExtraCheck::find(cx, "shadowed_variables") else { return Ok(()) };
     shadowing.iter().try_for_each(|name| {
@@ -39,7 +43,7 @@ pub fn validate_function(cx: &StatementContext<'_>, routine: &RoutineDescriptor)
 
 /// Fails with 55000 during an upgrade if a node of the previous release could not parse the body of
 /// a new function, in either language.
-pub fn check_body_gate(cx: &StatementContext<'_>, routine: &RoutineDescriptor) -> SqlResult<()> {
+pub fn check_body_gate(cx: &CatalogEditor<'_>, routine: &RoutineDescriptor) -> SqlResult<()> {
     let Err(closed) = cx.open.txn.version().require(Gate::NewerSql) else { return Ok(()) };
     let is_newer = match routine.language {
         // The catalog checks bound bodies, like all other definitions.

@@ -6,7 +6,8 @@ use sql_catalog::descriptor::{ColumnId, ObjectKind, Persistence, TableDescriptor
 use sql_catalog::system;
 use sql_parse::{PublishedObjects, PublishedTableSpec};
 use sql_schema::store::PublicationLock;
-use sql_statement::context::{StatementContext, undefined};
+use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -21,7 +22,7 @@ const VIA_ROOT: &str = "publish_via_partition_root";
 
 /// Runs ADD, and the FOR clause of CREATE PUBLICATION.
 pub(super) async fn add(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
@@ -60,7 +61,7 @@ pub(super) async fn add(
 
 /// Runs SET, which replaces both the tables and the schemas.
 pub(super) async fn set(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
@@ -75,7 +76,7 @@ pub(super) async fn set(
 
 /// Runs DROP.
 pub(super) async fn remove(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
@@ -109,7 +110,7 @@ pub(super) async fn remove(
 
 /// Fails with 22023 if a partitioned table has a row filter or column list that could not apply.
 pub(super) async fn check_roots(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &Publication,
 ) -> SqlResult<()> {
     if publication.via_root {
@@ -140,15 +141,12 @@ fn check_not_all_tables(publication: &Publication, objects: &PublishedObjects) -
 }
 
 /// Resolves the named schemas, each once.
-async fn schemas(
-    cx: &mut StatementContext<'_>,
-    objects: &PublishedObjects,
-) -> SqlResult<Vec<String>> {
+async fn schemas(cx: &mut DataEditor<'_>, objects: &PublishedObjects) -> SqlResult<Vec<String>> {
     let mut found = Vec::new();
     for name in &objects.schemas {
         let name = match name {
             Some(name) => name.clone(),
-            None => match cx.query("select current_schema").await?.concat().first() {
+            None => match cx.statements().query("select current_schema").await?.concat().first() {
                 Some(Datum::Text(name)) => name.to_string(),
                 _ => {
                     let text = "no schema has been selected for CURRENT_SCHEMA";
@@ -166,13 +164,13 @@ async fn schemas(
 
 /// Like [`schemas`], and checks that they may be added.
 async fn new_schemas(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     publication: &Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<Vec<String>> {
     let found = schemas(cx, objects).await?;
     if !found.is_empty() {
-        cx.check_superuser("add or set schemas")?;
+        cx.current_role.check_superuser("add or set schemas")?;
     }
     check_not_all_tables(publication, objects)?;
     for name in &found {
@@ -191,7 +189,7 @@ async fn new_schemas(
 
 /// Resolves the named tables and those that inherit from them, each once.
 async fn tables<'s>(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     objects: &'s PublishedObjects,
 ) -> SqlResult<Vec<(Table, &'s PublishedTableSpec)>> {
     let mut found: Vec<(Table, &PublishedTableSpec)> = Vec::new();
@@ -235,12 +233,12 @@ fn check_publishable(table: &TableDescriptor) -> SqlResult<()> {
 
 /// Locks a table, and returns it with the entry that `spec` describes.
 async fn new_entry(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &Publication,
     table: &Table,
     spec: &PublishedTableSpec,
 ) -> SqlResult<(Table, PublicationEntry)> {
-    cx.check_owns(table)?;
+    cx.current_role.check_owns(table)?;
     check_publishable(table)?;
     let table = cx.begin_change(table.id).await?;
     check_publishable(&table)?;

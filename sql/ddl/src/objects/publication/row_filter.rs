@@ -8,7 +8,7 @@ use sql_catalog::descriptor::definition::{
 use sql_catalog::descriptor::extension::Provider;
 use sql_plan::Expr;
 use sql_planner::bind::Usage;
-use sql_statement::context::StatementContext;
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
@@ -44,7 +44,7 @@ fn is_user_defined(ty: SqlType) -> bool {
 
 /// Returns the filter as bound SQL, and the columns that it names.
 pub(super) async fn bind(
-    cx: &mut StatementContext<'_>,
+    cx: &mut CatalogEditor<'_>,
     table: &Table,
     text: &str,
 ) -> SqlResult<(String, Vec<ColumnId>)> {

@@ -6,7 +6,8 @@
 use sql_catalog::descriptor::family::{KeySource, Strategy};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
 use sql_schema::store::concurrent_change;
-use sql_statement::context::{StatementContext, quote, quoted};
+use sql_statement::context::editor::DataEditor;
+use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult};
 use txn::version::Gate;
 
@@ -97,7 +98,7 @@ pub(crate) fn check_new_partition(
 
 /// If `whole` is a global key, fails with 23505 if `child` shares a value with another of its parts.
 pub(crate) async fn check_part(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     parent: &Table,
     whole: &IndexDescriptor,
     child: TableId,
@@ -113,7 +114,7 @@ pub(crate) async fn check_part(
     check_columns(&child, part)?;
     let own = quoted(&child);
     if parent.family.leaving() == Some(child.id)
-        || cx.query(&format!("select 1 from only {own} limit 1")).await?.is_empty()
+        || cx.statements().query(&format!("select 1 from only {own} limit 1")).await?.is_empty()
     {
         return Ok(());
     }
@@ -127,7 +128,7 @@ pub(crate) async fn check_part(
         let other = quoted(&other);
         let text =
             format!("select {names} from only {own} a join only {other} b using ({names}) limit 1");
-        if let Some(values) = cx.query(&text).await?.pop() {
+        if let Some(values) = cx.statements().query(&text).await?.pop() {
             return Err(duplicated_key(parent, whole, &values));
         }
     }
@@ -136,7 +137,7 @@ pub(crate) async fn check_part(
 
 /// Validates the global keys of `old` again that have a column whose values were converted.
 pub(crate) async fn check_converted(
-    cx: &mut StatementContext<'_>,
+    cx: &mut DataEditor<'_>,
     old: &Table,
     column: &str,
 ) -> SqlResult<()> {

@@ -1,0 +1,283 @@
+//! What a schema change may touch.
+//!
+//! A [`CatalogEditor`] resolves names, checks privileges, takes schema locks, binds definitions and
+//! writes descriptors. It can neither run a statement nor yield anything that can. A change that may
+//! come to process rows holds a [`DataEditor`], which lends the statement context to the backfills,
+//! validations and queries that `tidy/src/ddl.rs` lists.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::roles::Roles;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
+use sql_exec::large_object::LargeObject;
+use sql_parse::{Maintained, Name, Query};
+use sql_plan::{Expr, Plan, RequiredPrivilege};
+use sql_planner::bind::{Arguments, Environment};
+use sql_schema::store::SchemaLocks;
+use sql_schema::temporary::TemporarySchema;
+use sql_system::settings::Settings;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
+use sql_values::types::SqlType;
+
+use super::authority::{CurrentRole, Definer, SessionIdentity};
+use super::restricted::{self, Restriction};
+use super::routines::{self, Depth};
+use super::transaction::OpenTxn;
+use super::{
+    SessionContext, SessionResources, StatementContext, large_objects, loads, monitoring,
+    schema_change, set_config, statistics, tolerance, usage,
+};
+use crate::engine::SqlEngine;
+
+/// The right to process rows. It is an array because that coerces to the slice [`CatalogOnly`]: a
+/// `&mut DataEditor` serves as a `&mut CatalogEditor`, and nothing converts it back.
+pub type WithRows = [(); 1];
+/// No right beyond the catalog.
+pub type CatalogOnly = [()];
+/// An editor that cannot run statements.
+pub type CatalogEditor<'a> = Editor<'a, CatalogOnly>;
+/// An editor that can lend the statement context.
+pub type DataEditor<'a> = Editor<'a, WithRows>;
+
+/// The fields of [`SessionContext`] that a schema change may use. They cannot make a new context.
+#[derive(Clone, Copy)]
+#[allow(missing_docs, reason = "see `SessionContext`")]
+pub struct EditorSession<'a> {
+    pub engine: &'a Arc<SqlEngine>,
+    pub settings: &'a Settings,
+    pub identity: SessionIdentity<'a>,
+    pub database: &'a str,
+    pub connection_id: i32,
+    pub statement_time: i64,
+    pub interrupt: &'a Interrupt,
+    pub resources: &'a SessionResources,
+    pub temporary: Option<&'a TemporarySchema>,
+    whole: SessionContext<'a>,
+}
+
+impl<'a> EditorSession<'a> {
+    fn whole(&self) -> SessionContext<'a> {
+        let EditorSession { settings, identity, statement_time, whole, .. } = *self;
+        SessionContext { settings, identity, statement_time, ..whole }
+    }
+}
+
+/// A [`CatalogEditor`] or a [`DataEditor`].
+pub struct Editor<'a, Rights: ?Sized> {
+    /// The session that makes the change.
+    pub session: EditorSession<'a>,
+    /// The open transaction.
+    pub open: &'a mut OpenTxn,
+    /// The schema locks that the session holds.
+    pub schema_locks: &'a mut SchemaLocks,
+    /// The role that makes the change.
+    pub current_role: CurrentRole,
+    /// Parameter names, for binding a function's body.
+    pub arguments: Option<Arc<Arguments>>,
+    calls: Depth,
+    _rights: Rights,
+}
+
+impl StatementContext<'_> {
+    /// Borrows the context for a schema change.
+    pub fn editor(&mut self) -> DataEditor<'_> {
+        let whole = self.session;
+        let session = EditorSession {
+            engine: whole.engine,
+            settings: whole.settings,
+            identity: whole.identity,
+            database: whole.database,
+            connection_id: whole.connection_id,
+            statement_time: whole.statement_time,
+            interrupt: whole.interrupt,
+            resources: whole.resources,
+            temporary: whole.temporary,
+            whole,
+        };
+        Editor {
+            session,
+            open: self.open,
+            schema_locks: self.schema_locks,
+            current_role: self.current_role.clone(),
+            arguments: self.arguments.clone(),
+            calls: self.calls,
+            _rights: [()],
+        }
+    }
+}
+
+impl DataEditor<'_> {
+    /// Lends the statement context to a backfill, a validation or a statement's own query.
+    pub fn statements(&mut self) -> StatementContext<'_> {
+        self.context()
+    }
+
+    /// Borrows the editor as another role, if one is given.
+    pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> DataEditor<'w> {
+        self.derive(role, self.session.settings)
+    }
+
+    /// Borrows the editor with other settings.
+    pub fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> DataEditor<'w> {
+        self.derive(None, settings)
+    }
+}
+
+impl CatalogEditor<'_> {
+    /// Borrows the editor as another role, if one is given.
+    pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> Editor<'w, [(); 0]> {
+        self.derive(role, self.session.settings)
+    }
+
+    /// Borrows the editor with other settings.
+    pub fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> Editor<'w, [(); 0]> {
+        self.derive(None, settings)
+    }
+}
+
+/// Offers functions of the statement context, which must run no plan, as methods of an editor.
+macro_rules! catalog_operations {
+    ($($of:ident::$name:ident$(<$generic:ident>)?($($argument:ident: $ty:ty),*) -> $result:ty;)*) => {$(
+        #[doc = concat!("See `", stringify!($of), "::", stringify!($name), "`.")]
+        pub async fn $name$(<$generic>)?(&mut self, $($argument: $ty),*) -> SqlResult<$result> {
+            $of::$name(&mut self.context(), $($argument),*).await
+        }
+    )*};
+}
+
+impl<'a, Rights: ?Sized> Editor<'a, Rights> {
+    catalog_operations! {
+        StatementContext::find_table(name: &Name) -> Option<Arc<TableDescriptor>>;
+        StatementContext::find_object(name: &Name) -> Option<Object>;
+        StatementContext::stored_table(name: &Name) -> Arc<TableDescriptor>;
+        StatementContext::schemas_for(name: &Name) -> Vec<String>;
+
+        StatementContext::roles() -> Option<Descriptor>;
+        StatementContext::change_roles<T>(change: impl FnOnce(&mut Roles) -> SqlResult<T>) -> T;
+        StatementContext::current_role() -> CurrentRole;
+        StatementContext::definer(role: u32) -> Definer;
+        StatementContext::owner_of(table: &TableDescriptor) -> Option<Definer>;
+        StatementContext::check_may_create(schema: &str) -> ();
+        StatementContext::check_needs(plan: &Plan) -> ();
+        StatementContext::check_definition(needs: &[RequiredPrivilege], is_evaluated: bool) -> ();
+        usage::check_type(ty: SqlType) -> ();
+        usage::check_language(name: &str) -> ();
+        set_config::check_may_set(name: &str) -> ();
+        statistics::tables_to_vacuum(names: &[Maintained]) -> (Vec<Maintained>, Vec<SqlError>);
+
+        StatementContext::before_lock(id: TableId) -> Option<Descriptor>;
+        StatementContext::begin_change(id: TableId) -> Arc<TableDescriptor>;
+        StatementContext::follow_change(id: TableId) -> Arc<TableDescriptor>;
+        StatementContext::begin_object_change(id: TableId) -> Descriptor;
+        StatementContext::follow_object_change(id: TableId) -> Descriptor;
+        StatementContext::begin_checked_change(
+            id: TableId, check: impl Fn(&CurrentRole, &Descriptor) -> SqlResult<()>
+        ) -> Descriptor;
+        schema_change::check_unused(command: &str, table: &TableDescriptor) -> ();
+        monitoring::prepare_eviction(id: DatabaseId) -> bool;
+        loads::apply_loads() -> ();
+        large_objects::peek_large_object(oid: u32) -> Option<LargeObject>;
+        large_objects::lock_large_object(oid: u32) -> LargeObject;
+        large_objects::lock_own_large_object(oid: u32) -> LargeObject;
+        large_objects::unlink_large_object(object: LargeObject) -> ();
+
+        StatementContext::plan(query: &Query, text: &str, parameters: &[SqlType]) -> Arc<Plan>;
+        StatementContext::bind_only(text: &str) -> ();
+        StatementContext::bind_text(text: &str) -> Plan;
+        StatementContext::bind_condition(text: &str, table: &Arc<TableDescriptor>) -> Expr;
+        StatementContext::bind_with<T>(
+            parameters: &[SqlType], bind: impl Fn(&Environment<'_>) -> SqlResult<T>
+        ) -> T;
+    }
+
+    pub(crate) fn context(&mut self) -> StatementContext<'_> {
+        let (current_role, arguments) = (self.current_role.clone(), self.arguments.clone());
+        let top = StatementContext::new(self.session.whole(), self.open, self.schema_locks);
+        StatementContext { current_role, arguments, calls: self.calls, ..top }
+    }
+
+    fn derive<'w, New: Default>(
+        &'w mut self,
+        role: Option<&'w Definer>,
+        settings: &'w Settings,
+    ) -> Editor<'w, New> {
+        let mut session = EditorSession { settings, ..self.session };
+        session.identity.definer = role.or(session.identity.definer);
+        Editor {
+            session,
+            open: self.open,
+            schema_locks: self.schema_locks,
+            current_role: self.current_role.clone(),
+            arguments: None,
+            calls: self.calls,
+            _rights: New::default(),
+        }
+    }
+
+    /// Begins a restricted operation on behalf of `role`.
+    pub async fn restrict(&mut self, role: u32) -> SqlResult<Box<Restriction<'a>>> {
+        let role = self.definer(role).await?;
+        Ok(Restriction::of(role, &self.session.resources.advisory, self.open))
+    }
+
+    /// See [`Restriction::finish`].
+    pub fn end_restriction(&mut self, restriction: Box<Restriction<'_>>) -> SqlResult<()> {
+        restriction.finish(&mut self.context())
+    }
+
+    /// See [`restricted::forbid`].
+    pub fn forbid_if_restricted(&self, action: &str) -> SqlResult<()> {
+        restricted::forbid(&self.session.whole(), action)
+    }
+
+    /// See [`StatementContext::check_not_read_only`].
+    pub fn check_not_read_only(&mut self, what: &str) -> SqlResult<()> {
+        self.context().check_not_read_only(what)
+    }
+
+    /// See [`routines::check_quotes`].
+    pub fn check_quotes(&mut self, routine: &RoutineDescriptor) -> SqlResult<()> {
+        routines::check_quotes(&self.context(), &routine.text)
+    }
+
+    /// See [`loads::threshold`].
+    pub fn ingest_threshold(&mut self) -> Option<usize> {
+        loads::threshold(&self.context())
+    }
+
+    /// See [`SessionContext::role_named`].
+    pub fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
+        self.session.whole().role_named(roles, name)
+    }
+
+    /// See [`SessionContext::name_of_role`].
+    pub fn name_of_role(&self, roles: &Roles, oid: u32) -> String {
+        self.session.whole().name_of_role(roles, oid)
+    }
+
+    /// Creates a memory pool for one step of the change.
+    pub fn memory(&self) -> Pool {
+        self.session.engine.memory.statement(self.session.settings.present().work_mem)
+    }
+
+    /// See [`tolerance::tolerate`].
+    pub fn tolerate(&self, refusal: SqlError) {
+        tolerance::tolerate(self.session.settings, self.session.resources, refusal);
+    }
+
+    /// Turns an error with one of `states` into a warning and `None`. Others, such as a denied
+    /// privilege or a conflict, remain errors.
+    pub fn tolerating<T>(&self, states: &[SqlState], result: SqlResult<T>) -> SqlResult<Option<T>> {
+        match result {
+            Err(refusal) if states.contains(&refusal.state) => {
+                self.tolerate(refusal);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+}
