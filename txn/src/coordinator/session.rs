@@ -30,6 +30,7 @@ use bytes::Bytes;
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
 
 use super::async_locks::{Grant, ROUND_DELAY, replicate};
 use super::cleanup::{Outcome, Unresolved};
@@ -156,7 +157,7 @@ impl SessionLocks {
         let number = self.begin(key);
         let mut asked = LockRequestGuard { locks: self, number, key, is_answered: false };
         let is_alone = self.sender.is_single_node.get().is_some_and(|test| test());
-        let mut is_async = is_alone && self.state().meta.stores_locks;
+        let mut is_async = is_alone && self.sender.env.version.is_active(Gate::StoredLocks);
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();
         let mut deadline = self.sender.deadline_in(self.sender.config.op_timeout);
