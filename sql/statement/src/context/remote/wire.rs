@@ -87,6 +87,8 @@ pub(super) struct Call {
     /// The host declines unless it already has leases on these.
     #[prost(uint32, repeated, tag = "22")]
     pub(super) warm_tables: Vec<u32>,
+    #[prost(uint64, optional, tag = "23")]
+    pub(super) max_rows: Option<u64>,
 }
 
 /// A statement's result, and its effects on the session and the transaction.
@@ -186,10 +188,13 @@ pub(super) struct Report {
     pub(super) routine: Option<String>,
     #[prost(string, optional, tag = "12")]
     pub(super) severity: Option<String>,
+    #[prost(bool, tag = "13")]
+    has_object: bool,
 }
 
 impl From<SqlError> for Report {
     fn from(SqlError { state, message, detail, hint, object, .. }: SqlError) -> Report {
+        let has_object = object.is_some();
         let ErrorObject {
             schema,
             table,
@@ -203,6 +208,7 @@ impl From<SqlError> for Report {
         } = *object.unwrap_or_default();
         let (state, severity) = (state.as_str().to_owned(), severity.map(str::to_owned));
         Report {
+            has_object,
             state,
             message,
             detail,
@@ -235,7 +241,7 @@ impl From<Report> for SqlError {
             severity,
             ..ErrorObject::default()
         };
-        let object = (object != ErrorObject::default()).then(|| Box::new(object));
+        let object = report.has_object.then(|| Box::new(object));
         let plain = SqlError::new(SqlState::new(&report.state), report.message);
         SqlError { detail: report.detail, hint: report.hint, object, ..plain }
     }
