@@ -221,7 +221,8 @@ impl<'a, Rights: ?Sized> Editor<'a, Rights> {
     /// Begins a restricted operation on behalf of `role`.
     pub async fn restrict(&mut self, role: u32) -> SqlResult<Box<Restriction<'a>>> {
         let role = self.definer(role).await?;
-        Ok(Restriction::of(role, &self.session.resources.advisory, self.open))
+        let resources = self.session.resources;
+        Ok(Restriction::of(role, &resources.advisory, &self.context()))
     }
 
     /// See [`Restriction::finish`].

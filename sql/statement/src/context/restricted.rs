@@ -17,7 +17,6 @@ use sql_values::error::SqlResult;
 
 use super::advisory::{SessionAdvisory, SessionCounts};
 use super::authority::{Definer, denied};
-use super::transaction::OpenTxn;
 use super::{SessionContext, StatementContext};
 use crate::call_state::CallState;
 use crate::cursors::{Cursor, Lent};
@@ -43,15 +42,17 @@ impl<'a> Restriction<'a> {
     /// Begins an operation on behalf of `role`.
     pub async fn begin(cx: &mut StatementContext<'a>, role: u32) -> SqlResult<Box<Self>> {
         let role = cx.definer(role).await?;
-        Ok(Self::of(role, &cx.session.resources.advisory, cx.open))
+        let resources = cx.session.resources;
+        Ok(Self::of(role, &resources.advisory, cx))
     }
 
     pub(super) fn of(
         role: Definer,
         advisory: &'a SessionAdvisory,
-        open: &mut OpenTxn,
+        cx: &StatementContext<'_>,
     ) -> Box<Self> {
         let role = Definer { is_restricted: true, ..role };
+        let open = &*cx.open;
         let mut shared = open.call_state.lock();
         Box::new(Restriction {
             role,
