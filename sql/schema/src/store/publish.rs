@@ -30,7 +30,7 @@ pub struct Staged {
 }
 
 impl TxnCatalog {
-    /// See [`sql_catalog::Catalog::has_row_digests`].
+    /// See [`sql_catalog::CatalogView::has_row_digests`].
     pub fn has_row_digests(&self) -> bool {
         self.leases.db().version().is_active(Gate::NewerSql)
     }
