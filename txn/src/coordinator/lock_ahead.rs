@@ -9,13 +9,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Txn;
 use super::error::TxnError;
 use super::locks::EarlyReads;
 use super::row_lock::{Replication, RowLock};
 use super::sender::{Piece, request};
 use super::wait::LockWait;
-use crate::api::{BatchRequest, ErrorKind, Get, MAX_KEY_BYTES, RequestKind};
+use super::{Isolation, Operation, Txn};
+use crate::api::{BatchRequest, ErrorKind, Get, LockStrength, MAX_KEY_BYTES, RequestKind};
+
+/// Bounds on the rows that [`Txn::keep_locked_row`] keeps.
+const MAX_KEPT_ROWS: usize = 16;
+const MAX_KEPT_BYTES: usize = 4 << 10;
 
 impl Piece for Get {
     fn start(&self) -> &Bytes {
@@ -63,6 +67,34 @@ impl Txn {
         match self.settle(are_granted)? {
             true => self.keep_locks(locks).await,
             false => self.give_up_locks(locks, &[]).await,
+        }
+    }
+
+    /// Keeps a row that a request has locked FOR UPDATE, because the same statement often goes on to
+    /// write it (H1). Only at READ COMMITTED does the next statement have another timestamp.
+    pub(super) fn keep_locked_row(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        lock: Option<(RowLock, Replication)>,
+    ) {
+        let (Some((lock, replication)), Some(value)) = (lock, value) else { return };
+        if lock.strength != LockStrength::Update
+            || self.isolation != Isolation::ReadCommitted
+            || self.operation != Operation::Ordinary
+            || value.len() > MAX_KEPT_BYTES
+            || !self.may_lock_ahead()
+        {
+            return;
+        }
+        let ts = self.read_ts();
+        let early = self.locks.early.get_or_insert_default();
+        if std::mem::replace(&mut early.ts, ts) != ts {
+            early.values.clear();
+        }
+        if early.values.len() < MAX_KEPT_ROWS {
+            let row = (lock.mode(0, replication), Some(Bytes::copy_from_slice(value)));
+            early.values.insert(Bytes::copy_from_slice(key), row);
         }
     }
 

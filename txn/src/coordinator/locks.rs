@@ -136,7 +136,7 @@ impl HeldLocks {
         ts: Timestamp,
     ) -> Option<Option<Bytes>> {
         let (granted, value) = self.early.as_mut().filter(|it| it.ts == ts)?.values.remove(key)?;
-        (granted.strength == mode.strength && granted.is_async == mode.is_async).then_some(value)
+        (granted.strength <= mode.strength && granted.is_async == mode.is_async).then_some(value)
     }
 
     /// Returns whether [`HeldLocks::take_early`] may have the key.

@@ -120,6 +120,7 @@ impl Txn {
         self.note_read((key.clone(), successor(&key)), locked, std::iter::once(key.clone()));
         let value = value_of(response, &key)?;
         self.note_row_lock(&key, locked, value.is_some());
+        self.keep_locked_row(&key, value.as_deref(), locked);
         Ok(buffered.unwrap_or(value))
     }
 
@@ -282,6 +283,7 @@ impl Txn {
                 }
                 let value = value_of(response, key)?;
                 self.note_row_lock(key, locked, value.is_some());
+                self.keep_locked_row(key, value.as_deref(), locked);
                 found.push(value);
             }
             if read == 0 {
@@ -411,9 +413,10 @@ impl Txn {
             };
             self.note_scanned(&covered.start, found.len());
             if let Some(lock) = lock.filter(|_| !self.locks.are_stored) {
-                for (key, _) in found.iter() {
+                for (key, value) in found.iter() {
                     self.locks.add(Bytes::copy_from_slice(key), lock.strength);
                     self.note_row_lock(key, locked, true);
+                    self.keep_locked_row(key, Some(value), locked);
                 }
             }
             if look.is_none() {

@@ -188,7 +188,7 @@ impl Demand {
             self.accesses.push(Access { table: table.clone(), span, key, requests, is_written });
         };
         if let Node::Insert(insert) = node {
-            let key = match &*insert.input {
+            let key: Option<Vec<Expr>> = match &*insert.input {
                 Node::Values(values) if values.rows.len() == 1 => primary
                     .key
                     .iter()
@@ -198,7 +198,18 @@ impl Demand {
             };
             // A hidden row ID is not checked for duplicates.
             let has_key = !table.columns.iter().any(|column| column.is_row_id());
-            add(row::index_span(table.place(), primary.id), key, has_key.into(), true);
+            let mut span = row::index_span(table.place(), primary.id);
+            // A sequence's next value usually follows all stored keys.
+            if key
+                .as_ref()
+                .and_then(|key| key.first())
+                .is_some_and(|it| it.has_effects() && is_generated(it))
+                && primary.buckets == 0
+                && primary.key.first().is_some_and(|(_, descends)| !descends)
+            {
+                span.start = [&span.start[..], &[u8::MAX]].concat().into();
+            }
+            add(span, key, has_key.into(), true);
         }
         for index in table.indexes.iter().filter(|index| index.id != primary.id) {
             if index.key.iter().any(|(id, _)| changes(id)) {
