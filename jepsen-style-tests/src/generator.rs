@@ -1,9 +1,11 @@
 //! Generators: endless, deterministic streams of client operations.
 //!
-//! - G1. Operations depend only on the configuration and the seed, never on results or time.
-//! - G2. Register values are unique, so a read identifies its writer.
-//! - G3. A register is retired after a number of operations, to keep its history searchable.
-//! - G4. Transactions that pause for seconds use non-locking reads. Others can then commit
+//! - GENERATOR-1. Operations depend only on the configuration and the seed, never on results or
+//!   time.
+//! - GENERATOR-2. Register values are unique, so a read identifies its writer.
+//! - GENERATOR-3. A register is retired after a number of operations, to keep its history
+//!   searchable.
+//! - GENERATOR-4. Transactions that pause for seconds use non-locking reads. Others can then commit
 //!   meanwhile, protected only by the timestamp cache and read refresh, which exposes a cache lost
 //!   in a lease change. Lock holders pause briefly or, if configured, sometimes outlast a lease and
 //!   may lose their locks.
@@ -350,7 +352,7 @@ impl Generator {
         let mut accesses: Vec<Access> = accesses.collect();
         let (_, pause) = self.mode(self.config.slow_lists_percent, 6, 0);
         if let Some((_, before)) = accesses.split_last_mut().filter(|_| !pause.is_zero()) {
-            // An append locks, too (G4).
+            // An append locks, too (GENERATOR-4).
             before.iter_mut().for_each(|access| *access = access.read());
         }
         ClientOp::Txn { accesses, pause }
@@ -410,7 +412,7 @@ impl Generator {
         ClientOp::ReadSet { set: self.next_list - 1 }
     }
 
-    /// Slow and plain (G4), or fast and locking or plain.
+    /// Slow and plain (GENERATOR-4), or fast and locking or plain.
     fn mode(
         &self,
         slow_percent: u64,
@@ -479,12 +481,12 @@ mod tests {
                 _ => panic!("{op:?} is of another workload"),
             };
             *per_key.entry(key).or_default() += 1;
-            assert!(value.is_none_or(|value| written.insert(value)), "G2");
+            assert!(value.is_none_or(|value| written.insert(value)), "GENERATOR-2");
         }
         assert!((48..=52).contains(&share(&ops, |op| op.f() == "read")));
         assert!((33..=37).contains(&share(&ops, |op| op.f() == "write")));
         assert!((13..=17).contains(&share(&ops, |op| op.f() == "cas")));
-        assert!(per_key.values().all(|count| *count <= 330), "G3");
+        assert!(per_key.values().all(|count| *count <= 330), "GENERATOR-3");
         assert!(per_key.len() > 25);
     }
 
@@ -500,7 +502,7 @@ mod tests {
                 assert!((1..=4).contains(&accesses.len()));
                 let appends = |access: &Access| matches!(access, Access::Append { .. });
                 let before = &accesses[..accesses.len() - 1];
-                assert!(pause.is_zero() || !before.iter().any(appends), "G4");
+                assert!(pause.is_zero() || !before.iter().any(appends), "GENERATOR-4");
                 for access in accesses {
                     if let Access::Append { key, element } = access {
                         assert!(appended.insert((key, element)));
@@ -544,7 +546,7 @@ mod tests {
                 all += 1;
                 locking += u64::from(mode == ReadMode::Locking);
                 if mode == ReadMode::Locking {
-                    assert!(pause <= LOCKED_REST, "G4");
+                    assert!(pause <= LOCKED_REST, "GENERATOR-4");
                 } else if pause > Duration::ZERO {
                     slow += 1;
                     assert!((1..=longest).contains(&pause.as_secs()));

@@ -6,11 +6,12 @@
 //!
 //! Invariants of a [`History`]:
 //!
-//! - H1. An entry's index is its position. Index order is real-time order.
-//! - H2. Times never decrease.
-//! - H3. A client process has at most one open operation, and only an open one completes.
-//! - H4. A process never reappears after `info`, since its operation may still apply. As in Jepsen,
-//!   its worker continues under the old number plus the concurrency.
+//! - HARNESS-HISTORY-1. An entry's index is its position. Index order is real-time order.
+//! - HARNESS-HISTORY-2. Times never decrease.
+//! - HARNESS-HISTORY-3. A client process has at most one open operation, and only an open one
+//!   completes.
+//! - HARNESS-HISTORY-4. A process never reappears after `info`, since its operation may still
+//!   apply. As in Jepsen, its worker continues under the old number plus the concurrency.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -189,7 +190,7 @@ impl std::ops::Add for Counts {
     }
 }
 
-/// The state of a process (H3, H4).
+/// The state of a process (HARNESS-HISTORY-3, HARNESS-HISTORY-4).
 #[derive(Clone, Copy)]
 enum ProcessState {
     Idle,
@@ -310,7 +311,8 @@ impl Recorder {
     /// The worker's operation begins.
     ///
     /// # Panics
-    /// When the worker's last operation has not completed (H3): a bug of the harness.
+    /// When the worker's last operation has not completed (HARNESS-HISTORY-3): a bug of the
+    /// harness.
     pub fn invoke(&mut self, worker: usize, now: Duration, f: impl Into<Name>, value: Value) {
         let f = f.into();
         assert!(
@@ -375,8 +377,10 @@ impl Recorder {
         value: Option<Value>,
         error: Option<String>,
     ) {
-        let (f, arguments) =
-            self.workers[worker].open.take().expect("only an open operation completes (H3)");
+        let (f, arguments) = self.workers[worker]
+            .open
+            .take()
+            .expect("only an open operation completes (HARNESS-HISTORY-3)");
         let process = Process::Client(self.workers[worker].process);
         self.counts.note(kind);
         self.push(process, now, kind, f, value.unwrap_or(arguments), error);
@@ -393,7 +397,7 @@ impl Recorder {
     ) {
         let time_ns = u64::try_from(now.as_nanos()).expect("a test is shorter than 584 years");
         let last = self.ops.last().map_or(0, |op| op.time_ns);
-        assert!(time_ns >= last, "the harness's time never goes back (H2)");
+        assert!(time_ns >= last, "the harness's time never goes back (HARNESS-HISTORY-2)");
         let index = self.ops.len() as u64;
         self.ops.push(Op { index, time_ns, process, kind, f, value, error });
     }

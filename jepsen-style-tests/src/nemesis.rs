@@ -2,14 +2,15 @@
 //!
 //! Every plan satisfies these rules:
 //!
-//! - N1. Each fault is healed by its own later step, no later than [`Limits::calm_from`].
-//! - N2. A majority of nodes is always up and mutually connected, except during a full power loss
-//!   or a majority ring (each node sees a different majority). Neither overlaps a crash or cut.
-//! - N3. Clocks differ by at most 3/4 of the maximum offset, because a node stops at 4/5. One clock
-//!   may deliberately exceed the offset while all others are accurate.
-//! - N4. A plan of 60 seconds or more has at least five faults of at least three kinds.
-//! - N5. At most one fault at a time affects a node's clock, and at most one of each kind affects
-//!   all links.
+//! - NEMESIS-1. Each fault is healed by its own later step, no later than [`Limits::calm_from`].
+//! - NEMESIS-2. A majority of nodes is always up and mutually connected, except during a full power
+//!   loss or a majority ring (each node sees a different majority). Neither overlaps a crash or
+//!   cut.
+//! - NEMESIS-3. Clocks differ by at most 3/4 of the maximum offset, because a node stops at 4/5.
+//!   One clock may deliberately exceed the offset while all others are accurate.
+//! - NEMESIS-4. A plan of 60 seconds or more has at least five faults of at least three kinds.
+//! - NEMESIS-5. At most one fault at a time affects a node's clock, and at most one of each kind
+//!   affects all links.
 //!
 //! Crashes and cuts overlap randomly with slow links, duplicated messages and clock skew.
 
@@ -45,7 +46,7 @@ impl Limits {
         self.duration.saturating_sub(self.last_phase)
     }
 
-    /// Returns the maximum clock error in microseconds: 3/8 of the offset either way (N3).
+    /// Returns the maximum clock error in microseconds: 3/8 of the offset either way (NEMESIS-3).
     fn clock_bound_us(&self) -> i64 {
         (self.max_offset.as_micros() * 3 / 8) as i64
     }
@@ -53,7 +54,7 @@ impl Limits {
 
 /// The cluster gets this long to elect its first leaders.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// A crashed or cut off node counts as away for this long after its return (N2).
+/// A crashed or cut off node counts as away for this long after its return (NEMESIS-2).
 const RECOVERY: Duration = Duration::from_millis(1500);
 const SHORTEST: Duration = Duration::from_millis(500);
 const LONGEST: Duration = Duration::from_secs(8);
@@ -115,8 +116,8 @@ impl FaultPlan {
         })
     }
 
-    /// Generates a plan of those `kinds` that the cluster size allows. The minimums of N4 do not
-    /// apply.
+    /// Generates a plan of those `kinds` that the cluster size allows. The minimums of NEMESIS-4 do
+    /// not apply.
     pub fn generate_of(
         rng: &SeedRng,
         nodes: &[NodeId],
@@ -175,12 +176,12 @@ impl FaultPlan {
                 break;
             }
             booked.retain(|other| other.heal + RECOVERY > at);
-            // Kinds are dealt like cards, so that a plan has many of them (N4).
+            // Kinds are dealt like cards, so that a plan has many of them (NEMESIS-4).
             if deck.len() < all {
                 deck.extend(fresh_deck());
             }
             if clocks_are_wrong {
-                // Allow no second clock fault (N5).
+                // Allow no second clock fault (NEMESIS-5).
                 deck.retain(|kind| !kind.is_of_clocks());
             }
             for place in 0..deck.len() {
@@ -324,7 +325,7 @@ fn draw(
         },
         FaultKind::ClockOffset => Fault::ClockOffset { node, offset_us: signed(bound_us) },
         FaultKind::ClockRate => {
-            // The accumulated drift must stay within the bound (N3).
+            // The accumulated drift must stay within the bound (NEMESIS-3).
             let allowed = bound_us.saturating_mul(1_000_000) / (lasts.as_micros() as u64).max(1);
             Fault::ClockRate { node, drift_ppm: signed(allowed.min(20_000)) }
         }

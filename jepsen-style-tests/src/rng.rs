@@ -1,7 +1,7 @@
 //! The crate's only randomness: one root seed, with a ChaCha8 stream per purpose and number.
 //!
-//! - R1. A stream is a pure function of (root seed, purpose, number) on every machine and build.
-//! - R2. Streams are independent. For example, changing the nemesis does not change a seed's
+//! - RNG-1. A stream is a pure function of (root seed, purpose, number) on every machine and build.
+//! - RNG-2. Streams are independent. For example, changing the nemesis does not change a seed's
 //!   operations.
 
 use std::sync::{Mutex, PoisonError};
@@ -64,7 +64,7 @@ impl Rng for SeedRng {
     }
 }
 
-/// FNV-1a in 128 bits: fixed by its specification, unlike std's hashers, so that R1 holds.
+/// FNV-1a in 128 bits: fixed by its specification, unlike std's hashers, so that RNG-1 holds.
 fn fnv128(bytes: &[u8]) -> u128 {
     const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_stream_is_fixed_for_ever() {
-        // R1. If this fails, every recorded seed has lost its meaning.
+        // RNG-1. If this fails, every recorded seed has lost its meaning.
         let rng = SeedRng::stream(42, "golden", 7);
         let drawn: Vec<u64> = (0..3).map(|_| rng.next_u64()).collect();
         assert_eq!(drawn, GOLDEN);

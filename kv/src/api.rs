@@ -5,19 +5,20 @@
 //! writes, with the latches, to [`Ranges::propose`]. Latches are released on application. The
 //! response may come earlier, once the batch is committed and cannot fail.
 //!
-//! - I1. `begin` requires a lease of this process incarnation, and a timestamp before its stasis
+//! - API-1. `begin` requires a lease of this process incarnation, and a timestamp before its stasis
 //!   period (expiration minus maximum offset).
-//! - I2. The snapshot includes all commands applied so far, under this and earlier leases.
-//! - I3. A batch applies only under the lease sequence of its evaluation, and only if its keys are
-//!   still in the range. Otherwise it is rejected and never takes effect.
-//! - I4. [`RangeObserver`] receives events in apply order, before the range serves the new state.
-//! - I5. A write is above the closed timestamp at the start of its evaluation, and holds it back
+//! - API-2. The snapshot includes all commands applied so far, under this and earlier leases.
+//! - API-3. A batch applies only under the lease sequence of its evaluation, and only if its keys
+//!   are still in the range. Otherwise it is rejected and never takes effect.
+//! - API-4. [`RangeObserver`] receives events in apply order, before the range serves the new
+//!   state.
+//! - API-5. A write is above the closed timestamp at the start of its evaluation, and holds it back
 //!   until the write has a log position ([`crate::range::tracker`]).
-//! - I6. Reads at or below the GC threshold are refused, since versions may be missing.
-//! - I7. A transferred lease carries a read summary, regardless of its start
+//! - API-6. Reads at or below the GC threshold are refused, since versions may be missing.
+//! - API-7. A transferred lease carries a read summary, regardless of its start
 //!   ([`RangeEvent::LeaseAcquired`]).
-//! - I8. A batch's [`ProposalCallbacks`] learn its outcome even if the proposer stops waiting.
-//! - I9. A follower read sees all writes that will ever exist at its timestamp
+//! - API-8. A batch's [`ProposalCallbacks`] learn its outcome even if the proposer stops waiting.
+//! - API-9. A follower read sees all writes that will ever exist at its timestamp
 //!   ([`Ranges::look_back`]; `crate::store`).
 
 use std::ops::Range;
@@ -353,7 +354,7 @@ pub enum ProposalOutcome {
     Unknown,
 }
 
-/// When a proposal starts a log write (D7 of `store::driver`).
+/// When a proposal starts a log write (STORE-DRIVER-7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     /// As soon as possible.
@@ -368,15 +369,15 @@ pub enum Urgency {
 /// If dropped uncalled, the batch was never proposed.
 pub trait ProposalCallbacks: Send {
     /// Signals that the batch is in the log of the leader of `term`, and will apply unless another
-    /// leader overwrites it. Called at most once, first (C1 of `core::certain`).
+    /// leader overwrites it. Called at most once, first (CERTAIN-1).
     fn appended(&mut self, _term: u64) {}
     /// If the batch was evaluated on the results of [appended](Self::appended) ones, returns their
-    /// term. It is refused in any other (C2 of `core::certain`).
+    /// term. It is refused in any other (CERTAIN-2).
     fn required_term(&self) -> Option<u64> {
         None
     }
     /// After [`Self::appended`], returns whether other transactions can use the time of the batch's
-    /// sync, which then must not block their thread (W3 of `store::writer`).
+    /// sync, which then must not block their thread (STORE-WRITER-3).
     fn has_successors(&self) -> bool {
         false
     }
@@ -479,7 +480,7 @@ pub trait Ranges: Send + Sync {
     /// Returns the range of the local replica that holds `key`.
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>>;
     /// Like [`Ranges::propose`] for distinct ranges whose only replicas are here. All parts take
-    /// effect or none does (J1 of `core::joint`). A refusal may be temporary.
+    /// effect or none does (CORE-JOINT-1). A refusal may be temporary.
     fn propose_jointly(
         &self,
         parts: Vec<JointPart>,

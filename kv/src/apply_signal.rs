@@ -1,11 +1,11 @@
 //! Wakes a store's apply loop, for its consensus loop and for requests that meet latches.
 //!
-//! A commit is acknowledged before it is applied (I5 of `store::core`), and its latches hide the
-//! difference. Until a request meets them, its application can wait and share a wakeup and an engine
-//! batch with later ones (`store::apply_queue`).
+//! A commit is acknowledged before it is applied (CORE-5), and its latches hide the difference.
+//! Until a request meets them, its application can wait and share a wakeup and an engine batch with
+//! later ones (`store::apply_queue`).
 //!
-//! - S1. No commit is deferred while an [`ApplyDemand`] exists. Each side writes its own flag before
-//!   it reads the other's, so at least one of them wakes the loop.
+//! - APPLY-SIGNAL-1. No commit is deferred while an [`ApplyDemand`] exists. Each side writes its
+//!   own flag before it reads the other's, so at least one of them wakes the loop.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -25,7 +25,7 @@ pub struct ApplySignal {
     was_demanded: AtomicBool,
 }
 
-/// While it exists, commits are applied as soon as possible (S1).
+/// While it exists, commits are applied as soon as possible (APPLY-SIGNAL-1).
 #[derive(Debug)]
 pub struct ApplyDemand(Arc<ApplySignal>);
 
@@ -51,7 +51,8 @@ impl ApplySignal {
         self.wake.notify_one();
     }
 
-    /// Call after queuing a commit. Returns false if the caller must wake the loop instead (S1).
+    /// Call after queuing a commit. Returns false if the caller must wake the loop instead
+    /// (APPLY-SIGNAL-1).
     pub(crate) fn try_defer(&self) -> bool {
         self.has_deferred.store(true, SeqCst);
         self.demands.load(SeqCst) == 0

@@ -21,8 +21,8 @@
 //! transaction server. The server begins an evaluation in the `store`, with a valid lease and an
 //! `engine` snapshot, and proposes a batch. The `raft` group commits it once a majority has it in
 //! the `log`. The write is acknowledged as soon as no earlier entry can make it fail
-//! (I5 of `store::core`). Its latches block readers until the apply loop has run it through the
-//! `range` state machine into the engine.
+//! (CORE-5). Its latches block readers until the apply loop has run it through the `range` state
+//! machine into the engine.
 
 pub mod ids;
 pub mod keys;

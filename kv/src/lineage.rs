@@ -7,12 +7,14 @@
 //! runs includes the stamp that it remembers. A copy cannot catch up by running for long, because
 //! it counts under a different run.
 //!
-//! - G1. A node announces only durable stamps, so a crash or power loss never causes a refusal.
-//! - G2. A node accepts messages only from the run of a peer that last passed the check.
-//! - G3. A node stops only after checking a peer's stamp against its own current history. A delayed
-//!   handshake can cost a connection, but never a node.
-//! - G4. If that stamp is from a run that started after this one, this node is the original and the
-//!   peer has met a clone. The node stops only if most of its peers have followed the clone.
+//! - LINEAGE-1. A node announces only durable stamps, so a crash or power loss never causes a
+//!   refusal.
+//! - LINEAGE-2. A node accepts messages only from the run of a peer that last passed the check.
+//! - LINEAGE-3. A node stops only after checking a peer's stamp against its own current history. A
+//!   delayed handshake can cost a connection, but never a node.
+//! - LINEAGE-4. If that stamp is from a run that started after this one, this node is the original
+//!   and the peer has met a clone. The node stops only if most of its peers have followed the
+//!   clone.
 //!
 //! A copy goes undetected while no reachable peer remembers a later stamp, and when the stamps
 //! that they remember are more than [`RUNS_MAX`] runs older than the copy.
@@ -99,10 +101,10 @@ pub enum Mismatch {
     #[error("{0} runs on an outdated or cloned store")]
     Peer(NodeId),
     /// A later message of the same run overtook the handshake, or the peer's memory was restored
-    /// with its disk. Only the peer can tell which (G3).
+    /// with its disk. Only the peer can tell which (LINEAGE-3).
     #[error("the handshake of {0} is older than its last message")]
     Overtaken(NodeId),
-    /// The peer has accepted a clone of this node's store (G4).
+    /// The peer has accepted a clone of this node's store (LINEAGE-4).
     #[error("{0} has accepted a clone of this node's store: stop the clone, and replace {0}")]
     Cloned(NodeId),
     /// The named node, which may be this one, does not support the other's cluster version.
@@ -205,7 +207,7 @@ impl Lineage {
         })
     }
 
-    /// Notes the stamp of an incoming message. Returns whether the message may be used (G2).
+    /// Notes the stamp of an incoming message. Returns whether the message may be used (LINEAGE-2).
     pub(crate) fn observe(&mut self, node: NodeId, run: u64, progress: u64) -> bool {
         let Some(peer) = self.peers.get_mut(&node) else { return false };
         let Some(admitted) = peer.admitted.filter(|admitted| admitted.run == run) else {
@@ -238,7 +240,7 @@ impl Lineage {
         Some((batch, next))
     }
 
-    /// Starts announcing a stamp that is now durable (G1).
+    /// Starts announcing a stamp that is now durable (LINEAGE-1).
     pub(crate) fn publish(&mut self, stamp: Stamp) {
         self.current = stamp;
     }

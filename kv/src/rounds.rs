@@ -1,8 +1,8 @@
 //! Lets callers share an operation that starts at a bounded rate.
 //!
-//! - R1. A caller receives the result of a round that started after it joined.
-//! - R2. Rounds start at least `spacing` apart. They may overlap, so that a slow one delays no
-//!   later caller. The operation must therefore have a time limit.
+//! - ROUNDS-1. A caller receives the result of a round that started after it joined.
+//! - ROUNDS-2. Rounds start at least `spacing` apart. They may overlap, so that a slow one delays
+//!   no later caller. The operation must therefore have a time limit.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Routes requests to the leaseholder of a key's range.
 //!
-//! - I1. Cached descriptors are hints. The recipient checks the range and bounds, and its refusal
-//!   carries newer descriptors, which the cache accepts by generation.
-//! - I2. A request that may have executed is retried only if the caller marks it repeatable.
-//! - I3. Every call ends by its deadline.
-//! - I4. A failed, cancelled or timed-out attempt evicts its node from the leaseholder cache.
+//! - ROUTER-1. Cached descriptors are hints. The recipient checks the range and bounds, and its
+//!   refusal carries newer descriptors, which the cache accepts by generation.
+//! - ROUTER-2. A request that may have executed is retried only if the caller marks it repeatable.
+//! - ROUTER-3. Every call ends by its deadline.
+//! - ROUTER-4. A failed, cancelled or timed-out attempt evicts its node from the leaseholder cache.
 //!
 //! Lookups are served from memory, so the router tries the next replica after [`LOOKUP_TIMEOUT`].
 //! Batches may wait on conflicts, so they rely on the transport to detect a dead node and fail all
@@ -106,7 +106,7 @@ struct State {
     rechecked: (Duration, BTreeSet<RangeId>),
 }
 
-/// Takes a node out of the cache of lease holders unless it has answered: see I4.
+/// Takes a node out of the cache of lease holders unless it has answered: see ROUTER-4.
 struct EvictionGuard<'a, P: Protocol> {
     router: &'a Router<P>,
     range: RangeId,
@@ -425,7 +425,7 @@ impl<P: Protocol> Router<P> {
     fn learn(&self, descriptors: Vec<RangeDescriptor>) {
         let mut state = self.state();
         if state.directory.len() >= CACHE_ENTRIES_MAX {
-            // The cache holds only hints (I1), so clearing it costs only lookups.
+            // The cache holds only hints (ROUTER-1), so clearing it costs only lookups.
             *state = State::default();
         }
         for descriptor in descriptors {
@@ -643,7 +643,7 @@ impl<P: Protocol> Router<P> {
                     }
                     return Ok((answer, node));
                 }
-                // The request may have executed. Only the caller knows how to find out (I2).
+                // The request may have executed. Only the caller knows how to find out (ROUTER-2).
                 Attempt::Unknown
                     if !repeatable && !self.0.env.mutation(Mutant::UnknownSentAgain) =>
                 {

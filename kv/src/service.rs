@@ -350,7 +350,7 @@ impl<P: Protocol> Service<P> {
                 let Some(known) = shared.published(range) else { continue };
                 let now = match self.router.describe(&known.descriptor).await {
                     Ok(now) => now,
-                    // Its keys may be another range's now: M8 of `range::merge`.
+                    // Its keys may be another range's now: MERGE-8.
                     Err(SendError::Moved) if !env.mutation(Mutant::RemovalWithoutProof) => {
                         match self.router.covering(known.descriptor.start.clone()).await {
                             Ok(now) => now,
@@ -364,7 +364,7 @@ impl<P: Protocol> Service<P> {
                             known.descriptor.without(own.id())
                         })
                     }
-                    // Without proof of removal, keep the replica (R1 of `store::removal`).
+                    // Without proof of removal, keep the replica (REMOVAL-1).
                     Err(_) => continue,
                 };
                 self.store.learn_members(now);

@@ -3,9 +3,10 @@
 //! The nodes stand in the order of their IDs, and each has up to `fan_out` children. Every node
 //! derives the tree from its own copy of the registry, so two nodes may see different trees.
 //!
-//! - T1. A parent has a lower ID than its child in every view, so requests to parents form no
-//!   cycle.
-//! - T2. The tree only saves messages. A node whose parent or delegate fails does the work itself.
+//! - KV-TREE-1. A parent has a lower ID than its child in every view, so requests to parents form
+//!   no cycle.
+//! - KV-TREE-2. The tree only saves messages. A node whose parent or delegate fails does the work
+//!   itself.
 
 use std::time::Duration;
 

@@ -3,12 +3,12 @@
 //! A binary supports an interval of cluster versions and writes only what the active version
 //! allows. `service::upgrade` raises that version. See `docs/internals/versions.md`.
 //!
-//! - V1. A version becomes active only after every store of the cluster has durably recorded that
-//!   it requires a binary that supports the version.
-//! - V2. No node runs a binary that does not support the active version.
-//! - V3. A node's active version never decreases, even across a restart.
-//! - V4. Writers and senders check gates. Readers and the apply loop do not, because nodes learn of
-//!   an activation at different times.
+//! - VERSION-1. A version becomes active only after every store of the cluster has durably recorded
+//!   that it requires a binary that supports the version.
+//! - VERSION-2. No node runs a binary that does not support the active version.
+//! - VERSION-3. A node's active version never decreases, even across a restart.
+//! - VERSION-4. Writers and senders check gates. Readers and the apply loop do not, because nodes
+//!   learn of an activation at different times.
 
 use std::fmt;
 use std::sync::Arc;
@@ -283,7 +283,8 @@ impl NodeVersion {
         ClusterVersion(self.active.load(Ordering::Acquire))
     }
 
-    /// Opens the gates up to `version`. The store calls this once its record is durable (V3).
+    /// Opens the gates up to `version`. The store calls this once its record is durable
+    /// (VERSION-3).
     pub fn activate(&self, version: ClusterVersion) {
         self.active.fetch_max(version.0, Ordering::AcqRel);
     }

@@ -1,15 +1,15 @@
 //! The receiving half of [`kv::env::Transport`], shared by production and simulation.
 //!
-//! - I1. Every message carries a timestamp from the sender's hybrid logical clock, taken after the
-//!   message was built. [`ClockGate`] advances the local clock past it before delivery. This
-//!   reduces read uncertainty but is not needed for correctness: the simulator also runs without
-//!   it.
-//! - I2. A message from a clock beyond the maximum offset is rejected and counted.
-//! - I3. Messages are delivered only while an [`Inbound`] is registered.
-//! - I4. Every message carries a [`ClockReading`] to measure the offset between the two clocks. A
-//!   node whose clock agrees with no majority stops (`kv::clock`).
-//! - I5. A peer that dials or sends to a node receives its clock reading within about a second,
-//!   even if the node rejects its messages and has none to send. The reading travels in the
+//! - INBOUND-1. Every message carries a timestamp from the sender's hybrid logical clock, taken
+//!   after the message was built. [`ClockGate`] advances the local clock past it before delivery.
+//!   This reduces read uncertainty but is not needed for correctness: the simulator also runs
+//!   without it.
+//! - INBOUND-2. A message from a clock beyond the maximum offset is rejected and counted.
+//! - INBOUND-3. Messages are delivered only while an [`Inbound`] is registered.
+//! - INBOUND-4. Every message carries a [`ClockReading`] to measure the offset between the two
+//!   clocks. A node whose clock agrees with no majority stops (`kv::clock`).
+//! - INBOUND-5. A peer that dials or sends to a node receives its clock reading within about a
+//!   second, even if the node rejects its messages and has none to send. The reading travels in the
 //!   rejection or on the open stream.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,7 +78,7 @@ impl InboundSlot {
     }
 }
 
-/// Admits messages by their clock reading (I1, I2).
+/// Admits messages by their clock reading (INBOUND-1, INBOUND-2).
 pub struct ClockGate {
     clock: Clock,
     refused: AtomicU64,
@@ -103,7 +103,7 @@ impl ClockGate {
     }
 
     /// Returns whether a message that `from` sent at `ts` may be delivered. Always records the
-    /// clock reading, because rejected messages are what reveals a faulty clock (I4).
+    /// clock reading, because rejected messages are what reveals a faulty clock (INBOUND-4).
     pub fn admit(&self, from: NodeId, ts: Timestamp, reading: Option<ClockReading>) -> bool {
         if let Some(reading) = reading {
             self.clock.observe(from, reading);

@@ -8,10 +8,11 @@
 //! In a large cluster, a node *watches* only some of its peers in this way. Its links to the others
 //! follow a [`Pulse`]:
 //!
-//! - K1. A keepalive may announce a pause, by which the receiver extends its limit on silence.
-//! - K2. Every other frame asks for keepalives at the full rate. Its sender stops honouring a
-//!   pause, so a dead peer fails a call at most one interval later than on a watched link.
-//! - K3. The last frame before a pause announces it.
+//! - LIVENESS-1. A keepalive may announce a pause, by which the receiver extends its limit on
+//!   silence.
+//! - LIVENESS-2. Every other frame asks for keepalives at the full rate. Its sender stops honouring
+//!   a pause, so a dead peer fails a call at most one interval later than on a watched link.
+//! - LIVENESS-3. The last frame before a pause announces it.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub const MAX_HANDSHAKE: Duration = Duration::from_secs(2);
 /// The longest pause between two attempts to reach a peer that was gone.
 pub const MAX_RETRY: Duration = Duration::from_secs(1);
 /// Intervals for which a link stays at the full rate after it was used. They bridge the gaps in a
-/// watching peer's keepalives, and leave time for an announcement (K3).
+/// watching peer's keepalives, and leave time for an announcement (LIVENESS-3).
 const ACTIVE_INTERVALS: u8 = 3;
 
 /// What happened at one end of a link during the last [`KEEPALIVE`].

@@ -100,7 +100,7 @@ impl Db {
     }
 
     /// Sets the test for whether this is the cluster's only node, which saves replicated locks
-    /// (V6 of `coordinator::isolation`). A wrong answer can only cause a serialization failure.
+    /// (ISOLATION-6). A wrong answer can only cause a serialization failure.
     pub fn detect_single_node(&self, test: impl Fn() -> bool + Send + Sync + 'static) {
         self.sender.is_single_node.get_or_init(|| Box::new(test));
     }

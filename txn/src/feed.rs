@@ -11,15 +11,15 @@
 //! ```
 //!
 //! A batch is read like a scan: it waits for intents and prevents writes below its timestamp
-//! (F1 of `server::command::changes`). It costs as much as its changes while the leaseholders list
-//! their recent writes (`server::recent_writes`). An idle feed waits on each node for a write, then
-//! reads all ranges at one timestamp. On a single range, one request does both.
+//! (COMMAND-CHANGES-1). It costs as much as its changes while the leaseholders list their recent
+//! writes (`server::recent_writes`). An idle feed waits on each node for a write, then reads all
+//! ranges at one timestamp. On a single range, one request does both.
 //!
-//! - D1. `resolved` advances only when all changes up to it are returned, so a cancelled call has
-//!   no effect.
-//! - D2. An oversized batch is split by timestamp. If one timestamp is still too large, its changes
-//!   are delivered in parts by key and resolved with the last part. A subscriber that restarts in
-//!   between receives all parts again.
+//! - TXN-FEED-1. `resolved` advances only when all changes up to it are returned, so a cancelled
+//!   call has no effect.
+//! - TXN-FEED-2. An oversized batch is split by timestamp. If one timestamp is still too large, its
+//!   changes are delivered in parts by key and resolved with the last part. A subscriber that
+//!   restarts in between receives all parts again.
 //!
 //! Hazards: an open transaction's intent stalls the feed, as it does readers. Reading at the
 //! present pushes long-running writers. A feed that lags by a few seconds ([`FeedOptions::behind`])
@@ -264,7 +264,7 @@ impl Feed {
         Ok(FeedBatch { changes: Vec::new(), resolved: self.resolved })
     }
 
-    /// Advances `resolved`. Must be the last step, with no await after it (D1).
+    /// Advances `resolved`. Must be the last step, with no await after it (TXN-FEED-1).
     fn give(&mut self, mut changes: Vec<Change>, resolved: Timestamp) -> FeedBatch {
         changes.sort_by(|a, b| (a.ts, &a.key).cmp(&(b.ts, &b.key)));
         (self.resolved, self.part) = (self.resolved.max(resolved), None);

@@ -12,10 +12,11 @@
 //! 3. It cleans up long-inactive intents and records, whose gateways are gone. A range without any
 //!    is rechecked only after it applies new commands.
 //!
-//! - P1. The GC threshold is raised before collection, so reads that would miss data are refused
-//!   (I6 of `kv::api`, SQLSTATE 72000).
-//! - P2. A protection exists before the threshold can reach it: it is written at a quarter of the
-//!   GC age and read just before a threshold is raised. P1 holds even if that write fails.
+//! - TXN-GARBAGE-1. The GC threshold is raised before collection, so reads that would miss data are
+//!   refused (API-6, SQLSTATE 72000).
+//! - TXN-GARBAGE-2. A protection exists before the threshold can reach it: it is written at a
+//!   quarter of the GC age and read just before a threshold is raised. TXN-GARBAGE-1 holds even if
+//!   that write fails.
 //!
 //! Cost: a segment with at least an eighth of old versions is scanned at most eight times per GC age.
 //! With fewer, it is scanned once every four GC ages. The span of a range tombstone is collected in
@@ -85,7 +86,7 @@ pub struct Collector {
 impl Collector {
     /// Collects for as long as the node lives.
     pub async fn run(self) {
-        // A pass can outlast a protection, so it must not delay the renewal (P2).
+        // A pass can outlast a protection, so it must not delay the renewal (TXN-GARBAGE-2).
         join(Box::pin(self.protect_loop()), Box::pin(self.collect_loop())).await;
     }
 

@@ -1,8 +1,8 @@
 //! Protections from garbage collection: expiring records in the system range.
 //!
-//! - P1. A range's GC threshold stays below each protection that overlaps the range.
-//! - P2. A merge keeps the higher of two thresholds. Neighbours therefore do not merge while a
-//!   protection overlaps only one of them.
+//! - PROTECTION-1. A range's GC threshold stays below each protection that overlaps the range.
+//! - PROTECTION-2. A merge keeps the higher of two thresholds. Neighbours therefore do not merge
+//!   while a protection overlaps only one of them.
 
 use std::ops::Range;
 
@@ -120,7 +120,7 @@ impl Protection {
         Ok(valid.collect())
     }
 
-    /// Returns whether it holds back a range's GC threshold (P1).
+    /// Returns whether it holds back a range's GC threshold (PROTECTION-1).
     pub(crate) fn overlaps(&self, range: &RangeDescriptor) -> bool {
         self.spans.as_ref().is_none_or(|spans| {
             let next = spans.get(spans.partition_point(|span| span.end <= range.start));
@@ -164,7 +164,7 @@ impl Protection {
     }
 }
 
-/// Returns whether no protection overlaps only one of two neighbours (P2).
+/// Returns whether no protection overlaps only one of two neighbours (PROTECTION-2).
 pub(crate) async fn allow_merge(
     db: Db,
     now: Timestamp,

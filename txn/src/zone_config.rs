@@ -6,11 +6,12 @@
 //! second, in a large cluster through its delegate, and reloads all rules when it changes. The
 //! settings are one row under the same mark.
 //!
-//! - G1. The mark and the rules change in one transaction, so rules read after a mark are at least
-//!   as new as that mark.
-//! - G2. A node that cannot read keeps its previous rules. Until its first read, it neither moves
-//!   replicas nor collects garbage ([`Ranges::zone_configs`]).
-//! - G3. A node applies the settings before the rules, so G2 also covers a cluster-wide GC age.
+//! - TXN-ZONE-CONFIG-1. The mark and the rules change in one transaction, so rules read after a
+//!   mark are at least as new as that mark.
+//! - TXN-ZONE-CONFIG-2. A node that cannot read keeps its previous rules. Until its first read, it
+//!   neither moves replicas nor collects garbage ([`Ranges::zone_configs`]).
+//! - TXN-ZONE-CONFIG-3. A node applies the settings before the rules, so TXN-ZONE-CONFIG-2 also
+//!   covers a cluster-wide GC age.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -200,7 +201,7 @@ pub async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
     decode_settings(txn.get(settings_key()).await?.as_ref())
 }
 
-/// Reads the mark, and brings the node's settings up to it (G3).
+/// Reads the mark, and brings the node's settings up to it (TXN-ZONE-CONFIG-3).
 async fn read_mark(db: &Db, txn: &mut Txn) -> Result<Mark, TxnError> {
     let mark = txn.get(Bytes::from_static(&MARK)).await?;
     let mark: Mark = mark.as_ref().map(decode).transpose()?.unwrap_or_default();
@@ -278,7 +279,7 @@ impl Listener {
                     known = Some(mark);
                 }
                 Ok(None) => {}
-                // Keep the previous rules (G2).
+                // Keep the previous rules (TXN-ZONE-CONFIG-2).
                 Err(error) => tracing::debug!(%error, "cannot reload zone configurations"),
             }
             match &known {
@@ -298,7 +299,8 @@ impl Listener {
         if known == Some(mark) {
             return Ok(None);
         }
-        // No commit is needed: the rules match the mark, or are newer and will be reloaded (G1).
+        // No commit is needed: the rules match the mark, or are newer and will be reloaded
+        // (TXN-ZONE-CONFIG-1).
         let rules = match mark.rules {
             0 => Vec::new(),
             _ => txn.zone_configs(Bytes::new()..Bytes::from_static(&[0xff])).await?,

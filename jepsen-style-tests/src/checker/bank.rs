@@ -2,11 +2,11 @@
 //!
 //! Every successful read of all accounts, including the final one, must show:
 //!
-//! - B1. each account exactly once, with a balance, and no others;
-//! - B2. the initial total;
-//! - B3. no negative balance, since transfers check their funds.
+//! - BANK-1. each account exactly once, with a balance, and no others;
+//! - BANK-2. the initial total;
+//! - BANK-3. no negative balance, since transfers check their funds.
 //!
-//! Only B2 applies to a sum computed by the database.
+//! Only BANK-2 applies to a sum computed by the database.
 //!
 //! A temporarily wrong total is read skew. A permanent one is a lost update or a partial commit.
 
@@ -47,7 +47,7 @@ pub fn check(history: &History, accounts: u64, total: i64) -> Verdict {
     Verdict::of(violations).and(silent)
 }
 
-/// Checks a sum computed by the database (B2).
+/// Checks a sum computed by the database (BANK-2).
 fn wrong_total(read: &Op, total: i64) -> Option<String> {
     let right = read.value == Value::Int(total);
     (!right).then(|| format!("bank: the sum is not {total}: {}", read.to_value().edn()))

@@ -1,8 +1,8 @@
 //! Checks that row locks exclude other lockers and writers.
 //!
-//! - K1. A transaction that commits holds its lock from the locking statement's response until the
-//!   commit starts. Two such intervals of one lock never overlap.
-//! - K2. No write to the row starts and ends within such an interval.
+//! - LOCKS-1. A transaction that commits holds its lock from the locking statement's response until
+//!   the commit starts. Two such intervals of one lock never overlap.
+//! - LOCKS-2. No write to the row starts and ends within such an interval.
 //!
 //! Uncommitted transactions are ignored, because they may have lost the lock, for example in a node
 //! failure. While nodes fail, committed ones can too, so checking starts at a given time.

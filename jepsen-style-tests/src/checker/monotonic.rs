@@ -1,8 +1,8 @@
 //! Counters: each increment gives a value of its own, and values grow with time.
 //!
-//! - N1. No two increments return the same value.
-//! - N2. One that began after another had ended returns more.
-//! - N3. The last value is no more than all increments that may have happened.
+//! - MONOTONIC-1. No two increments return the same value.
+//! - MONOTONIC-2. One that began after another had ended returns more.
+//! - MONOTONIC-3. The last value is no more than all increments that may have happened.
 
 use std::collections::BTreeMap;
 

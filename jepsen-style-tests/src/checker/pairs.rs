@@ -4,11 +4,11 @@
 //! if the sum is 100. Concurrent withdrawals can write different keys, so the database must also
 //! protect reads.
 //!
-//! - P1. Every successful operation saw a sum of 0 or 100.
-//! - P2. Its write follows from the values it read.
-//! - P3. A pair's writes form one walk from the initial to the final values: each state that was
-//!   left must have been entered. Each indeterminate write allows one missing step. This finds lost
-//!   updates that preserve the sum. It requires serializability and, for the final values,
+//! - PAIRS-1. Every successful operation saw a sum of 0 or 100.
+//! - PAIRS-2. Its write follows from the values it read.
+//! - PAIRS-3. A pair's writes form one walk from the initial to the final values: each state that
+//!   was left must have been entered. Each indeterminate write allows one missing step. This finds
+//!   lost updates that preserve the sum. It requires serializability and, for the final values,
 //!   single-key linearizability, but no real-time order of transactions.
 
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ pub fn check(history: &History) -> Verdict {
 }
 
 impl Pair {
-    /// Checks that the writes form one walk (P3).
+    /// Checks that the writes form one walk (PAIRS-3).
     fn check_walk(mut self, number: i64) -> Verdict {
         let (end, silent) = match self.last_read {
             Some((read, values)) if read >= self.last_write => (Some(values), Verdict::Valid),
@@ -127,7 +127,7 @@ fn values_seen(value: &Value, writes: bool) -> Option<Values> {
 }
 
 /// Returns the values after an operation that read `seen`: `Some(None)` if it correctly wrote
-/// nothing, `None` if its write was wrong (P2).
+/// nothing, `None` if its write was wrong (PAIRS-2).
 fn after(f: &str, value: &Value, seen: Values) -> Option<Option<Values>> {
     let (when, change) = if f == "deposit" { (0, 100) } else { (100, -100) };
     let wrote = value.get("wrote")?;

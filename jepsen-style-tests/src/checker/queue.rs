@@ -1,9 +1,9 @@
 //! Checks that each task is dequeued once or remains queued. Based on Jepsen's total queue; order
 //! is not checked.
 //!
-//! - U1. No task is dequeued twice, or both dequeued and present at the end.
-//! - U2. No task appears whose enqueue was never attempted or definitely failed.
-//! - U3. Missing acknowledged tasks do not outnumber the indeterminate dequeues.
+//! - QUEUE-1. No task is dequeued twice, or both dequeued and present at the end.
+//! - QUEUE-2. No task appears whose enqueue was never attempted or definitely failed.
+//! - QUEUE-3. Missing acknowledged tasks do not outnumber the indeterminate dequeues.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,18 +7,20 @@
 //! Concurrent writes make the search exponential, especially indeterminate ones, which never return
 //! and so may apply at any point. Six reductions preserve the verdict:
 //!
-//! - L1. A read that matches the state is taken without branching. It changes nothing, so moving it
-//!   earlier keeps an order legal.
-//! - L2. An indeterminate operation whose value is never observed is dropped. Omitting it keeps an
-//!   order legal.
-//! - L3. An indeterminate operation is tried only where its value is observed next; otherwise it
-//!   could be omitted. The observer must already be callable, as nothing returns in between.
-//! - L4. A position fails if an earlier one failed with the same state, the same definite
-//!   operations and a subset of its indeterminate ones.
-//! - L5. A value is not overwritten if a remaining operation must observe it and none writes it
-//!   again.
-//! - L6. All callable writes of unobserved values are placed just before the next write. They are
-//!   overwritten at once, and removing them from later positions keeps an order legal.
+//! - CHECKER-SEARCH-1. A read that matches the state is taken without branching. It changes
+//!   nothing, so moving it earlier keeps an order legal.
+//! - CHECKER-SEARCH-2. An indeterminate operation whose value is never observed is dropped.
+//!   Omitting it keeps an order legal.
+//! - CHECKER-SEARCH-3. An indeterminate operation is tried only where its value is observed next;
+//!   otherwise it could be omitted. The observer must already be callable, as nothing returns in
+//!   between.
+//! - CHECKER-SEARCH-4. A position fails if an earlier one failed with the same state, the same
+//!   definite operations and a subset of its indeterminate ones.
+//! - CHECKER-SEARCH-5. A value is not overwritten if a remaining operation must observe it and none
+//!   writes it again.
+//! - CHECKER-SEARCH-6. All callable writes of unobserved values are placed just before the next
+//!   write. They are overwritten at once, and removing them from later positions keeps an order
+//!   legal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +29,7 @@ use super::timeline::{Bits, Position, Timeline};
 
 /// The result of the search.
 pub(super) enum Outcome {
-    /// A legal order, in which dropped operations (L2) are left out.
+    /// A legal order, in which dropped operations (CHECKER-SEARCH-2) are left out.
     Linearizable(Vec<Event>),
     /// There is no legal order.
     Stuck,
@@ -35,8 +37,8 @@ pub(super) enum Outcome {
     OutOfBudget,
 }
 
-/// Drops unobserved indeterminate operations (L2). Repeats, because a dropped compare-and-set was
-/// also an observer.
+/// Drops unobserved indeterminate operations (CHECKER-SEARCH-2). Repeats, because a dropped
+/// compare-and-set was also an observer.
 fn relevant(events: &[Event]) -> Vec<Event> {
     let mut kept = events.to_vec();
     loop {
@@ -79,7 +81,8 @@ struct Search<'a> {
     open: usize,
     done: Bits,
     used: Bits,
-    /// Failed positions: maps definite operations and state to the indeterminate ones used (L4).
+    /// Failed positions: maps definite operations and state to the indeterminate ones used
+    /// (CHECKER-SEARCH-4).
     cache: BTreeMap<(Bits, State), Vec<Bits>>,
 }
 
@@ -136,7 +139,7 @@ impl<'a> Search<'a> {
         Outcome::Linearizable(self.stack.iter().map(|taken| self.events[taken.event]).collect())
     }
 
-    /// Takes all reads that match the state (L1) and returns their count.
+    /// Takes all reads that match the state (CHECKER-SEARCH-1) and returns their count.
     fn take_matching_reads(&mut self) -> u64 {
         let mut taken = 0;
         // Taking a read can make more operations callable, so rescan from the start.
@@ -152,7 +155,7 @@ impl<'a> Search<'a> {
         self.list.callable().find(|event| self.events[*event].action == matching)
     }
 
-    /// The state after `event` if it may go now (L3, L5).
+    /// The state after `event` if it may go now (CHECKER-SEARCH-3, CHECKER-SEARCH-5).
     fn next_state(&self, event: usize) -> Option<State> {
         let Event { returned, action, .. } = self.events[event];
         let state = action.step(self.state)?;
@@ -171,7 +174,7 @@ impl<'a> Search<'a> {
             .any(|event| event != writer && self.events[event].action.observes() == Some(state))
     }
 
-    /// Branches on an operation. A write is preceded by the unobserved writes (L6).
+    /// Branches on an operation. A write is preceded by the unobserved writes (CHECKER-SEARCH-6).
     fn take_as_choice(&mut self, event: usize, state: State) {
         let mut choice = Some(event);
         if let Action::Write(_) = self.events[event].action {
@@ -230,7 +233,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Counts each value's observers and writers among the remaining operations (L5, L6).
+/// Counts each value's observers and writers among the remaining operations (CHECKER-SEARCH-5,
+/// CHECKER-SEARCH-6).
 struct Demand {
     /// Definite operations only.
     observers: BTreeMap<State, i64>,
@@ -262,7 +266,7 @@ impl Demand {
         }
     }
 
-    /// Returns true if `by` would overwrite a value that is still needed (L5).
+    /// Returns true if `by` would overwrite a value that is still needed (CHECKER-SEARCH-5).
     fn forbids_overwriting(&self, state: State, by: &Event) -> bool {
         let own = i64::from(by.returned.is_some() && by.action.observes() == Some(state));
         self.observers.get(&state).is_some_and(|count| *count > own)

@@ -1,9 +1,9 @@
 //! Checks that sets never lose elements.
 //!
-//! - S1. A read contains every element acknowledged before it began.
-//! - S2. It contains no duplicate, and no element whose add was never attempted or definitely
+//! - SET-1. A read contains every element acknowledged before it began.
+//! - SET-2. It contains no duplicate, and no element whose add was never attempted or definitely
 //!   failed.
-//! - S3. An element seen by one read appears in every later read.
+//! - SET-3. An element seen by one read appears in every later read.
 
 use std::collections::{BTreeMap, BTreeSet};
 

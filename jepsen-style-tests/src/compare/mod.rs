@@ -10,14 +10,14 @@
 //! [`expressions`] separately tests every function that both servers have, and [`prepared`]
 //! tests repeated executions of prepared statements.
 //!
-//! - S1. Statements are deterministic ([`grammar`]). Row order is compared only under a total
-//!   order.
-//! - S2. A data error (class 22) may occur on only one side, since servers choose which rows to
-//!   evaluate and in what order. Such statements and unsupported ones (0A000) are counted, but are
-//!   not differences.
-//! - S3. After a write, all tables match, including referencing rows.
-//! - S4. When a steered run finds a new plan shape ([`plans`]), it also compares reduced variants
-//!   of the query, for as long as they give new shapes.
+//! - COMPARE-1. Statements are deterministic ([`grammar`]). Row order is compared only under a
+//!   total order.
+//! - COMPARE-2. A data error (class 22) may occur on only one side, since servers choose which rows
+//!   to evaluate and in what order. Such statements and unsupported ones (0A000) are counted, but
+//!   are not differences.
+//! - COMPARE-3. After a write, all tables match, including referencing rows.
+//! - COMPARE-4. When a steered run finds a new plan shape ([`plans`]), it also compares reduced
+//!   variants of the query, for as long as they give new shapes.
 //!
 //! A statement depends on its seed and number, but its data depends on earlier statements.
 //! `--first` starts from the initial tables of its *world*: a schema with its own sessions. Several
@@ -72,7 +72,7 @@ pub struct Run {
     pub ours: String,
     /// PostgreSQL's connection string, if any.
     pub theirs: Option<String>,
-    /// Whether new plan shapes guide generation (S4).
+    /// Whether new plan shapes guide generation (COMPARE-4).
     pub is_steered: bool,
     /// `name=value` settings for the tested session, but not for the reference.
     pub settings: Vec<String>,

@@ -11,7 +11,7 @@ pub(super) enum Verdict {
     Same,
     /// Both failed with this SQLSTATE.
     BothRefuse(String),
-    /// Skipped as an allowed difference (S2).
+    /// Skipped as an allowed difference (COMPARE-2).
     Aside(String),
     Different(String),
 }

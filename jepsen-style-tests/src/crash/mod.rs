@@ -6,12 +6,12 @@
 //!                   compare ◀── read all ◀── restart
 //! ```
 //!
-//! - K1. Each writer has its own rows and one transaction in flight. After a crash, table and index
-//!   must hold exactly the acknowledged writes, plus all or none of that transaction.
-//! - K2. Acknowledgements sent after the disk lost power count like any others.
-//! - K3. A crash may occur at any time, including during recovery.
-//! - K4. The test can fail: [`Run::unsynced`] makes syncs no-ops (`unsynced.c`), and power loss
-//!   must then be detected. `kill -9` loses nothing, since the page cache survives.
+//! - CRASH-1. Each writer has its own rows and one transaction in flight. After a crash, table and
+//!   index must hold exactly the acknowledged writes, plus all or none of that transaction.
+//! - CRASH-2. Acknowledgements sent after the disk lost power count like any others.
+//! - CRASH-3. A crash may occur at any time, including during recovery.
+//! - CRASH-4. The test can fail: [`Run::unsynced`] makes syncs no-ops (`unsynced.c`), and power
+//!   loss must then be detected. `kill -9` loses nothing, since the page cache survives.
 //!
 //! The run stops at the first loss and preserves the store.
 
@@ -69,7 +69,7 @@ pub struct Run {
     pub nodes: u64,
     /// Clients that write at once.
     pub writers: u64,
-    /// Skip syncs as a deliberate bug (K4).
+    /// Skip syncs as a deliberate bug (CRASH-4).
     pub unsynced: bool,
     /// The server's binary.
     pub binary: PathBuf,
@@ -260,7 +260,8 @@ pub async fn run(run: &Run, on_cycle: &mut dyn FnMut(&Outcome)) -> anyhow::Resul
             tokio::time::sleep(time).await;
             if let Some(disk) = &disk {
                 disk.lose_power()?;
-                // Keep the writers running to catch acknowledgements after the power loss (K2).
+                // Keep the writers running to catch acknowledgements after the power loss
+                // (CRASH-2).
                 tokio::time::sleep(rng.duration_between(Duration::ZERO, PAUSE)).await;
             }
             anyhow::Ok(())

@@ -5,11 +5,11 @@
 //!       ─▶ messages (random order and names, mutated bytes, wrong lengths) ─▶ node ─▶ responses
 //! ```
 //!
-//! - Z1. Nothing panics, and no store fails.
-//! - Z2. After the client's last message, the node finishes responding and disconnects.
-//! - Z3. Responses are well-formed and never an internal error (XX000).
-//! - Z4. Every decoder parses or rejects mutated copies of the stored data ([`decoders`]).
-//! - Z5. Memory stays within [`MAX_MEMORY`].
+//! - FUZZ-1. Nothing panics, and no store fails.
+//! - FUZZ-2. After the client's last message, the node finishes responding and disconnects.
+//! - FUZZ-3. Responses are well-formed and never an internal error (XX000).
+//! - FUZZ-4. Every decoder parses or rejects mutated copies of the stored data ([`decoders`]).
+//! - FUZZ-5. Memory stays within [`MAX_MEMORY`].
 //!
 //! Simulated time stops while the node computes, and some statements join billions of rows. A
 //! watchdog ([`Watch`]) therefore advances time past the `statement_timeout`, and the statement
@@ -227,7 +227,7 @@ async fn exchange(
     }
 }
 
-/// Parses the responses, which must be well-formed (Z3).
+/// Parses the responses, which must be well-formed (FUZZ-3).
 fn parse_responses(mut received: &[u8]) -> Result<ResponseSummary, String> {
     let mut summary = ResponseSummary::default();
     // The answers to requests for encryption have no length.

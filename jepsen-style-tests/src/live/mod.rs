@@ -7,9 +7,9 @@
 //!
 //! All clients run on one thread, so history order matches execution order.
 //!
-//! - V1. Server responses map to outcomes as in the simulator (Q1 of `sql_client`).
-//! - V2. On external servers, a run touches only its own tables, apart from the user's command.
-//! - V3. Processes started by a run always end with it.
+//! - LIVE-1. Server responses map to outcomes as in the simulator (SQL-CLIENT-1).
+//! - LIVE-2. On external servers, a run touches only its own tables, apart from the user's command.
+//! - LIVE-3. Processes started by a run always end with it.
 
 #![expect(
     clippy::disallowed_methods,

@@ -30,7 +30,7 @@ fn replay(plan: &FaultPlan, mut look: impl FnMut(Duration, &[(Duration, Fault)])
             look(*at, &active);
         }
     }
-    assert!(active.is_empty(), "N1: everything heals");
+    assert!(active.is_empty(), "NEMESIS-1: everything heals");
 }
 
 fn for_all(mut check: impl FnMut(u64, &[NodeId], &Limits, &FaultPlan)) {
@@ -53,7 +53,10 @@ fn the_seed_decides_the_plan() {
 fn everything_is_ordered_and_healed_before_the_last_phase() {
     for_all(|seed, _, limits, plan| {
         assert!(plan.steps.is_sorted_by_key(|step| step.at), "seed {seed}");
-        assert!(plan.steps.iter().all(|step| step.at <= limits.calm_from()), "seed {seed}: N1");
+        assert!(
+            plan.steps.iter().all(|step| step.at <= limits.calm_from()),
+            "seed {seed}: NEMESIS-1"
+        );
         assert!(plan.steps.iter().all(|step| step.at >= WARM_UP), "seed {seed}");
         replay(plan, |_, _| {});
     });
@@ -63,7 +66,7 @@ fn everything_is_ordered_and_healed_before_the_last_phase() {
 fn there_are_enough_faults_of_enough_kinds() {
     let mut seen: BTreeMap<FaultKind, u64> = BTreeMap::new();
     for_all(|seed, nodes, _, plan| {
-        assert!(plan.faults() >= 5 && plan.kinds().len() >= 3, "seed {seed}: N4: {plan:?}");
+        assert!(plan.faults() >= 5 && plan.kinds().len() >= 3, "seed {seed}: NEMESIS-4: {plan:?}");
         if nodes.len() >= 3 {
             plan.kinds().iter().for_each(|kind| *seen.entry(*kind).or_default() += 1);
         }
@@ -103,10 +106,13 @@ fn a_majority_is_up_and_connected_outside_planned_outages() {
         replay(plan, |at, active| {
             let blocking: Vec<_> = active.iter().filter(|(_, fault)| fault.blocks()).collect();
             if blocking.iter().any(|(_, fault)| fault.is_exclusive()) {
-                assert_eq!(blocking.len(), 1, "seed {seed} at {at:?}: N2");
+                assert_eq!(blocking.len(), 1, "seed {seed} at {at:?}: NEMESIS-2");
             } else {
                 let majority = nodes.len() / 2 + 1;
-                assert!(largest_clique(nodes, active) >= majority, "seed {seed} at {at:?}: N2");
+                assert!(
+                    largest_clique(nodes, active) >= majority,
+                    "seed {seed} at {at:?}: NEMESIS-2"
+                );
             }
         });
     });
@@ -145,7 +151,7 @@ fn clocks_stay_within_three_quarters_of_the_maximum_offset_or_go_beyond_all_of_i
                 _ => 0,
             });
             let offsets: Vec<i64> = offsets.collect();
-            assert!(offsets.len() <= 1, "seed {seed}: N5");
+            assert!(offsets.len() <= 1, "seed {seed}: NEMESIS-5");
             offsets.first().copied().unwrap_or(0)
         };
         // Offsets are straight lines between the steps: look at both ends of each line.
@@ -155,7 +161,7 @@ fn clocks_stay_within_three_quarters_of_the_maximum_offset_or_go_beyond_all_of_i
                 let all: Vec<i64> = nodes.iter().map(|node| offset(*node, at, faults)).collect();
                 let (low, high) = (all.iter().min(), all.iter().max());
                 let apart = high.zip(low).map_or(0, |(high, low)| high - low);
-                assert!(apart <= bound, "seed {seed} at {at:?}: N3: {apart}");
+                assert!(apart <= bound, "seed {seed} at {at:?}: NEMESIS-3: {apart}");
                 widest = widest.max(apart * 100 / bound);
             }
             before = active.to_vec();

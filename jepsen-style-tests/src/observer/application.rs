@@ -29,7 +29,7 @@ pub(super) fn applied(
     let (before, after) = (range.at(index - 1)?.shape.clone(), range.at(index)?);
     require!(
         after.matches(state),
-        "V1 of store::consistency",
+        "CONSISTENCY-1",
         "{id} at index {index} is {:?} here and {after:?} elsewhere",
         Position::of(state)
     );
@@ -52,9 +52,9 @@ pub(super) fn applied(
     // The store may forget the support of nodes that it no longer shares a range with.
     process.supported_by.clear();
     if state.descriptor.end < before.descriptor.end {
-        process.log_needed.insert(id, (step, "R5 of store::removal"));
+        process.log_needed.insert(id, (step, "REMOVAL-5"));
     } else if let Some(Merging::Takes(takes)) = &before.merging {
-        process.log_needed.insert(takes.right.id(), (step, "M6 of range::merge"));
+        process.log_needed.insert(takes.right.id(), (step, "MERGE-6"));
         model.replica(node, takes.right.id()).is_absorbed = true;
     }
     Ok(())
@@ -73,7 +73,7 @@ fn extend(
     let copies = range.copies.remove(&(index, entry.term)).unwrap_or_default().nodes;
     require!(
         range.is_committed(&copies),
-        "I1 of kv::store",
+        "KV-STORE-1",
         "index {index} of {id} was applied when only {copies:?} had synced it"
     );
 
@@ -95,11 +95,11 @@ fn extend(
 
     // Use the old bounds: a merge inherits the right side's GC threshold after this event.
     // A frozen range that a crash has restored can apply a new leader's empty entry after its keys
-    // have passed to the merged range (M6 of `range::merge`). Its freeze was checked.
+    // have passed to the merged range (MERGE-6). Its freeze was checked.
     let is_frozen = matches!(old.merging, Some(Merging::Frozen(_)));
     require!(
         is_frozen || state.applied.gc_threshold >= model.floors.max(old.span()),
-        "I6 of kv::api",
+        "API-6",
         "{id} has a lower floor than its keys had before"
     );
     model.floors.raise(old.span(), state.applied.gc_threshold);
@@ -140,7 +140,7 @@ fn extend(
             let right = model.range(RangeId(rollback.right_id))?;
             require!(
                 !right.last().shape.is_frozen(),
-                "M4 of range::merge",
+                "MERGE-4",
                 "{id} rolled back a merge whose right side is frozen"
             );
             model.reach(node, Path::MergeRolledBack);
@@ -181,14 +181,14 @@ fn frozen(model: &mut Model, node: NodeId, freeze: &Freeze, right: &Shape) -> Ch
         }
         _ => false,
     };
-    require!(is_awaited, "M4 of range::merge", "{id} froze, but its neighbour is {left:?}");
+    require!(is_awaited, "MERGE-4", "{id} froze, but its neighbour is {left:?}");
     for member in right.descriptor.replicas.iter().map(|member| member.node()) {
         let durable = model.process(member).durable.get(&id).copied();
         let range = model.range(id)?;
         let position = durable.and_then(|index| range.at(index).ok());
         require!(
             position.is_some_and(|position| position.lease_index >= freeze.frozen.lease_index),
-            "M2 of range::merge",
+            "MERGE-2",
             "{id} froze before {member} had all of its data durably"
         );
     }
@@ -201,21 +201,17 @@ fn merged(model: &mut Model, node: NodeId, right_id: RangeId, whole: &Position) 
     let range = model.range(right_id)?;
     range.is_merged_away = true;
     let right = range.last().clone();
-    require!(right.shape.is_frozen(), "M4 of range::merge", "{right_id} merged without a freeze");
+    require!(right.shape.is_frozen(), "MERGE-4", "{right_id} merged without a freeze");
     let (old, new) = (right.shape.lease(), whole.shape.lease());
     let is_resumed = old.incarnation != new.incarnation;
     let served_until =
         if is_resumed { old.expiration } else { old.start.max(range.last_admitted.1) };
     require!(
         new.start >= served_until && new.expiration >= old.expiration,
-        "M5 of range::merge",
+        "MERGE-5",
         "the merged {new:?} does not cover {right_id}, served under {old:?}"
     );
-    require!(
-        whole.closed >= right.closed,
-        "M5 of range::merge",
-        "a merge reopened timestamps of {right_id}"
-    );
+    require!(whole.closed >= right.closed, "MERGE-5", "a merge reopened timestamps of {right_id}");
     if is_resumed {
         model.taken_over.raise(right.shape.span(), old.expiration);
         model.last_takeover = model.now;

@@ -18,7 +18,7 @@ pub(super) fn check_command(model: &Model, command: &Command, before: &Position)
         let closed = model.closed.get(&op.key).max(command.closed_ts);
         require!(
             ts > closed,
-            "I1 of range::tracker",
+            "TRACKER-1",
             "{} has a write at {}, but {} is closed",
             shape.descriptor.id(),
             time(ts),
@@ -32,7 +32,7 @@ pub(super) fn check_command(model: &Model, command: &Command, before: &Position)
 pub(super) fn promise(model: &mut Model, shape: &Shape, ts: u64) -> Check {
     require!(
         ts <= model.leased.max(shape.span()),
-        "P3 of store::closed_ts",
+        "CLOSED-TS-3",
         "{} closed {}, beyond the end of its lease",
         shape.descriptor.id(),
         time(ts)
@@ -50,7 +50,7 @@ pub(super) fn readable(model: &mut Model, id: RangeId, index: u64, ts: u64) -> C
         }
         require!(
             range.at(later)?.write_ts.is_none_or(|written| written > ts),
-            "P1 of store::closed_ts",
+            "CLOSED-TS-1",
             "{id} is readable at {} but has not applied the write at index {later}",
             time(ts)
         );
@@ -71,7 +71,7 @@ pub(super) fn check_holder(model: &mut Model, id: RangeId, index: u64, floor: u6
     let closed = time(model.closed.max(shape.span()));
     require!(
         floor >= closed,
-        "P1 to P3 of store::closed_ts",
+        "CLOSED-TS-1 to CLOSED-TS-3",
         "the holder of {id} allows writes above {floor}, but a replica treats {closed} as closed"
     );
     Ok(())

@@ -38,7 +38,7 @@ pub(super) fn restarted(model: &mut Model, node: NodeId, log: &dyn RaftLog) -> C
         }
         require!(
             state.last_index >= kept_index && vote >= kept_vote,
-            "I1 of kv::log",
+            "LOG-1",
             "{id} synced index {kept_index} and vote {kept_vote:?}, but restarted with {state:?}"
         );
         (replica.last_index, replica.synced_index) = (state.last_index, state.last_index);
@@ -53,10 +53,10 @@ pub(super) fn recovered(model: &mut Model, node: NodeId, states: &[RangeState]) 
     for state in states {
         let (id, index, now) = (state.descriptor.id(), state.applied.index, model.now);
         model.ranges.entry(id).or_insert_with(|| Range::new(Position::of(state), now));
-        check_stored(model, state, "S3 of store::snapshot")?;
+        check_stored(model, state, "STORE-SNAPSHOT-3")?;
         let process = model.process(node);
         let durable = process.durable.insert(id, index).unwrap_or(0);
-        require!(index >= durable, "I2 of kv::engine", "{id} fell back from {durable} to {index}");
+        require!(index >= durable, "KV-ENGINE-2", "{id} fell back from {durable} to {index}");
         process.written.insert(id, index);
     }
     model.process(node).snapshots.clear();
@@ -126,7 +126,7 @@ pub(super) fn log_written(
     if let Some((index, _)) = write.reset {
         require!(
             index <= durable,
-            "S4 of store::snapshot",
+            "STORE-SNAPSHOT-4",
             "the log of {id} was reset to {index}, but the engine has synced only {durable}"
         );
         process.supported_by.clear();
@@ -138,14 +138,14 @@ pub(super) fn log_written(
     let cut = write.truncate_to.unwrap_or(0);
     require!(
         cut <= durable,
-        "I4 of kv::log",
+        "LOG-4",
         "the log of {id} was truncated to {cut}, but the engine has synced only {durable}"
     );
     let replica = model.replica(node, id);
     if let Some(state) = &write.hard_state {
         require!(
             (state.term, state.vote) >= replica.vote,
-            "U1 of core::uninitialised",
+            "UNINITIALISED-1",
             "{id} replaced the term and vote {:?} by {state:?}",
             replica.vote
         );
@@ -166,7 +166,7 @@ pub(super) fn check_reset(model: &mut Model, id: RangeId, index: u64, log: &dyn 
     };
     require!(
         next.term != term,
-        "S5 of store::snapshot",
+        "STORE-SNAPSHOT-5",
         "a snapshot of {id} at {index} discards later committed entries"
     );
     Ok(())
@@ -182,7 +182,7 @@ fn appended(model: &mut Model, node: NodeId, id: RangeId, entry: &Entry) -> Chec
         let previous = range.configurations.iter().rfind(precedes).copied().unwrap_or(0);
         require!(
             commit >= previous,
-            "I7 of kv::raft",
+            "KV-RAFT-7",
             "{id} logged a membership change, but not that the one at {previous} is committed"
         );
         return Ok(());
@@ -202,7 +202,7 @@ fn appended(model: &mut Model, node: NodeId, id: RangeId, entry: &Entry) -> Chec
         {
             require!(
                 process.applied.get(&id).is_some_and(|(_, term)| *term >= entry.term),
-                "I1 of store::core",
+                "CORE-1",
                 "the leader of {id} requested a lease before it applied an entry of its term"
             );
         }
@@ -227,12 +227,12 @@ fn removed(model: &mut Model, node: NodeId, id: RangeId, floor: u64) -> Check {
     let replica = model.replica(node, id);
     require!(
         is_merged_away || member.is_none_or(|member| member > replica.id && member >= floor),
-        "R1 of store::removal",
+        "REMOVAL-1",
         "a current member of {id} deleted its log"
     );
     require!(
         floor > replica.id,
-        "R2 of store::removal",
+        "REMOVAL-2",
         "the log does not record that replica {} of {id} was removed",
         replica.id
     );
@@ -253,7 +253,7 @@ pub(super) fn check_status(model: &mut Model, node: NodeId, id: RangeId) -> Chec
     *reports += u32::from(is_healthy);
     require!(
         commit >= *index || *reports <= COMMIT_REPORTS,
-        "I8 of kv::raft",
+        "KV-RAFT-8",
         "the log of {id} does not record that the change at index {index} is committed"
     );
     Ok(())

@@ -22,14 +22,14 @@ pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage, clock
     }
     require!(
         from > replica.removed_id,
-        "U2 of core::uninitialised",
+        "UNINITIALISED-2",
         "replica {from} of {id} sent a message after its removal"
     );
     if is(MessageType::MsgAppendResponse) {
         let synced = replica.max_synced.max(INITIAL_INDEX);
         require!(
             index <= synced,
-            "I1 of kv::raft",
+            "KV-RAFT-1",
             "{id} acknowledged index {index} but has synced only {synced}"
         );
     } else if is(MessageType::MsgRequestVote) || is(MessageType::MsgRequestVoteResponse) {
@@ -48,7 +48,7 @@ fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, candidate: u64) ->
     let synced = model.replica(node, id).vote;
     require!(
         synced == (term, candidate) || synced.0 > term,
-        "I1 of kv::raft",
+        "KV-RAFT-1",
         "{id} sent its vote in term {term} before it was synced"
     );
     let range = model.range(id)?;
@@ -56,7 +56,7 @@ fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, candidate: u64) ->
     let votes = &mut range.elections.entry(term).or_insert(new).votes;
     let (chosen, promised) = votes.entry(vote.from).or_insert((candidate, vote.promised));
     *promised = vote.promised.min(*promised);
-    require!(*chosen == candidate, "U1 of core::uninitialised", "{id} voted twice in term {term}");
+    require!(*chosen == candidate, "UNINITIALISED-1", "{id} voted twice in term {term}");
     if candidate != vote.from {
         model.reach(node, Path::VoteGranted);
     }
@@ -66,7 +66,7 @@ fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, candidate: u64) ->
 fn leads(model: &mut Model, id: RangeId, leader: u64, term: u64) -> Check {
     let range = model.range(id)?;
     if let Some(known) = range.elections.entry(term).or_default().leader.replace(leader) {
-        require!(known == leader, "M1 of range::members", "{id} has two leaders in term {term}");
+        require!(known == leader, "MEMBERS-1", "{id} has two leaders in term {term}");
         return Ok(());
     }
     let Election { configurations, votes, .. } = &range.elections[&term];
@@ -76,7 +76,7 @@ fn leads(model: &mut Model, id: RangeId, leader: u64, term: u64) -> Check {
     });
     require!(
         is_elected,
-        "I7 of kv::raft",
+        "KV-RAFT-7",
         "replica {leader} leads {id} in term {term} without a quorum of a recent configuration"
     );
     Ok(())

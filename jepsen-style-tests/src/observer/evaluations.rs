@@ -29,7 +29,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
         }
         TxnEvent::ChunksRead { txn, span, rows, is_cached, is_closed } => {
             let (span, rows) = ((&span.start[..], &span.end[..]), Vec::from_iter(rows.iter()));
-            let rule = if *is_cached { "C1 of server::column_cache: " } else { "" };
+            let rule = if *is_cached { "COLUMN-CACHE-1: " } else { "" };
             check_rows(model, txn, txn.read_ts, span, &rows)
                 .map_err(|why| format!("{rule}{why}"))?;
             if !is_closed {
@@ -58,7 +58,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
         TxnEvent::ChangesListed { span, listed, scanned } => {
             require!(
                 scanned.as_ref() == Some(listed),
-                "F2 of command::changes",
+                "COMMAND-CHANGES-2",
                 "a request from {} found {} changes, and a scan {:?}",
                 span.start.escape_ascii(),
                 listed.len(),
@@ -84,12 +84,12 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
             let id = txn_id(id);
             ended(model, id);
             if model.txn(id).has_written {
-                decide(model, id, Fate::Committed(ts.raw()), "G1 of coordinator::parallel_commit")?;
+                decide(model, id, Fate::Committed(ts.raw()), "PARALLEL-COMMIT-1")?;
             }
         }
         TxnEvent::Failed { id, code, message } => {
             if *code != fault_free::UNKNOWN_OUTCOME {
-                decide(model, txn_id(id), Fate::Aborted, "M3 of coordinator::commit")?;
+                decide(model, txn_id(id), Fate::Aborted, "COMMIT-3")?;
             }
             fault_free::failed(model, node, txn_id(id), code, message)?;
         }
@@ -122,7 +122,7 @@ fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
     let range = model.range(id)?;
     require!(
         !range.drained.contains(&incarnation),
-        "I3 of range::tracker",
+        "TRACKER-3",
         "an evaluation was running on {id} after its holder had stopped waiting"
     );
     let is_current =
@@ -197,12 +197,12 @@ fn answered(
                 follows_proposal |= proposed.map(|it| it.0) > newest.map(|it| it.0);
                 require!(
                     state.changed_until(ts).is_none_or(|written| written <= refresh.from_ts),
-                    "T2 of coordinator::state",
+                    "STATE-2",
                     "a refresh missed a write to {}",
                     key.escape_ascii()
                 );
             }
-            // A commit below the interval may still be applied (P2 of `server::provisional`).
+            // A commit below the interval may still be applied (SERVER-PROVISIONAL-2).
             if !follows_proposal {
                 note_read(model, id, ts, span);
             }
@@ -268,7 +268,7 @@ fn answered(
         RequestKind::HandOff(it) => {
             releases(model, txn_id(&it.txn_id), &[], false);
             let fate = Fate::Committed(it.commit_ts);
-            decide(model, txn_id(&it.txn_id), fate, "H1 of server::handoff")?;
+            decide(model, txn_id(&it.txn_id), fate, "HANDOFF-1")?;
             model.txn(txn_id(&it.txn_id)).handed_off_at = Some(it.commit_ts);
             model.reach(batch.node, Path::StagedHandedOff);
         }
@@ -289,7 +289,7 @@ fn releases(model: &mut Model, id: TxnId, resolved: &[Bytes], commits: bool) {
 }
 
 fn pushed(model: &mut Model, batch: &Batch<'_>, push: &PushTxn, response: &Response) -> Check {
-    const RULE: &str = "I1 of command::push_txn";
+    const RULE: &str = "PUSH-TXN-1";
     if response.record.as_ref().is_none_or(|record| record.status() != TxnStatus::Aborted) {
         return Ok(());
     }
@@ -367,7 +367,7 @@ fn check_rows(
             {
                 require!(
                     found == value.as_deref().map(fingerprint),
-                    "H2 of server::handoff",
+                    "HANDOFF-2",
                     "a read of {} missed a commit that was handed off",
                     key.escape_ascii()
                 );
@@ -391,7 +391,7 @@ fn check_rows(
             state.versions.range(ts + 1..).take_while(|(at, _)| **at < reader.global_limit);
         require!(
             !later.any(|(_, (value, step))| *step < began && *value != found),
-            "I1 of mvcc::read",
+            "MVCC-READ-1",
             "a read of {} missed a version written before its transaction began",
             key.escape_ascii()
         );

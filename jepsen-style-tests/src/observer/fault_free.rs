@@ -188,8 +188,8 @@ pub(super) fn check_status(model: &mut Model, node: NodeId, status: &ReplicaStat
         return Ok(());
     }
     if now > range.reshaped_at + MAX_CHANGE && is_calm(model, now - MAX_CHANGE) {
-        require!(!shape.is_joint(), "M4 of range::members", "{id} stays in a joint configuration");
-        require!(shape.merging.is_none(), "J1 of store::merges", "the merge of {id} does not end");
+        require!(!shape.is_joint(), "MEMBERS-4", "{id} stays in a joint configuration");
+        require!(shape.merging.is_none(), "STORE-MERGES-1", "the merge of {id} does not end");
     }
     let lag_ms = model.clocks[&node].wall_ms().saturating_sub(status.readable_through.wall_ms());
     let lags = Duration::from_millis(lag_ms) > MAX_CLOSED_LAG.0

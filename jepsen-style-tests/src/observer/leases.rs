@@ -15,7 +15,7 @@ use super::{Check, store_liveness};
 pub(super) fn opened(model: &mut Model, node: NodeId, incarnation: u64) -> Check {
     model.process(node).incarnation = incarnation;
     let is_new = model.incarnations.insert(incarnation, node).is_none();
-    require!(is_new, "I2 of range::lease", "a process reused the incarnation {incarnation}");
+    require!(is_new, "RANGE-LEASE-2", "a process reused the incarnation {incarnation}");
     Ok(())
 }
 
@@ -27,12 +27,12 @@ pub(super) fn admitted(model: &mut Model, node: NodeId, admission: &Admission<'_
     require!(
         *lease == Lease { expiration: lease.expiration, ..shape.lease() }
             && lease.incarnation == incarnation,
-        "I2 of range::lease",
+        "RANGE-LEASE-2",
         "{id} was served under {lease:?}, which this process does not hold"
     );
     require!(
         shape.span().0 <= span.0 && span.1 <= shape.span().1,
-        "I1 of kv::api",
+        "API-1",
         "{id} served keys outside its bounds"
     );
     let (start, end) = (time(lease.start), time(lease.expiration));
@@ -40,7 +40,7 @@ pub(super) fn admitted(model: &mut Model, node: NodeId, admission: &Admission<'_
         ts.saturating_add(max_offset).wall_ms() <= end.wall_ms()
             && start <= now
             && now.wall_ms() <= end.wall_ms(),
-        "I1 of range::lease",
+        "RANGE-LEASE-1",
         "{id} served {ts} at {now} under a lease from {start} to {end}"
     );
 
@@ -58,7 +58,7 @@ pub(super) fn check_clock(model: &Model, node: NodeId) -> Check {
     let near = model.clocks.values().filter(|clock| clock.wall_ms().abs_diff(own) <= limit);
     require!(
         2 * near.count() > model.clocks.len(),
-        "C3 of kv::clock",
+        "CLOCK-3",
         "a node served with a clock more than {limit} ms from the majority's"
     );
     Ok(())
@@ -71,7 +71,7 @@ pub(super) fn claimed(model: &mut Model, node: NodeId, id: RangeId, index: u64, 
     let lease = shape.lease();
     require!(
         !range.surrendered.contains(&lease.sequence),
-        "I1 of store::lease_transfer",
+        "LEASE-TRANSFER-1",
         "the holder of {id} uses a lease that was transferred or frozen"
     );
     range.drained.remove(&lease.incarnation);
@@ -82,7 +82,7 @@ pub(super) fn claimed(model: &mut Model, node: NodeId, id: RangeId, index: u64, 
     for (_, start) in model.taken_over.runs(shape.span()) {
         require!(
             start <= lease.start || end <= start,
-            "I1 of range::lease",
+            "RANGE-LEASE-1",
             "a lease on {id} lasts until {}, but its successor started at {}",
             time(end),
             time(start)
@@ -97,7 +97,7 @@ pub(super) fn check_logged(model: &Model, shape: &Shape) -> Check {
     let (logged, relied) = (time(shape.lease().expiration), time(model.leased.max(shape.span())));
     require!(
         logged >= relied,
-        "Q4 of store::store_liveness",
+        "STORE-LIVENESS-4",
         "{} changed with a lease until {logged}, but its holder relied on {relied}",
         shape.descriptor.id()
     );
@@ -109,7 +109,7 @@ pub(super) fn surrendered(model: &mut Model, id: RangeId, lease: &Lease) -> Chec
     let range = model.range(id)?;
     require!(
         range.drained.contains(&lease.incarnation),
-        "I1 of store::lease_transfer",
+        "LEASE-TRANSFER-1",
         "the holder of {id} served while it gave up its lease"
     );
     range.surrendered.insert(lease.sequence);
@@ -126,7 +126,7 @@ pub(super) fn changed(
     let (id, start) = (shape.descriptor.id(), time(next.start));
     require!(
         model.incarnations.get(&next.incarnation) == Some(&NodeId(next.node_id)),
-        "I3 of store::lease_transfer",
+        "LEASE-TRANSFER-3",
         "{next:?} of {id} names no process of its node"
     );
     let Some(old) = change.previous.as_ref().filter(|old| old.sequence != next.sequence) else {
@@ -136,7 +136,7 @@ pub(super) fn changed(
         surrendered(model, id, old)?;
         require!(
             (old.sequence, next.start) >= model.range(id)?.last_admitted,
-            "I2 of store::lease_transfer",
+            "LEASE-TRANSFER-2",
             "the lease on {id} starts at {start}, when the old holder was still serving"
         );
         model.reach(node, Path::LeaseTransferred);
@@ -152,12 +152,12 @@ pub(super) fn changed(
     let served = time(model.served.get(&old.incarnation).copied().unwrap_or(0));
     require!(
         !is_alone || start > served,
-        "W2 of clock::watermark",
+        "WATERMARK-2",
         "a lease on {id} starts at {start}, but an earlier process served {served}"
     );
     require!(
         is_alone || start >= earliest,
-        "Q2 of store::store_liveness",
+        "STORE-LIVENESS-2",
         "a lease on {id} starts at {start}, but its predecessor lasts until {relied}"
     );
     if old.incarnation != next.incarnation {
@@ -167,7 +167,7 @@ pub(super) fn changed(
         let promised = time(votes.map(|(_, vote)| vote.1).min().unwrap_or(0));
         require!(
             start >= promised,
-            "Q2 of store::store_liveness",
+            "STORE-LIVENESS-2",
             "a lease on {id} starts at {start}, but its voters promised {promised}"
         );
     }

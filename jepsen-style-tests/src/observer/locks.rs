@@ -38,7 +38,7 @@ pub(super) fn granted(
     for lock in locks.iter().filter(|lock| lock.owner != owner) {
         require!(
             !conflicts(lock.strength, wanted),
-            "I6 of lock_table",
+            "LOCK-TABLE-6",
             "{owner:x} was granted {} while {:x} held it",
             key.escape_ascii(),
             lock.owner
@@ -65,7 +65,7 @@ pub(super) fn taken_again(
     let newest = model.keys.get(key).and_then(|state| state.changed_until(u64::MAX));
     require!(
         strength == LockStrength::KeyShare || newest.is_none_or(|written| written <= since),
-        "K1 of command::refresh",
+        "REFRESH-1",
         "{owner:x} took its lock on {} again after a change",
         key.escape_ascii()
     );
@@ -91,7 +91,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
     for (key, (ts, _)) in model.reads.runs(span).filter(|(_, read)| read.0 > 0) {
         require!(
             memory.last_read(&Bytes::copy_from_slice(key)) >= time(ts),
-            "I3 of timestamp_cache",
+            "TIMESTAMP-CACHE-3",
             "the holder of {id} does not know that {} was read at {}",
             key.escape_ascii(),
             time(ts)
@@ -102,7 +102,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
         for lock in locks.iter().filter(|lock| is_held(model, key, lock)) {
             require!(
                 is_locked(key, lock.owner),
-                "I4 of server::summary",
+                "SUMMARY-4",
                 "the holder of {id} does not know the lock on {}",
                 key.escape_ascii()
             );
@@ -113,7 +113,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
         if is_inside(key) && model.txns.get(owner).is_some_and(|txn| !txn.is_releasing) {
             require!(
                 is_locked(key, *owner),
-                "L1 of server::replicated",
+                "SERVER-REPLICATED-1",
                 "the holder of {id} does not know the replicated lock on {}",
                 key.escape_ascii()
             );
@@ -125,7 +125,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
         let older = TxnMeta { id: unknown, anchor, min_ts: start - 1, ..TxnMeta::default() };
         require!(
             memory.last_read(&older.anchor) >= time(start) && !memory.may_create_record(&older),
-            "I3 of timestamp_cache",
+            "TIMESTAMP-CACHE-3",
             "the holder of {id} does not cover what an expired lease served before {}",
             time(start)
         );
@@ -137,7 +137,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
     for txn in model.given_up.iter().filter(|txn| is_inside(&txn.anchor)) {
         require!(
             !memory.may_create_record(txn),
-            "I1 of server::markers",
+            "MARKERS-1",
             "the holder of {id} would create the record of an ended transaction"
         );
     }

@@ -28,7 +28,7 @@ fn check_refusals(model: &Model, write: WriteId) -> Check {
     let counts = &model.writes[&write];
     require!(
         counts.applied <= counts.unrefused,
-        "I3 of kv::raft",
+        "KV-RAFT-3",
         "{write:?} was applied although it was refused or never proposed"
     );
     Ok(())
@@ -47,7 +47,7 @@ pub(super) fn acknowledged(model: &mut Model, write: WriteId) -> Check {
     let is_committed = unapplied.filter(is_write).any(|entry| range.is_committed(&entry.nodes));
     require!(
         is_committed,
-        "I1 of kv::store",
+        "KV-STORE-1",
         "{write:?} was acknowledged but is neither applied nor synced by a quorum"
     );
     Ok(())
@@ -63,7 +63,7 @@ pub(super) fn record_committed(model: &mut Model, range: RangeId, id: TxnId) -> 
     let mut unapplied = range.copies.range((range.last_index() + 1, 0)..);
     require!(
         unapplied.any(|(_, entry)| range.is_committed(&entry.nodes)),
-        "D2 of server::deferred",
+        "DEFERRED-2",
         "the record of {id:x} was reported committed while it is still staged"
     );
     Ok(())

@@ -57,7 +57,7 @@ pub(super) fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, now: Ti
         model.reach(node, Path::VoteWithPromise);
     }
     // A restarted store reports its clock bound until that has passed. The bound omits the last
-    // maximum offset of a lease, which serves no timestamp (B1 of `store::clock_bound`).
+    // maximum offset of a lease, which serves no timestamp (CLOCK-BOUND-1).
     let after_restart = time(vote.promised).max(now).saturating_add(model.max_offset).raw();
     let range = model.range(id)?;
     for fortification in
@@ -74,7 +74,7 @@ pub(super) fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, now: Ti
     let is_own = lease.incarnation == incarnation && range.at(claim.0)?.term < vote.term;
     require!(
         is_supported(model, id, claim)? && (!is_own || vote.promised >= claim.1),
-        "Q2, Q3 or Q5 of store::store_liveness",
+        "STORE-LIVENESS-2, STORE-LIVENESS-3 or STORE-LIVENESS-5",
         "a vote in {id} reports {}, but the lease relies on this voter until {}",
         time(vote.promised),
         time(claim.1)
@@ -91,7 +91,7 @@ pub(super) fn claimed(model: &mut Model, node: NodeId, id: RangeId, claim: (u64,
     range.supported = Some(claim);
     require!(
         is_supported(model, id, claim)?,
-        "Q1 of store::store_liveness",
+        "STORE-LIVENESS-1",
         "the lease on {id} lasts until {} without the support of a pledged majority",
         time(claim.1)
     );
@@ -127,7 +127,7 @@ pub(super) fn check_status(model: &mut Model, node: NodeId, status: &ReplicaStat
 
 /// Every member whose node supports the leader must be pledged and have the whole log.
 fn may_quiesce(model: &Model, node: NodeId, id: RangeId) -> Check {
-    const RULE: &str = "Q6 of store::store_liveness";
+    const RULE: &str = "STORE-LIVENESS-6";
     let (process, range) = (&model.processes[&node], &model.ranges[&id]);
     let Some(&(index, _)) = process.applied.get(&id) else { return Ok(()) };
     let last_index = |node| model.replicas.get(&(node, id)).map_or(0, |replica| replica.last_index);

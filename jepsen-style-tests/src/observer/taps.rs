@@ -133,9 +133,9 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
         Event::FellAsleep(range) => store_liveness::fell_asleep(model, node, range),
         Event::VersionActivated(version) => model.upgrades.activated(node, version.0),
         // The repair would otherwise hide the difference.
-        Event::Differed(what) => Err(format!("V1 of store::consistency: {what}")),
+        Event::Differed(what) => Err(format!("CONSISTENCY-1: {what}")),
         Event::CopyDiffered(key) => {
-            Err(format!("P2 of store::copies: {} is not what the log says", key.escape_ascii()))
+            Err(format!("COPIES-2: {} is not what the log says", key.escape_ascii()))
         }
         Event::Refilled(_) => {
             model.reach(node, Path::Refilled);
@@ -255,7 +255,7 @@ impl Engine for Tapped<dyn Engine> {
             }
             durability::engine_written(model, tap.node, indexes);
             let reshaped = std::mem::take(&mut model.process(tap.node).reshaped);
-            tap.check_stored(model, &reshaped, "I1 of range::descriptor")
+            tap.check_stored(model, &reshaped, "DESCRIPTOR-1")
         });
         Ok(())
     }
@@ -330,7 +330,7 @@ impl RaftLog for Tapped<dyn RaftLog> {
             batch.groups.iter().try_for_each(|(range, write)| {
                 if let Some((index, _)) = write.reset {
                     durability::check_reset(model, *range, index, &*self.inner)?;
-                    tap.check_stored(model, &[*range], "S1 of store::snapshot")?;
+                    tap.check_stored(model, &[*range], "STORE-SNAPSHOT-1")?;
                 }
                 durability::log_written(model, tap.node, *range, write)
             })

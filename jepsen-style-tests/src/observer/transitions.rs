@@ -16,21 +16,21 @@ pub(super) fn check(before: &Position, command: Option<&Command>, after: &Positi
     let Some((command, kind)) = command.and_then(|all| Some((all, all.kind.as_ref()?))) else {
         let is_same =
             (old, before.closed, before.lease_index) == (new, after.closed, after.lease_index);
-        require!(is_same, "I1 of range::machine", "{id} changed from {before:?} to {after:?}");
+        require!(is_same, "MACHINE-1", "{id} changed from {before:?} to {after:?}");
         return Ok(());
     };
     let name = kind.name();
-    require!(!old.is_frozen(), "M3 of range::merge", "frozen {id} accepted {name}");
+    require!(!old.is_frozen(), "MERGE-3", "frozen {id} accepted {name}");
     if !matches!(kind, CommandKind::Lease(_)) {
         require!(
             command.lease_sequence == old.lease().sequence,
-            "I2 of range::machine",
+            "MACHINE-2",
             "{id} accepted {name} from another lease"
         );
         require!(
             command.max_lease_index > before.lease_index
                 && after.lease_index == command.max_lease_index,
-            "I3 of range::machine",
+            "MACHINE-3",
             "{id} accepted lease index {} after {}",
             command.max_lease_index,
             before.lease_index
@@ -38,13 +38,13 @@ pub(super) fn check(before: &Position, command: Option<&Command>, after: &Positi
     }
     require!(
         command.write_ts == 0 || command.write_ts > before.closed,
-        "I6 of range::machine",
+        "MACHINE-6",
         "{id} accepted a write at the closed timestamp {}",
         time(command.write_ts)
     );
     require!(
         after.closed >= before.closed.max(command.closed_ts),
-        "I2 of range::tracker",
+        "TRACKER-2",
         "{name} reopened timestamps on {id}"
     );
     let expected = effect(before, kind, new)?;
@@ -55,7 +55,7 @@ pub(super) fn check(before: &Position, command: Option<&Command>, after: &Positi
     };
     require!(
         new.descriptor.replicas.iter().find(is_holder).is_some_and(votes_after),
-        "M2 of range::members",
+        "MEMBERS-2",
         "after {name} the lease holder of {id} is not a voter"
     );
     Ok(())
@@ -68,25 +68,25 @@ fn effect(before: &Position, kind: &CommandKind, new: &Shape) -> Result<Shape, S
     let (range, name) = (&before.shape.descriptor, kind.name());
     let id = range.id();
     if matches!(kind, Split(_) | ChangeReplicas(_) | PrepareMerge(_) | Freeze(_)) {
-        require!(shape.merging.is_none(), "M1 of range::merge", "merging {id} accepted {name}");
+        require!(shape.merging.is_none(), "MERGE-1", "merging {id} accepted {name}");
     }
     let taken = |right_id| match &before.shape.merging {
         Some(Merging::Takes(takes)) if takes.right.range_id == right_id => Ok(&takes.right),
-        _ => Err(format!("M4 of range::merge: {id} accepted {name} without a prepared merge")),
+        _ => Err(format!("MERGE-4: {id} accepted {name} without a prepared merge")),
     };
     match kind {
         Batch(batch) => {
             let is_inside = batch.ops.iter().all(|op| range.start <= op.key && op.key < range.end);
             let mut spans = batch.bulk.iter().map(|bulk| bulk.span());
             let is_inside = is_inside && spans.all(|(start, end)| range.contains_span(start, end));
-            require!(is_inside, "I5 of range::machine", "{id} accepted a key outside its bounds");
+            require!(is_inside, "MACHINE-5", "{id} accepted a key outside its bounds");
         }
         Lease(change) => {
             check_lease(before, change)?;
             shape.lease = Some(change.next.clone());
         }
         Split(split) => {
-            require!(divides(range, split), "I5 of range::machine", "{range:?} accepted {split:?}");
+            require!(divides(range, split), "MACHINE-5", "{range:?} accepted {split:?}");
             shape.descriptor = split.left.clone();
         }
         ChangeReplicas(next) => {
@@ -99,14 +99,14 @@ fn effect(before: &Position, kind: &CommandKind, new: &Shape) -> Result<Shape, S
                 && hosts(range) == hosts(right)
                 && prepare.generation == range.generation
                 && !shape.is_joint();
-            require!(fits, "M1 of range::merge", "{range:?} prepared to take {right:?}");
+            require!(fits, "MERGE-1", "{range:?} prepared to take {right:?}");
             shape.merging = Some(Merging::Takes(prepare.takes.clone()));
         }
         Freeze(freeze) => {
             require!(
                 (freeze.generation, freeze.frozen.lease_index)
                     == (range.generation, before.lease_index),
-                "M2 of range::merge",
+                "MERGE-2",
                 "{id} accepted an outdated freeze"
             );
             shape.merging = Some(Merging::Frozen(freeze.frozen));
@@ -115,7 +115,7 @@ fn effect(before: &Position, kind: &CommandKind, new: &Shape) -> Result<Shape, S
             let (right, generation) = (taken(commit.right_id)?, new.descriptor.generation);
             require!(
                 generation > range.generation.max(right.generation),
-                "M7 of range::merge",
+                "MERGE-7",
                 "generation {generation} of merged {id} is not above both sides"
             );
             (shape.descriptor.end, shape.descriptor.generation) = (right.end.clone(), generation);
@@ -138,7 +138,7 @@ fn check_lease(before: &Position, change: &LeaseChange) -> Check {
     let next = &change.next;
     require!(
         change.previous == before.shape.lease,
-        "I2 of range::machine",
+        "MACHINE-2",
         "{next:?} was accepted although it names an outdated predecessor"
     );
     let Some(old) = &before.shape.lease else { return Ok(()) };
@@ -156,7 +156,7 @@ fn check_lease(before: &Position, change: &LeaseChange) -> Check {
     };
     require!(
         is_legal && next.expiration >= old.expiration,
-        "I1 of range::lease",
+        "RANGE-LEASE-1",
         "{next:?} was accepted after {old:?}"
     );
     Ok(())
@@ -187,12 +187,12 @@ fn check_members(old: &RangeDescriptor, new: &RangeDescriptor) -> Check {
         current == kept
             && new.generation == old.generation + 1
             && (&old.start, &old.end) == (&new.start, &new.end),
-        "M1 of range::members",
+        "MEMBERS-1",
         "{old:?} became {new:?} in one step"
     );
     require!(
         outgoing == current || kept == incoming,
-        "M4 of range::members",
+        "MEMBERS-4",
         "{} went from one joint configuration to another",
         old.id()
     );
@@ -213,7 +213,7 @@ fn check_members(old: &RangeDescriptor, new: &RangeDescriptor) -> Check {
         new.replicas.iter().all(has_own_id)
             && nodes.len() == new.replicas.len()
             && unused(new) >= unused(old),
-        "M3 of range::members",
+        "MEMBERS-3",
         "{new:?} reuses an id or a store of {old:?}"
     );
     Ok(())

@@ -48,7 +48,7 @@ impl Upgrades {
         }
         require!(
             versions.supported.newest().0 >= self.active,
-            "V2 of kv::version",
+            "VERSION-2",
             "a binary that supports {} runs at cluster version {}",
             versions.supported,
             self.active
@@ -84,7 +84,7 @@ impl Upgrades {
             let durable = self.nodes.get(&node.id()).map_or(0, |state| state.durable);
             require!(
                 durable >= version || node.membership_status() == MembershipStatus::Removed,
-                "V1 of kv::version",
+                "VERSION-1",
                 "version {version} is active, but the store of {} does not durably require it",
                 node.id()
             );
@@ -98,13 +98,13 @@ impl Upgrades {
         let before = std::mem::replace(&mut self.nodes.entry(node).or_default().active, version);
         require!(
             version <= self.active,
-            "V1 of kv::version",
+            "VERSION-1",
             "the node uses version {version} in a cluster at version {}",
             self.active
         );
         require!(
             version >= before,
-            "V3 of kv::version",
+            "VERSION-3",
             "the active version fell from {before} to {version}"
         );
         Ok(())

@@ -84,7 +84,7 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
             return Err(format!("no transaction wrote {} at {}", key.escape_ascii(), version.ts));
         };
         check_write(model, key, ts, id)?;
-        decide(model, id, Fate::Committed(ts), "I1 of command::query_txn")?;
+        decide(model, id, Fate::Committed(ts), "QUERY-TXN-1")?;
         add_version(model, key, &version);
     }
     Ok(())
@@ -95,7 +95,7 @@ fn amended(model: &mut Model, key: &[u8], version: &Version) -> Check {
     let state = model.key(key);
     require!(
         state.changed_until(u64::MAX) == Some(version.changed.raw()),
-        "I1 of command::amend",
+        "AMEND-1",
         "an amendment replaced a later write to {}",
         key.escape_ascii()
     );
@@ -111,7 +111,7 @@ fn whole_value(model: &mut Model, op: &BatchOp, prefix: &Bytes) -> Result<Bytes,
         CopySource { key: op.key.clone(), len: copied.len as usize, checksum: copied.checksum };
     let stored = model.key(&op.key).intent.as_ref().and_then(|intent| intent.value.as_ref());
     let whole = stored.and_then(|stored| source.complete(prefix, stored));
-    whole.ok_or_else(|| format!("B2 of range::batch: no such intent on {}", op.key.escape_ascii()))
+    whole.ok_or_else(|| format!("RANGE-BATCH-2: no such intent on {}", op.key.escape_ascii()))
 }
 
 /// Adds an ingested run to the model, or checks that a removed span held only garbage.
@@ -141,7 +141,7 @@ fn check_cleared(model: &Model, bulk: &Bulk, gc_threshold: u64) -> Check {
             .any(|(ts, from, to)| newest < ts && *ts <= gc_threshold && from <= key && key < to);
         require!(
             is_erased || value.is_none() && *newest <= gc_threshold,
-            "G1 of mvcc::garbage",
+            "MVCC-GARBAGE-1",
             "a span was removed while {} was still readable",
             key.escape_ascii()
         );
@@ -158,19 +158,19 @@ fn add_version(model: &mut Model, key: &[u8], version: &Version) {
 fn check_write(model: &mut Model, key: &[u8], ts: u64, id: TxnId) -> Check {
     let ((read, reader), closed) = (model.reads.get(key), model.closed.get(key));
     let (state, key, at) = (model.key(key), key.escape_ascii(), time(ts));
-    require!(state.intent.is_none(), "I2 of mvcc::read", "a write ignored the intent on {key}");
+    require!(state.intent.is_none(), "MVCC-READ-2", "a write ignored the intent on {key}");
     require!(
         ts > read || (ts, Some(id)) == (read, reader),
-        "I1 of command::put",
+        "PUT-1",
         "{key} was written at {at} after a read at {}",
         time(read)
     );
     require!(
         state.versions.range(ts..).next().is_none(),
-        "I1 of command::put",
+        "PUT-1",
         "{key} was written at {at}, below its newest version"
     );
-    require!(ts > closed, "I1 of range::tracker", "{key} was written at {at}, which is closed");
+    require!(ts > closed, "TRACKER-1", "{key} was written at {at}, which is closed");
     Ok(())
 }
 
@@ -179,7 +179,7 @@ fn intent_written(model: &mut Model, key: &[u8], intent: Intent) -> Check {
     match model.key(key).intent.as_ref().filter(|old| old.txn.id == intent.txn.id) {
         Some(old) => require!(
             old.txn.write_ts == ts,
-            "I1 of command::put",
+            "PUT-1",
             "a later write moved the intent on {}",
             key.escape_ascii()
         ),
@@ -215,7 +215,7 @@ fn resolved(model: &mut Model, key: &[u8], version: Option<Version>) -> Check {
     let Some(version) = version else {
         require!(
             !is_owed(model, key, &intent),
-            "C1 of coordinator::cleanup",
+            "CLEANUP-1",
             "the committed write of {id:x} to {shown} was removed"
         );
         let txn = model.txn(id);
@@ -227,17 +227,17 @@ fn resolved(model: &mut Model, key: &[u8], version: Option<Version>) -> Check {
     let (txn, ts) = (model.txn(id), version.ts.raw());
     require!(
         txn.is_commit_evaluated,
-        "G3 of coordinator::parallel_commit",
+        "PARALLEL-COMMIT-3",
         "the intent on {shown} was committed before its record"
     );
-    require!(ts >= intent.txn.write_ts, "I2 of txn::mvcc", "{shown} committed below its intent");
+    require!(ts >= intent.txn.write_ts, "MVCC-2", "{shown} committed below its intent");
     require!(
         surviving(&intent, &txn.ignored) == Some(&version.value),
-        "B3 of coordinator::buffer",
+        "BUFFER-3",
         "the value committed to {shown} is not the transaction's last write"
     );
     add_version(model, key, &version);
-    decide(model, id, Fate::Committed(ts), "M2 of coordinator::commit")
+    decide(model, id, Fate::Committed(ts), "COMMIT-2")
 }
 
 fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<TxnRecord>) -> Check {
@@ -252,7 +252,7 @@ fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<Txn
             let intent = model.keys[&key].intent.as_ref().filter(|it| txn_id(&it.txn.id) == id);
             require!(
                 !intent.is_some_and(|intent| is_owed(model, &key, intent)),
-                "C2 of coordinator::cleanup",
+                "CLEANUP-2",
                 "the record of {id:x} was deleted before its intent on {}",
                 key.escape_ascii()
             );
@@ -264,7 +264,7 @@ fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<Txn
     match old {
         Some(old @ (TxnStatus::Committed | TxnStatus::Aborted, _)) => require!(
             old == new,
-            "I2 of server::records",
+            "RECORDS-2",
             "the record of {id:x} changed from {old:?} to {new:?}"
         ),
         Some(_) => {}
@@ -272,15 +272,13 @@ fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<Txn
         None if new.0 == TxnStatus::Aborted => return Ok(()),
         None => require!(
             !txn.is_record_forbidden,
-            "I1 of server::records",
+            "RECORDS-1",
             "the record of {id:x} was created after the transaction had ended"
         ),
     }
     match new.0 {
-        TxnStatus::Committed => decide(model, id, Fate::Committed(new.1), "I2 of server::records")?,
-        TxnStatus::Aborted => {
-            decide(model, id, Fate::Aborted, "G1 of coordinator::parallel_commit")?
-        }
+        TxnStatus::Committed => decide(model, id, Fate::Committed(new.1), "RECORDS-2")?,
+        TxnStatus::Aborted => decide(model, id, Fate::Aborted, "PARALLEL-COMMIT-1")?,
         TxnStatus::Staging => model.reach(node, Path::Staged),
         TxnStatus::Pending | TxnStatus::Unrecorded => {}
     }
@@ -294,7 +292,7 @@ pub(super) fn decide(model: &mut Model, id: TxnId, fate: Fate, rule: &str) -> Ch
     require!(known == fate, rule, "transaction {id:x} was {known:?} and is now {fate:?}");
     require!(
         !matches!(fate, Fate::Committed(ts) if ts <= txn.passed_over),
-        "I2 of mvcc::read",
+        "MVCC-READ-2",
         "transaction {id:x} committed below a read that passed over its intent"
     );
     Ok(())

@@ -4,10 +4,10 @@
 //! ([`client`]) to a real process with production stack sizes ([`server`]). Results are not
 //! checked. For every statement:
 //!
-//! - F1. The process survives.
-//! - F2. It returns a result, or an SQLSTATE other than XX000 (internal error).
-//! - F3. It answers within [`Limits::answer`].
-//! - F4. Its memory stays within [`Limits::memory`].
+//! - SHAPES-1. The process survives.
+//! - SHAPES-2. It returns a result, or an SQLSTATE other than XX000 (internal error).
+//! - SHAPES-3. It answers within [`Limits::answer`].
+//! - SHAPES-4. Its memory stays within [`Limits::memory`].
 //!
 //! A statement depends only on its seed and number: `shapes --seed S --first N --statements 1`
 //! sends it alone. Its time and memory use may depend on garbage from earlier statements.

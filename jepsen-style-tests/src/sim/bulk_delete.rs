@@ -3,10 +3,10 @@
 //! Each write has a unique number. The checker uses only start and end times; an indeterminate
 //! operation may apply at any time after its start.
 //!
-//! - W1. A read must not see a write that had not begun, failed, or was definitely overwritten or
-//!   deleted before the read.
-//! - W2. A read must see an earlier write's row unless a delete may have followed it.
-//! - W3. A DELETE's row count obeys the same two rules.
+//! - BULK-DELETE-1. A read must not see a write that had not begun, failed, or was definitely
+//!   overwritten or deleted before the read.
+//! - BULK-DELETE-2. A read must see an earlier write's row unless a delete may have followed it.
+//! - BULK-DELETE-3. A DELETE's row count obeys the same two rules.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -102,14 +102,14 @@ impl Table {
         self.deletes.iter().filter(covers)
     }
 
-    /// Returns true if the write was definitely superseded before `start` (W1).
+    /// Returns true if the write was definitely superseded before `start` (BULK-DELETE-1).
     fn is_gone(&self, key: u64, write: &Op, start: Duration) -> bool {
         let Some(end) = write.end else { return false };
         let came_between = |op: &Op| end < op.start && op.is_before(start);
         self.writes(key).iter().any(came_between) || self.deletes(key).any(came_between)
     }
 
-    /// Returns true if the key must exist from `start` to `end`, ignoring `by` (W2).
+    /// Returns true if the key must exist from `start` to `end`, ignoring `by` (BULK-DELETE-2).
     fn is_there(&self, key: u64, by: &Op, start: Duration, end: Duration) -> bool {
         let before = self.writes(key).iter().filter(|write| write.is_before(start));
         let Some(last) = before.max_by_key(|write| write.start) else { return false };

@@ -1,6 +1,5 @@
 //! A client that adds and drops indexes and columns under load. Index reads must agree with the
-//! table (Q3 of `sql_client`). Every change must end, and promptly after healing, whatever the
-//! load.
+//! table (SQL-CLIENT-3). Every change must end, and promptly after healing, whatever the load.
 
 use std::rc::Rc;
 use std::time::Duration;

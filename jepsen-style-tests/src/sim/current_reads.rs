@@ -5,9 +5,9 @@
 //! outlasting some faults. Readers run at every node throughout, and some read the held counters at
 //! past timestamps.
 //!
-//! - S1. A current read sees at least the value acknowledged before it began.
-//! - S2. A read sees the newest commit at its timestamp: no later write lands below it.
-//!   Indeterminate writes are exempt.
+//! - CURRENT-READS-1. A current read sees at least the value acknowledged before it began.
+//! - CURRENT-READS-2. A read sees the newest commit at its timestamp: no later write lands below
+//!   it. Indeterminate writes are exempt.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,9 +3,9 @@
 //! Clients write unique values to a few keys, mostly in one range. A subscriber follows them
 //! through any node, and after a crash resumes elsewhere from the last resolved timestamp.
 //!
-//! - E1. Every commit up to the last resolved timestamp is emitted with its timestamp and values.
-//!   No failed write is emitted.
-//! - E2. Changes arrive in timestamp order, and never at or below a resolved timestamp.
+//! - SIM-FEED-1. Every commit up to the last resolved timestamp is emitted with its timestamp and
+//!   values. No failed write is emitted.
+//! - SIM-FEED-2. Changes arrive in timestamp order, and never at or below a resolved timestamp.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -3,9 +3,10 @@
 //! One client writes each number to keys in several ranges and records the commit timestamp. Others
 //! read the keys at a past timestamp, twice, through random nodes.
 //!
-//! - R1. A read sees one number in all keys: the newest at its timestamp, or an indeterminate one.
-//! - R2. Reads at the same timestamp always agree.
-//! - R3. A historical read never needs a retry.
+//! - HISTORICAL-READS-1. A read sees one number in all keys: the newest at its timestamp, or an
+//!   indeterminate one.
+//! - HISTORICAL-READS-2. Reads at the same timestamp always agree.
+//! - HISTORICAL-READS-3. A historical read never needs a retry.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! A library schema that checks constraints under concurrent writes, at all levels and nodes.
 //!
-//! - K1. In every snapshot, reader names and ticket seats are unique, readers are found by name,
-//!   and every loan has a reader.
-//! - K2. A sequence returns each number once.
-//! - K3. Only one committed transaction takes each task, and untaken tasks remain.
-//! - K4. A few seconds after `setval`, no node issues values from an earlier block.
+//! - LIBRARY-1. In every snapshot, reader names and ticket seats are unique, readers are found by
+//!   name, and every loan has a reader.
+//! - LIBRARY-2. A sequence returns each number once.
+//! - LIBRARY-3. Only one committed transaction takes each task, and untaken tasks remain.
+//! - LIBRARY-4. A few seconds after `setval`, no node issues values from an earlier block.
 
 mod counters;
 
@@ -52,7 +52,7 @@ pub(super) const CREATION: [&str; 8] = [
     "CREATE SEQUENCE IF NOT EXISTS moved",
 ];
 
-/// Queries that return rows only if a constraint is violated (K1).
+/// Queries that return rows only if a constraint is violated (LIBRARY-1).
 const BROKEN: [&str; 4] = [
     "SELECT name, count(*) FROM reader GROUP BY name HAVING count(*) > 1",
     "SELECT seat, count(*) FROM ticket GROUP BY seat HAVING count(*) > 1",
@@ -212,7 +212,7 @@ impl Library {
     }
 }
 
-/// Checks that the constraints hold (K1).
+/// Checks that the constraints hold (LIBRARY-1).
 async fn check_state(link: &mut Link) -> Result<(), AttemptError> {
     link.begin_at(MinIsolation::RepeatableRead).await?;
     for text in BROKEN {

@@ -106,7 +106,7 @@ async fn insert(
     link.commit().await
 }
 
-/// Checks that the table and its index, if any, agree (Q3 of `sql_client`).
+/// Checks that the table and its index, if any, agree (SQL-CLIENT-3).
 pub(super) async fn check(link: &mut Link, number: i32) -> Result<(), AttemptError> {
     link.begin().await?;
     let text = format!("SELECT id, tag FROM item_{number} ORDER BY id");

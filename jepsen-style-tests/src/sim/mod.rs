@@ -14,11 +14,12 @@
 //! A seed first runs its [`drills`]. The observer watches both parts and stops at the first
 //! violation.
 //!
-//! - I1. Runs are deterministic: no time, ordering or randomness comes from the operating system.
-//! - I2. A client reports `fail` only if the database said that nothing was committed. Crashes,
+//! - SIM-1. Runs are deterministic: no time, ordering or randomness comes from the operating
+//!   system.
+//! - SIM-2. A client reports `fail` only if the database said that nothing was committed. Crashes,
 //!   timeouts and unknown outcomes are `info`.
-//! - I3. Every seed terminates: each wait is bounded in simulated time, and exceeding the bound is
-//!   a violation.
+//! - SIM-3. Every seed terminates: each wait is bounded in simulated time, and exceeding the bound
+//!   is a violation.
 
 #![expect(
     clippy::disallowed_methods,

@@ -10,10 +10,10 @@
 //!
 //! The histories span the whole seed. In addition, after each calm period:
 //!
-//! - N1. Most of its operations have succeeded.
-//! - N2. No node has more than [`MAX_TASKS`] tasks, which detects leaks.
-//! - N3. No GC threshold is above a timestamp that must be readable, and ranges with much garbage
-//!   have collected the versions that are due (`txn::garbage`).
+//! - NIGHT-1. Most of its operations have succeeded.
+//! - NIGHT-2. No node has more than [`MAX_TASKS`] tasks, which detects leaks.
+//! - NIGHT-3. No GC threshold is above a timestamp that must be readable, and ranges with much
+//!   garbage have collected the versions that are due (`txn::garbage`).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ pub(super) async fn pass(
     }
 }
 
-/// Checks task counts (N2) and GC (N3).
+/// Checks task counts (NIGHT-2) and GC (NIGHT-3).
 fn find_violations(cluster: &Cluster) -> Vec<String> {
     let mut found = Vec::new();
     for id in ALL {
@@ -97,7 +97,7 @@ fn find_violations(cluster: &Cluster) -> Vec<String> {
     found
 }
 
-/// Checks GC (N3) for a range that retains `kept` of history and must retain `promised`.
+/// Checks GC (NIGHT-3) for a range that retains `kept` of history and must retain `promised`.
 fn judge_garbage([kept, promised]: [Duration; 2], size: Size, age: Duration) -> Option<String> {
     // Use twice the share that triggers early GC, which may only just have been reached.
     let is_much = size.history > size.data / 4 + 1_000;

@@ -1,8 +1,9 @@
 //! Uses a partitioned table while its partitions come and go, and a table whose types change.
 //!
-//! - P1. The parent shows each row of its attached partitions once, and no other. A plain table,
-//!   which each write changes in the same statement, lists the rows of all partitions.
-//! - P2. No stored value violates a committed constraint of its domain, or lacks a label in its enum.
+//! - PARTITIONS-1. The parent shows each row of its attached partitions once, and no other. A plain
+//!   table, which each write changes in the same statement, lists the rows of all partitions.
+//! - PARTITIONS-2. No stored value violates a committed constraint of its domain, or lacks a label
+//!   in its enum.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -129,7 +130,7 @@ async fn change_values(link: &mut Link) -> Result<(), AttemptError> {
     link.run("UPDATE gauge SET depth = 1", &[]).await.map(drop)
 }
 
-/// Checks P1 for the rows that pass a filter.
+/// Checks PARTITIONS-1 for the rows that pass a filter.
 async fn check_rows(link: &mut Link, filter: &str) -> Result<(), AttemptError> {
     link.begin().await?;
     let shown = link.run(&format!("SELECT id, zone FROM shelf WHERE {filter}"), &[]).await?.rows;
@@ -145,7 +146,7 @@ async fn check_rows(link: &mut Link, filter: &str) -> Result<(), AttemptError> {
     Ok(())
 }
 
-/// Checks P2.
+/// Checks PARTITIONS-2.
 async fn check_values(link: &mut Link) -> Result<(), AttemptError> {
     let text = "SELECT id FROM gauge WHERE grade::text <> ALL (enum_range(grade)::text[]) \
                 OR depth >= 90 AND EXISTS (SELECT FROM pg_constraint WHERE conname = 'shallow')";

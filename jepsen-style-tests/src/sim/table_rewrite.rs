@@ -3,12 +3,13 @@
 //! Its rows reference a parent table, with or without a foreign key, and clients delete parents
 //! regardless. Nodes that run jobs crash like any other.
 //!
-//! - H1. Any index that queries use matches the table.
-//! - H2. While the foreign key is marked valid, no row is orphaned.
-//! - H3. After healing, remaining jobs finish, and the index and foreign key can be created.
-//! - H4. Each row has a unique value in an added serial column, and keeps a weight across type
-//!   changes.
-//! - H5. The table matches a twin that gets the same writes but no schema changes.
+//! - TABLE-REWRITE-1. Any index that queries use matches the table.
+//! - TABLE-REWRITE-2. While the foreign key is marked valid, no row is orphaned.
+//! - TABLE-REWRITE-3. After healing, remaining jobs finish, and the index and foreign key can be
+//!   created.
+//! - TABLE-REWRITE-4. Each row has a unique value in an added serial column, and keeps a weight
+//!   across type changes.
+//! - TABLE-REWRITE-5. The table matches a twin that gets the same writes but no schema changes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -130,7 +131,8 @@ async fn turn(link: &mut Link) -> Result<(), AttemptError> {
     link.run(&text, &[Param::Int(id)]).await.map(drop)
 }
 
-/// Checks the indexes (H1), foreign key (H2), columns (H4) and twin (H5).
+/// Checks the indexes (TABLE-REWRITE-1), foreign key (TABLE-REWRITE-2), columns (TABLE-REWRITE-4)
+/// and twin (TABLE-REWRITE-5).
 async fn check(link: &mut Link, by_index: &str) -> Result<(), AttemptError> {
     link.begin().await?;
     let table =
@@ -161,7 +163,7 @@ async fn check(link: &mut Link, by_index: &str) -> Result<(), AttemptError> {
     Ok(())
 }
 
-/// Checks that the jobs finish (H3). The caller may need to retry.
+/// Checks that the jobs finish (TABLE-REWRITE-3). The caller may need to retry.
 pub(super) async fn final_check(link: &mut Link) -> Result<(), AttemptError> {
     link.expect(REFUSALS);
     for text in [INDEX, RESTOCK, NO_KEY, KEY] {

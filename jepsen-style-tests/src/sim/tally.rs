@@ -3,9 +3,9 @@
 //! The clients start together at each tick, so that their statement calls meet. Every statement has a
 //! *token*. An UPDATE adds one to the token's digit in a row, and an INSERT stores the token.
 //!
-//! - T1. An acknowledged statement has left exactly one mark, a failed one none, and one with an
-//!   unknown outcome at most one.
-//! - T2. RETURNING shows the statement's own mark.
+//! - TALLY-1. An acknowledged statement has left exactly one mark, a failed one none, and one with
+//!   an unknown outcome at most one.
+//! - TALLY-2. RETURNING shows the statement's own mark.
 
 use std::cell::RefCell;
 use std::ops::RangeInclusive;
@@ -81,7 +81,7 @@ fn digit(marks: i64, token: u64) -> usize {
     ((marks >> (2 * (token % DIGITS))) & 3) as usize
 }
 
-/// A statement's token, and how many marks it may have left (T1).
+/// A statement's token, and how many marks it may have left (TALLY-1).
 type Outcome = (u64, RangeInclusive<usize>);
 
 /// The workload.
@@ -156,7 +156,7 @@ impl Tally {
         }
     }
 
-    /// Counts the marks after healing, and returns the violations of T1.
+    /// Counts the marks after healing, and returns the violations of TALLY-1.
     pub(super) async fn judge(&self) -> Vec<String> {
         let rng = SeedRng::stream(self.cluster.seed, "tally check", 0);
         let client = SqlClient::new("tally".into(), self.cluster.clone(), rng);
@@ -195,7 +195,7 @@ impl Tally {
             };
             if !allowed.contains(&found) {
                 violations.push(format!(
-                    "T1 of sim::tally: {kind:?} {token} took effect {found} times, not {allowed:?}"
+                    "TALLY-1: {kind:?} {token} took effect {found} times, not {allowed:?}"
                 ));
             }
         }
@@ -237,7 +237,7 @@ async fn mark(link: &mut Link, token: u64) -> Result<(), AttemptError> {
     };
     let marks = link.run(text, &[Param::key(row), Param::Big(own)]).await?.value();
     if marks.is_none_or(|marks| digit(marks, token) != 1) {
-        link.report_violation(format!("T2 of sim::tally: statement {token} returned {marks:?}"));
+        link.report_violation(format!("TALLY-2: statement {token} returned {marks:?}"));
     }
     Ok(())
 }

@@ -2,14 +2,16 @@
 //! Sync, as COPY data, or as a multi-transaction query. Some fail on purpose, and some clients
 //! disconnect midway. Pipelines send notifications; a *word* is a notification without rows.
 //!
-//! - P1. An acknowledged parcel is fully visible on every node. A failed or abandoned one is
-//!   absent. An indeterminate one is all or nothing.
-//! - P2. An error skips the rest of a pipeline.
-//! - P3. The tally row, which each pipeline increments, equals the number present: none ran twice.
-//! - P4. A query returns each row once and in the requested order, even when streamed in batches.
-//! - P5. Listeners are notified only of committed parcels and words, once each and in the same
-//!   order. They miss none acknowledged between their LISTEN and the start of one that they
-//!   received.
+//! - WIRE-ATOMICITY-1. An acknowledged parcel is fully visible on every node. A failed or abandoned
+//!   one is absent. An indeterminate one is all or nothing.
+//! - WIRE-ATOMICITY-2. An error skips the rest of a pipeline.
+//! - WIRE-ATOMICITY-3. The tally row, which each pipeline increments, equals the number present:
+//!   none ran twice.
+//! - WIRE-ATOMICITY-4. A query returns each row once and in the requested order, even when streamed
+//!   in batches.
+//! - WIRE-ATOMICITY-5. Listeners are notified only of committed parcels and words, once each and in
+//!   the same order. They miss none acknowledged between their LISTEN and the start of one that
+//!   they received.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -52,7 +54,7 @@ pub(super) const CREATION: [&str; 3] = [
 ];
 /// Counts each parcel's rows.
 const ALL: &str = "SELECT id, count(*) FROM parcel GROUP BY id";
-/// Returns rows only if the tally is wrong (P3).
+/// Returns rows only if the tally is wrong (WIRE-ATOMICITY-3).
 const MISCOUNTED: &str = "SELECT n, (SELECT count(*) FROM parcel WHERE part = 1) FROM tally \
                           WHERE n <> (SELECT count(*) FROM parcel WHERE part = 1)";
 /// A query whose result exceeds the result buffer.
@@ -241,7 +243,7 @@ impl Parcels {
         is_usable.then_some(client)
     }
 
-    /// Checks that a later read matches the recorded outcome (P1).
+    /// Checks that a later read matches the recorded outcome (WIRE-ATOMICITY-1).
     async fn inspect_rows(&self, id: u64, at: kv::ids::NodeId) {
         let Some(mut client) = self.open(at).await else { return };
         let count = format!("SELECT count(*) FROM parcel WHERE id = {id}");
@@ -260,7 +262,7 @@ impl Parcels {
         }
     }
 
-    /// Reads many rows at once (P4). False: the connection is lost.
+    /// Reads many rows at once (WIRE-ATOMICITY-4). False: the connection is lost.
     async fn read_much(&self, client: &mut WireClient, text: &str) -> bool {
         let Ok(responses) = client.query(text).await else { return false };
         let key = |row: &Vec<Option<String>>| (number(row, 0), number(row, 1));
@@ -345,7 +347,8 @@ impl Parcels {
 }
 
 impl Ledger {
-    /// Checks notifications (P5) against `there`, the row count of each stored parcel.
+    /// Checks notifications (WIRE-ATOMICITY-5) against `there`, the row count of each stored
+    /// parcel.
     fn check_notifications(&self, there: &BTreeMap<u64, u64>) -> Vec<String> {
         let mut found = Vec::new();
         let mut places: Vec<BTreeMap<u64, usize>> = Vec::new();

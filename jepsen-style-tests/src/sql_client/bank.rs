@@ -39,7 +39,8 @@ pub(super) async fn read(link: &mut Link, scan: bool) -> Result<Answer, AttemptE
     }
 }
 
-/// Reads by table, by index, in reverse and as a sum. All must agree in one transaction (Q3).
+/// Reads by table, by index, in reverse and as a sum. All must agree in one transaction
+/// (SQL-CLIENT-3).
 pub async fn read_every_way(link: &mut Link) -> Result<Answer, AttemptError> {
     link.begin_at(MinIsolation::RepeatableRead).await?;
     let table = link.run(&format!("{BY_TABLE} ORDER BY id"), &[]).await?.rows;

@@ -53,7 +53,7 @@ pub struct Link {
     /// A statement that may commit is in flight.
     in_doubt: bool,
     broken: bool,
-    /// SQLSTATEs that the caller expects, and that are not violations (Q2).
+    /// SQLSTATEs that the caller expects, and that are not violations (SQL-CLIENT-2).
     expected: &'static [&'static str],
 }
 
@@ -173,7 +173,7 @@ impl Link {
         }
     }
 
-    /// Reports an unexpected error (Q2) or an inconsistent read (Q3).
+    /// Reports an unexpected error (SQL-CLIENT-2) or an inconsistent read (SQL-CLIENT-3).
     pub fn report_violation(&self, what: impl std::fmt::Display) {
         self.servers.report_violation(format!("{} at {}: {what}", self.name, self.node));
     }

@@ -9,11 +9,11 @@
 //! the node. Statements are simple, unnamed or prepared, and run alone or in transactions with
 //! savepoints, locks and conflicts. Only 40001 and 40P01 are retried.
 //!
-//! - Q1. An operation is `fail` only if the database said so, or if no COMMIT or autocommit write
-//!   was in flight. Otherwise 40003 or a closed connection makes it indeterminate.
-//! - Q2. Unexpected errors, such as internal, syntax or protocol errors, are violations.
-//! - Q3. Within a transaction, reads by table, index and aggregate must agree. The client checks
-//!   this itself.
+//! - SQL-CLIENT-1. An operation is `fail` only if the database said so, or if no COMMIT or
+//!   autocommit write was in flight. Otherwise 40003 or a closed connection makes it indeterminate.
+//! - SQL-CLIENT-2. Unexpected errors, such as internal, syntax or protocol errors, are violations.
+//! - SQL-CLIENT-3. Within a transaction, reads by table, index and aggregate must agree. The client
+//!   checks this itself.
 
 #![expect(
     clippy::disallowed_methods,

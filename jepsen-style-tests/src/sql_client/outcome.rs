@@ -37,7 +37,8 @@ impl AttemptError {
     }
 }
 
-/// Classifies an error as failed or indeterminate (Q1). `doubt` means the statement may commit.
+/// Classifies an error as failed or indeterminate (SQL-CLIENT-1). `doubt` means the statement may
+/// commit.
 pub(crate) fn judge(error: &Error, doubt: bool) -> AttemptError {
     let description = describe(error);
     // A FATAL error closes the connection and may follow a commit, as in PostgreSQL.
@@ -58,7 +59,7 @@ pub(crate) fn judge(error: &Error, doubt: bool) -> AttemptError {
     }
 }
 
-/// Returns true if the error is tolerated from these servers (Q2).
+/// Returns true if the error is tolerated from these servers (SQL-CLIENT-2).
 pub(super) fn is_tolerated(error: &Error, servers: &dyn Servers) -> bool {
     let message = error.as_db_error().map(DbError::message).unwrap_or_default();
     match error.code() {
@@ -67,7 +68,7 @@ pub(super) fn is_tolerated(error: &Error, servers: &dyn Servers) -> bool {
     }
 }
 
-/// Returns true if the error is tolerated from any server (Q2).
+/// Returns true if the error is tolerated from any server (SQL-CLIENT-2).
 pub fn tolerates(state: &str, message: &str) -> bool {
     // A stopping node uses several SQLSTATEs, so match the message.
     TOLERATED.contains(&state) || message.starts_with("this node has stopped")

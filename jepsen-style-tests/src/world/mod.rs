@@ -13,8 +13,8 @@
 //!                                                           nemesis
 //! ```
 //!
-//! - I1. No thread, no system clock and no randomness but the injected one.
-//! - I2. Every order that can be seen is that of an ordered map, a queue or the event heap.
+//! - WORLD-1. No thread, no system clock and no randomness but the injected one.
+//! - WORLD-2. Every order that can be seen is that of an ordered map, a queue or the event heap.
 //!
 //! HAZARD: the runtime must be current_thread and built with `start_paused(true)`. Pausing it later
 //! leaves a moment of real time in every deadline, and two runs differ.

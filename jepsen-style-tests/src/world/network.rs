@@ -2,17 +2,19 @@
 //!
 //! Delivery depends only on the injected generator and on link state at send and arrival time.
 //!
-//! - I1. A message is dropped if its link is cut when it is sent or due. Links are directed.
-//! - I2. Without `reorder`, each lane of a link is FIFO, except that duplicates may arrive late.
-//! - I3. A message sent to one incarnation (`life`) of a node never reaches the next.
-//! - I4. `NotSent` is returned only if the receiver never processes any copy of the request.
-//! - I5. Messages over [`kv::rpc::MAX_MESSAGE_BYTES`] are not sent. An oversized response becomes
-//!   an unknown outcome.
-//! - I6. Every node receives its peers' clock readings, as in production. An open call stream
-//!   carries a message every [`KEEPALIVE`], unless it pauses as in `node::liveness`. A closed one
-//!   is redialled every [`MAX_RETRY`]. Clock rejections also carry readings: one per request or
-//!   dial, and one per [`MAX_RETRY`] for Raft messages.
-//! - I7. A directed link has at most [`MAX_IN_FLIGHT`] Raft messages and as many calls in flight.
+//! - NETWORK-1. A message is dropped if its link is cut when it is sent or due. Links are directed.
+//! - NETWORK-2. Without `reorder`, each lane of a link is FIFO, except that duplicates may arrive
+//!   late.
+//! - NETWORK-3. A message sent to one incarnation (`life`) of a node never reaches the next.
+//! - NETWORK-4. `NotSent` is returned only if the receiver never processes any copy of the request.
+//! - NETWORK-5. Messages over [`kv::rpc::MAX_MESSAGE_BYTES`] are not sent. An oversized response
+//!   becomes an unknown outcome.
+//! - NETWORK-6. Every node receives its peers' clock readings, as in production. An open call
+//!   stream carries a message every [`KEEPALIVE`], unless it pauses as in `node::liveness`. A
+//!   closed one is redialled every [`MAX_RETRY`]. Clock rejections also carry readings: one per
+//!   request or dial, and one per [`MAX_RETRY`] for Raft messages.
+//! - NETWORK-7. A directed link has at most [`MAX_IN_FLIGHT`] Raft messages and as many calls in
+//!   flight.
 //!
 //! HAZARD: the trace sink runs under the network's lock and must not call back.
 

@@ -42,7 +42,7 @@ pub(super) enum Body {
     Alive {
         call: u64,
     },
-    /// A keepalive for the link that announces a pause (K1 of `node::liveness`).
+    /// A keepalive for the link that announces a pause (LIVENESS-1).
     Pause,
     /// A connection attempt, accepted with `Alive { call: 0 }`.
     Dial,

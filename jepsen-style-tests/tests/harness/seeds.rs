@@ -82,16 +82,16 @@ fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
 #[test]
 fn the_observer_names_the_rule_that_a_mutant_breaks() {
     for (mutant, rule) in [
-        (Mutant::VotesUnsynced, "I1 of kv::raft"),
-        (Mutant::LeasesOverlap, "I1 of range::lease"),
-        (Mutant::SupportOfMinority, "Q1 of store::store_liveness"),
-        (Mutant::SleepsBeforeCatchUp, "Q6 of store::store_liveness"),
-        (Mutant::LocksStayBehind, "I4 of server::summary"),
-        (Mutant::ClosedBeforeApplied, "P1 of store::closed_ts"),
-        (Mutant::MergeWithoutAll, "M2 of range::merge"),
-        (Mutant::MergedLogGoesEarly, "M6 of range::merge"),
-        (Mutant::JointConfigurationSkipped, "M1 of range::members"),
-        (Mutant::RemovalForgetsId, "R2 of store::removal"),
+        (Mutant::VotesUnsynced, "KV-RAFT-1"),
+        (Mutant::LeasesOverlap, "RANGE-LEASE-1"),
+        (Mutant::SupportOfMinority, "STORE-LIVENESS-1"),
+        (Mutant::SleepsBeforeCatchUp, "STORE-LIVENESS-6"),
+        (Mutant::LocksStayBehind, "SUMMARY-4"),
+        (Mutant::ClosedBeforeApplied, "CLOSED-TS-1"),
+        (Mutant::MergeWithoutAll, "MERGE-2"),
+        (Mutant::MergedLogGoesEarly, "MERGE-6"),
+        (Mutant::JointConfigurationSkipped, "MEMBERS-1"),
+        (Mutant::RemovalForgetsId, "REMOVAL-2"),
     ] {
         let options =
             SeedOptions { mutant: Some(mutant), parts: Parts::Drills, ..SeedOptions::default() };
@@ -183,17 +183,17 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
         assert_eq!(violations(seed, None), "", "seed {seed}");
     }
     for (mutant, rule) in [
-        (Mutant::CallSentAgain, "K2 of coordinator::call"),
-        (Mutant::HandoffReadsStale, "H2 of server::handoff"),
-        (Mutant::HandoffDropsWrite, "C1 of coordinator::cleanup"),
+        (Mutant::CallSentAgain, "CALL-2"),
+        (Mutant::HandoffReadsStale, "HANDOFF-2"),
+        (Mutant::HandoffDropsWrite, "CLEANUP-1"),
     ] {
         let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
         assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
     }
     // These have drills of their own, which must not depend on a lucky schedule.
     for (mutant, rule) in [
-        (Mutant::HandoffResolvesStaged, "G3 of coordinator::parallel_commit"),
-        (Mutant::RunOverIntents, "I2 of mvcc::read"),
+        (Mutant::HandoffResolvesStaged, "PARALLEL-COMMIT-3"),
+        (Mutant::RunOverIntents, "MVCC-READ-2"),
     ] {
         let finds = (1..=5).filter(|seed| violations(*seed, Some(mutant)).starts_with(rule));
         assert_eq!(finds.take(3).count(), 3, "{mutant:?}");
@@ -208,8 +208,8 @@ fn the_hot_row_drill_passes_and_finds_a_revealed_or_kept_lost_value() {
     };
     assert_eq!(violations(None), "");
     for (mutant, rule) in [
-        (Mutant::UpdateRevealsProvisional, "B1 of coordinator::provisional"),
-        (Mutant::LostVersionUnchecked, "P4 of server::provisional"),
+        (Mutant::UpdateRevealsProvisional, "TXN-PROVISIONAL-1"),
+        (Mutant::LostVersionUnchecked, "SERVER-PROVISIONAL-4"),
     ] {
         let found = violations(Some(mutant));
         assert!(found.starts_with(rule), "{mutant:?}: {found}");

@@ -44,7 +44,7 @@ pub(crate) fn write(dir: &Path, db: &Database, space: &Keyspace) -> Result<(), E
         }
         std::thread::sleep(POLL);
     }
-    // A journal with a successor must be complete (R2 of `repair`).
+    // A journal with a successor must be complete (FJALL-REPAIR-2).
     db.persist(PersistMode::SyncAll).map_err(failure)?;
     let old = journals(dir)?;
     let Some((newest, _)) = old.last() else { return Ok(()) };

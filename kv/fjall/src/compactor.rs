@@ -65,7 +65,7 @@ struct Shared {
     last_ingestion: Mutex<Option<Instant>>,
     /// The sequence number after the last ingestion of a run.
     load_end: AtomicU64,
-    /// Shared by compactions. A step on the tiers holds it exclusively (T1 of `tiers`).
+    /// Shared by compactions. A step on the tiers holds it exclusively (FJALL-TIERS-1).
     turn: RwLock<()>,
     /// Held by a leveled compaction, if lsm-tree has debug assertions.
     serial: Option<Mutex<()>>,

@@ -1,18 +1,19 @@
 //! `FjallEngine`: the production engine, a single keyspace in a fjall database.
 //!
-//! - F1. `apply` writes one fjall batch to the journal buffer without fsync. The Raft log makes
-//!   commands durable and replays any that the journal loses.
-//! - F2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
+//! - FJALL-ENGINE-1. `apply` writes one fjall batch to the journal buffer without fsync. The Raft
+//!   log makes commands durable and replays any that the journal loses.
+//! - FJALL-ENGINE-2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
 //!   (`journal`).
-//! - F3. A torn journal tail is truncated on open (`repair`). Other damage to a journal or a
-//!   manifest (`manifest`) prevents opening. Tables are repaired in place (`table`).
-//! - F4. With one keyspace, batches become durable in order. The journal lock makes each memtable
-//!   end at a batch boundary, and flushes run one at a time and take all sealed memtables. Tables
-//!   therefore hold a prefix of the batches.
-//! - F5. While a batch is applied, readers get the preceding snapshot. fjall publishes a batch by
-//!   advancing a sequence number, but a flush or compaction can also advance it mid-batch.
-//! - F6. Memtables and journals are bounded (`pressure`).
-//! - F7. A large bulk load bypasses both and is durable at once (`ingest`).
+//! - FJALL-ENGINE-3. A torn journal tail is truncated on open (`repair`). Other damage to a journal
+//!   or a manifest (`manifest`) prevents opening. Tables are repaired in place (`table`).
+//! - FJALL-ENGINE-4. With one keyspace, batches become durable in order. The journal lock makes
+//!   each memtable end at a batch boundary, and flushes run one at a time and take all sealed
+//!   memtables. Tables therefore hold a prefix of the batches.
+//! - FJALL-ENGINE-5. While a batch is applied, readers get the preceding snapshot. fjall publishes
+//!   a batch by advancing a sequence number, but a flush or compaction can also advance it
+//!   mid-batch.
+//! - FJALL-ENGINE-6. Memtables and journals are bounded (`pressure`).
+//! - FJALL-ENGINE-7. A large bulk load bypasses both and is durable at once (`ingest`).
 //!
 //! Hazards, from the source of fjall 3.1.13:
 //!
@@ -151,7 +152,8 @@ pub struct FjallEngine {
 struct VisibleState {
     /// Batches that were applied since the engine was opened.
     batches: u64,
-    /// Lazily created snapshot after those batches. Readers use it during the next batch (F5).
+    /// Lazily created snapshot after those batches. Readers use it during the next batch
+    /// (FJALL-ENGINE-5).
     snapshot: Option<Arc<FjallSnapshot>>,
 }
 
@@ -296,7 +298,7 @@ impl FjallEngine {
         self.progress.store(self.progress.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
-    /// Applies a batch by ingestion if that is possible and worthwhile (F7).
+    /// Applies a batch by ingestion if that is possible and worthwhile (FJALL-ENGINE-7).
     fn try_ingest(&self, batch: &EngineBatch) -> Result<bool, EngineError> {
         if !ingest::is_worthwhile(&self.space, batch, self.ingest_bytes_min) {
             return Ok(false);

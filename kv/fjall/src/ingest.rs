@@ -1,11 +1,12 @@
 //! Writes a large batch directly to table files, bypassing the journal and the memtable.
 //!
-//! - N1. The whole batch, applied index included, is one ingestion. It is therefore atomic, and
-//!   Raft never replays a part of it.
-//! - N2. An ingestion first flushes the memtables, so batches still become durable in order.
-//! - N3. Each ingestion writes [`MARKER`], which is never deleted. Recovery replays the journal
-//!   above the tables' highest sequence number. If compaction removed all that an ingestion wrote,
-//!   that number would fall, and the replay would restore deleted keys.
+//! - FJALL-INGEST-1. The whole batch, applied index included, is one ingestion. It is therefore
+//!   atomic, and Raft never replays a part of it.
+//! - FJALL-INGEST-2. An ingestion first flushes the memtables, so batches still become durable in
+//!   order.
+//! - FJALL-INGEST-3. Each ingestion writes [`MARKER`], which is never deleted. Recovery replays the
+//!   journal above the tables' highest sequence number. If compaction removed all that an ingestion
+//!   wrote, that number would fall, and the replay would restore deleted keys.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use kv::keys::Space;
 use crate::error::failure;
 use crate::tiers::Shape;
 
-/// See N3.
+/// See FJALL-INGEST-3.
 const MARKER: &[u8] = &[Space::Store as u8, b'~'];
 /// The largest memtable that the writer flushes itself. Other batches wait meanwhile.
 const FLUSH_BYTES_MAX: u64 = 32 << 20;
@@ -85,7 +86,8 @@ pub(crate) fn write(
     bulk: &[Group<'_>],
     mut on_write: impl FnMut(&[u8]),
 ) -> Result<(), EngineError> {
-    // The ingestion would flush at its end (N2), in one long step with the syncs of its own files.
+    // The ingestion would flush at its end (FJALL-INGEST-2), in one long step with the syncs of its
+    // own files.
     space.tree.flush_active_memtable(0).map_err(failure)?;
     // `Keyspace::start_ingestion` would request a compaction each time (`compactor`).
     let mut tables = space.tree.ingestion().map_err(failure)?;

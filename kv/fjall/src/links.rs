@@ -1,8 +1,8 @@
-//! Decides which batches repeat their predecessor's sequence number (R5 of `repair`).
+//! Decides which batches repeat their predecessor's sequence number (FJALL-REPAIR-5).
 //!
 //! A link costs an entry in the journal and in the memtable, which is a quarter of a short batch.
 //!
-//! - L1. A batch needs no link from its successor if it has the number just after its
+//! - FJALL-LINKS-1. A batch needs no link from its successor if it has the number just after its
 //!   predecessor's, in the same journal, and its successor has the next. Any other number would
 //!   then fail to ascend.
 //!
@@ -36,7 +36,8 @@ impl LastBatch {
         self.sequence.zip(sequence).is_some_and(|(last, next)| last + 1 == next)
     }
 
-    /// Returns true if a batch that will probably have the number `next` must carry a link (L1).
+    /// Returns true if a batch that will probably have the number `next` must carry a link
+    /// (FJALL-LINKS-1).
     pub(crate) fn needs_link(&self, next: u64) -> bool {
         self.steady < STEADY_MIN || !self.is_followed_by(Some(next))
     }

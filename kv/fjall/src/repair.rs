@@ -5,20 +5,20 @@
 //! (`JournalRecovery(ChecksumMismatch)`), making synced data inaccessible too. Repair therefore
 //! runs first:
 //!
-//! - R1. The newest non-empty journal is truncated to its prefix of valid batches, with a warning.
-//!   Its most recently removed tail is saved as `<journal>.torn`.
-//! - R2. Older journals were synced before their successors were created, so non-zero bytes after
-//!   their valid prefix are corruption, and opening fails. fjall would silently skip to the next
-//!   journal. (A briefly full disk can leave a partial batch in the last sealed journal, but then
-//!   no data follows it.)
-//! - R3. Nothing is modified while another process holds the store's lock.
-//! - R4. The remainder of the newest journal is made durable before use, even if the previous
-//!   process's syncs failed.
-//! - R5. fjall's checksum omits a batch's sequence number, and recovery skips or reorders a batch
-//!   whose number is wrong. Numbers must therefore ascend, and where that leaves room for a wrong
-//!   one, the next batch repeats it under [`LINK_KEY`] (`links`). Batches of earlier releases
-//!   have no link. A wrong number in the last batch either drops it, like a torn tail, or repeats
-//!   it, which changes nothing.
+//! - FJALL-REPAIR-1. The newest non-empty journal is truncated to its prefix of valid batches, with
+//!   a warning. Its most recently removed tail is saved as `<journal>.torn`.
+//! - FJALL-REPAIR-2. Older journals were synced before their successors were created, so non-zero
+//!   bytes after their valid prefix are corruption, and opening fails. fjall would silently skip to
+//!   the next journal. (A briefly full disk can leave a partial batch in the last sealed journal,
+//!   but then no data follows it.)
+//! - FJALL-REPAIR-3. Nothing is modified while another process holds the store's lock.
+//! - FJALL-REPAIR-4. The remainder of the newest journal is made durable before use, even if the
+//!   previous process's syncs failed.
+//! - FJALL-REPAIR-5. fjall's checksum omits a batch's sequence number, and recovery skips or
+//!   reorders a batch whose number is wrong. Numbers must therefore ascend, and where that leaves
+//!   room for a wrong one, the next batch repeats it under [`LINK_KEY`] (`links`). Batches of
+//!   earlier releases have no link. A wrong number in the last batch either drops it, like a torn
+//!   tail, or repeats it, which changes nothing.
 //!
 //! Synced data lost by a faulty disk looks like a torn tail here. The store detects such loss at
 //! startup by comparing with the durable applied index in the Raft log.
@@ -54,7 +54,7 @@ use crate::error::failure;
 use crate::{manifest, table};
 
 const TRAILER: &[u8] = b"FJL\x03";
-/// See R5. The value is empty in a store's first batch.
+/// See FJALL-REPAIR-5. The value is empty in a store's first batch.
 pub(crate) const LINK_KEY: &[u8] = &[Space::Store as u8, b'~', b'j'];
 /// No store reaches this sequence number, and fjall panics on one twice as high.
 const SEQUENCE_MAX: u64 = 1 << 62;
@@ -74,7 +74,7 @@ struct Batch {
     link: Option<u64>,
 }
 
-/// Follows the sequence numbers through a store's journals (R5).
+/// Follows the sequence numbers through a store's journals (FJALL-REPAIR-5).
 #[derive(Default)]
 struct Chain {
     /// The sequence number of the last batch.
@@ -233,7 +233,7 @@ mod tests {
 
     use super::*;
 
-    /// Readable contents need not be durable, so repair must rewrite them (R4).
+    /// Readable contents need not be durable, so repair must rewrite them (FJALL-REPAIR-4).
     #[test]
     fn the_newest_journal_with_a_batch_is_written_again() {
         let dir = tempfile::tempdir().unwrap();

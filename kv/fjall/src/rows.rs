@@ -4,11 +4,11 @@
 //! memory stalls take a third of a point read. As in RocksDB, the row cache replaces them with one
 //! hash lookup. Batches are numbered, and each snapshot knows its last batch.
 //!
-//! - K1. An entry is valid from its batch to the present. A batch updates the cache before any
-//!   snapshot can see it.
-//! - K2. A snapshot ignores entries newer than itself.
-//! - K3. A read fills the cache only if no later batch wrote the key, tracked conservatively per
-//!   hash stripe.
+//! - FJALL-ROWS-1. An entry is valid from its batch to the present. A batch updates the cache
+//!   before any snapshot can see it.
+//! - FJALL-ROWS-2. A snapshot ignores entries newer than itself.
+//! - FJALL-ROWS-3. A read fills the cache only if no later batch wrote the key, tracked
+//!   conservatively per hash stripe.
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Range;
@@ -74,7 +74,7 @@ impl RowCache {
         self.0[number].read().expect("lock poisoned")
     }
 
-    /// Updates the cache before `batch` is applied (K1).
+    /// Updates the cache before `batch` is applied (FJALL-ROWS-1).
     pub(crate) fn write(&self, batch: u64, ops: &[EngineOp]) {
         for op in ops.iter().filter(|op| is_cached(op.key())) {
             let hash = xxh3_64(op.key());
@@ -198,7 +198,8 @@ impl RowCache {
         key[0] == Space::Data as u8
             && fits(key, value)
             && shard.has_room()
-            // An old snapshot cannot fill the cache (K3), and would try again at each read.
+            // An old snapshot cannot fill the cache (FJALL-ROWS-3), and would try again at each
+            // read.
             && shard.written[stripe_of(hash)] <= batch
     }
 
@@ -217,7 +218,8 @@ impl Shard {
         self.rows.weight() < self.rows.capacity() / 8 * 7
     }
 
-    /// Caches what a read has found as of `batch` (K3). Returns false if that is not possible.
+    /// Caches what a read has found as of `batch` (FJALL-ROWS-3). Returns false if that is not
+    /// possible.
     fn fill(&mut self, batch: u64, hash: u64, key: &[u8], value: Option<&[u8]>) -> bool {
         let written = self.written[stripe_of(hash)];
         let row = (written <= batch).then(|| Row::new(written, key, value)).flatten();

@@ -4,10 +4,12 @@
 //! several adapters, and seeks both ends of the span in every table. That costs several times as
 //! much as decoding the entry. This scan merges the same sources through the same block cache.
 //!
-//! - W1. The sources are captured with their snapshot, between two batches. Later ones would not do,
-//!   because a compaction drops entries that older snapshots still see.
-//! - W2. Of the entries of a key below the snapshot's sequence number, the highest one counts.
-//! - W3. A scan reads no data block that fjall's iterator would not, so it meets no other damage.
+//! - FJALL-SCAN-1. The sources are captured with their snapshot, between two batches. Later ones
+//!   would not do, because a compaction drops entries that older snapshots still see.
+//! - FJALL-SCAN-2. Of the entries of a key below the snapshot's sequence number, the highest one
+//!   counts.
+//! - FJALL-SCAN-3. A scan reads no data block that fjall's iterator would not, so it meets no other
+//!   damage.
 
 use std::cmp::Reverse;
 use std::ops::{ControlFlow, Range};
@@ -41,12 +43,12 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Captures the sources of a snapshot that was just taken at `seqno` (W1). Returns `None` while
-    /// a memtable awaits its flush, because lsm-tree gives no access to it.
+    /// Captures the sources of a snapshot that was just taken at `seqno` (FJALL-SCAN-1). Returns
+    /// `None` while a memtable awaits its flush, because lsm-tree gives no access to it.
     pub(crate) fn capture(space: &Keyspace, seqno: SeqNo) -> Option<Self> {
         let tree = &space.tree;
         // In this order, each earlier memtable is known to be in the tables. If this one is flushed
-        // meanwhile, its entries appear twice, which is harmless (W2).
+        // meanwhile, its entries appear twice, which is harmless (FJALL-SCAN-2).
         let memtable = tree.active_memtable();
         if tree.sealed_memtable_count() > 0 {
             return None;
@@ -218,7 +220,7 @@ struct OpenBlock {
 }
 
 impl Cursor<'_> {
-    /// See W2.
+    /// See FJALL-SCAN-2.
     fn order(&self) -> (&[u8], Reverse<SeqNo>) {
         (&self.key, Reverse(self.seqno))
     }
@@ -245,7 +247,7 @@ impl Cursor<'_> {
                 if let Some(open) = &mut run.open
                     && let Some(seqno) = open.entries.advance(&mut self.key).ok_or(MALFORMED)?
                 {
-                    // This also keeps the scan from opening a block beyond the span (W3).
+                    // This also keeps the scan from opening a block beyond the span (FJALL-SCAN-3).
                     if open.is_last && self.key[..] >= span.end[..] {
                         return Ok(false);
                     }

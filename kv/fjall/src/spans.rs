@@ -5,10 +5,10 @@
 //! keeps such spans as sorted chunks and updates them in place. Batches are numbered as in
 //! `rows`.
 //!
-//! - P1. A chunk has all entries of its span, and is valid from its batch to the present. A
-//!   snapshot ignores chunks newer than itself.
-//! - P2. A scan adds a chunk only if no batch after its snapshot wrote to the span.
-//! - P3. A batch that bypasses [`SpanCache::write`] empties the cache.
+//! - FJALL-SPANS-1. A chunk has all entries of its span, and is valid from its batch to the
+//!   present. A snapshot ignores chunks newer than itself.
+//! - FJALL-SPANS-2. A scan adds a chunk only if no batch after its snapshot wrote to the span.
+//! - FJALL-SPANS-3. A batch that bypasses [`SpanCache::write`] empties the cache.
 
 mod rows;
 
@@ -35,7 +35,7 @@ const FILLED_ROWS: usize = 4 * CHUNK_ROWS;
 const FILLED_BYTES: usize = 128 << 10;
 /// Each gap between chunks costs a seek. After this many, a scan reads the rest from the engine.
 const GAPS_MAX: usize = 2;
-/// Written keys that are remembered for P2.
+/// Written keys that are remembered for FJALL-SPANS-2.
 const RECENT_WRITES: usize = 256;
 /// Slots for the keys at which recent misses began.
 const MISSES: usize = 4_096;
@@ -119,7 +119,7 @@ impl SpanCache {
     fn state(&self, applied: u64) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().expect("lock poisoned");
         if state.batch < applied {
-            // The cache has missed a batch (P3).
+            // The cache has missed a batch (FJALL-SPANS-3).
             state.chunks.clear();
             (state.bytes, state.batch, state.forgotten) = (0, applied, applied);
         }
@@ -286,7 +286,7 @@ impl State {
         }
     }
 
-    /// Adds a chunk, unless its span was written or filled since its batch (P2).
+    /// Adds a chunk, unless its span was written or filled since its batch (FJALL-SPANS-2).
     fn fill(&mut self, mut start: Bytes, mut chunk: Chunk) {
         let mut later = self.recent.iter().rev().take_while(|(batch, _)| *batch > chunk.since);
         let left = self.chunks.range::<Bytes, _>(..&chunk.end).next_back();

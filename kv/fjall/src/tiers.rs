@@ -7,16 +7,16 @@
 //! when other writes next fill level 0. Those include replica snapshots, which arrive one by one and
 //! would leave no empty level for the next load.
 //!
-//! - T1. A step merges two whole levels that have no table between them, while no other compaction
-//!   of the engine runs. Each level thus stays one sorted run, above all older versions of its
-//!   keys. Earlier releases read and compact such a tree like any other.
+//! - FJALL-TIERS-1. A step merges two whole levels that have no table between them, while no other
+//!   compaction of the engine runs. Each level thus stays one sorted run, above all older versions
+//!   of its keys. Earlier releases read and compact such a tree like any other.
 //!
 //! Hazards, from the source of lsm-tree 3.1.10:
 //!
 //! - `PullDown` is hidden API. It checks neither the levels in between nor running compactions,
 //!   apart from declining tables that one of them reads. This module's tests pin its behaviour.
 //! - fjall's worker does not take the turn. It only moves level 0 into the highest used level,
-//!   which keeps T1.
+//!   which keeps FJALL-TIERS-1.
 
 use fjall::{AbstractTree, Keyspace, SeqNo};
 use lsm_tree::compaction::PullDown;
@@ -96,7 +96,7 @@ impl Shape {
     }
 
     /// Returns the step that must precede or replace the compaction of level 0, which is due at
-    /// `due_tables`. See T1 for the caller's duty.
+    /// `due_tables`. See FJALL-TIERS-1 for the caller's duty.
     pub(crate) fn step(&self, due_tables: u8) -> Option<PullDown> {
         if self.l0_tables < usize::from(due_tables) {
             return None;

@@ -2,13 +2,13 @@
 //!
 //! Files are append-only, in 4 KiB pages. The power loss model:
 //!
-//! - D1. Bytes appended before a completed [`SimDisk::sync`] began survive every crash.
-//! - D2. Each unsynced page or partial page is independently kept, zeroed or torn (a prefix kept,
-//!   the rest zeroed). A later page may survive an earlier one.
-//! - D3. The file ends anywhere between its synced and full length.
-//! - D4. [`SimDisk::replace`] is atomic, but durable only after the next sync. An earlier crash may
-//!   restore the old file, with its own unsynced pages at risk.
-//! - D5. The same calls and random numbers produce the same bytes.
+//! - DISK-1. Bytes appended before a completed [`SimDisk::sync`] began survive every crash.
+//! - DISK-2. Each unsynced page or partial page is independently kept, zeroed or torn (a prefix
+//!   kept, the rest zeroed). A later page may survive an earlier one.
+//! - DISK-3. The file ends anywhere between its synced and full length.
+//! - DISK-4. [`SimDisk::replace`] is atomic, but durable only after the next sync. An earlier crash
+//!   may restore the old file, with its own unsynced pages at risk.
+//! - DISK-5. The same calls and random numbers produce the same bytes.
 //!
 //! A cancelled sync has no effect. Only syncs overlap other calls, and each covers the data present
 //! when it began.
@@ -87,7 +87,7 @@ struct File {
     bytes: Vec<u8>,
     /// Everything before this length is durable.
     synced: usize,
-    /// The last durable version of a replaced file, which a crash may restore (D4).
+    /// The last durable version of a replaced file, which a crash may restore (DISK-4).
     before_rename: Option<Box<File>>,
     /// Incremented on replacement, so that an overlapping sync does not apply its old length.
     generation: u64,
@@ -241,7 +241,7 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Puts new content in the place of the file, atomically. See D4.
+    /// Puts new content in the place of the file, atomically. See DISK-4.
     pub fn replace(&self, name: &str, bytes: Vec<u8>) -> Result<(), DiskError> {
         let mut state = self.lock();
         state.check(DiskOp::Replace, name)?;
@@ -253,7 +253,7 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Cuts the file to `len` bytes. A replacement, so D4 holds for it.
+    /// Cuts the file to `len` bytes. A replacement, so DISK-4 holds for it.
     pub fn truncate(&self, name: &str, len: usize) -> Result<(), DiskError> {
         let kept = self
             .lock()

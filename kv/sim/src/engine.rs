@@ -3,14 +3,14 @@
 //! It gives only the guarantees of [`kv::engine`]: a crash loses an unsynced batch if any page
 //! of it or an earlier batch is lost.
 //!
-//! - S1. A key's versions are in sequence order. Invisible versions are dropped on the next write
-//!   or through the garbage queue.
-//! - S2. A scan reads in chunks and holds no lock between entries. The snapshot's sequence keeps
-//!   the chunks consistent.
-//! - S3. The journal is rewritten to the live entries at three times its last rewritten size, so
-//!   the contents bound its length.
-//! - S4. Discarding a damaged block ([`SimDisk::damage`]) deletes its entries, and leaves one that
-//!   stands for a deleted key that reappears.
+//! - SIM-ENGINE-1. A key's versions are in sequence order. Invisible versions are dropped on the
+//!   next write or through the garbage queue.
+//! - SIM-ENGINE-2. A scan reads in chunks and holds no lock between entries. The snapshot's
+//!   sequence keeps the chunks consistent.
+//! - SIM-ENGINE-3. The journal is rewritten to the live entries at three times its last rewritten
+//!   size, so the contents bound its length.
+//! - SIM-ENGINE-4. Discarding a damaged block ([`SimDisk::damage`]) deletes its entries, and leaves
+//!   one that stands for a deleted key that reappears.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -199,7 +199,7 @@ impl Engine for SimEngine {
     }
 }
 
-/// Returns a well-formed engine key shortly after `key` (S4).
+/// Returns a well-formed engine key shortly after `key` (SIM-ENGINE-4).
 fn neighbour(key: &Bytes) -> Option<Bytes> {
     let Some(space) = Space::keyed_from((*key.first()?).into()) else {
         return Some(keys::successor(key));
@@ -279,7 +279,7 @@ enum Left {
     More,
 }
 
-/// Drops the versions that no snapshot can see (S1).
+/// Drops the versions that no snapshot can see (SIM-ENGINE-1).
 fn prune(versions: &mut Vec<Version>, oldest: u64) -> Left {
     let seen = versions.iter().rposition(|version| version.seq <= oldest).unwrap_or(0);
     versions.drain(..seen);

@@ -7,11 +7,12 @@
 //! jumps beyond the maximum offset in either direction, because timestamps could never return from
 //! a wrong future time. The other nodes decide which time is right ([`peers`]):
 //!
-//! - C1. A node follows a jump that a majority of wall clocks also made, and ignores one that a
-//!   majority's steady time contradicts. A single node follows a jump that persists for a minute.
-//! - C2. After a forward jump, the node does not serve until that is decided ([`Clock::distrust`]).
-//!   It may have been suspended, along with its monotonic clock, while its leases expired.
-//! - C3. A node stops if its steady time agrees with no majority ([`Clock::complaint`]).
+//! - CLOCK-1. A node follows a jump that a majority of wall clocks also made, and ignores one that
+//!   a majority's steady time contradicts. A single node follows a jump that persists for a minute.
+//! - CLOCK-2. After a forward jump, the node does not serve until that is decided
+//!   ([`Clock::distrust`]). It may have been suspended, along with its monotonic clock, while its
+//!   leases expired.
+//! - CLOCK-3. A node stops if its steady time agrees with no majority ([`Clock::complaint`]).
 //!
 //! A timestamp has 42 bits of milliseconds since hlc-gen's epoch and a 22-bit counter. hlc-gen
 //! generates timestamps. This module checks drift, because hlc-gen's check cannot be skipped when
@@ -196,7 +197,7 @@ impl Clock {
         self.0.watermark.get().map_or(Ok(()), |watermark| watermark.cover(ts, || self.steady_ms()))
     }
 
-    /// Records that the store has a peer (W5 of `clock::watermark`).
+    /// Records that the store has a peer (WATERMARK-5).
     pub(crate) fn retire_watermark(&self) -> io::Result<()> {
         self.0.watermark.get().map_or(Ok(()), Watermark::retire)
     }
@@ -347,7 +348,7 @@ impl Clock {
     }
 
     /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`, and
-    /// that no complaint is about to be decided (P4 of `clock::peers`).
+    /// that no complaint is about to be decided (CLOCK-PEERS-4).
     pub fn is_trusted(&self) -> bool {
         self.steady_ms_and_trust().1
     }
@@ -369,14 +370,14 @@ impl Clock {
         (steady.jump.is_some() && !steady.confirmed) || steady.peers.has_disagreement()
     }
 
-    /// Returns a reason not to serve while a forward jump is unresolved (C2).
+    /// Returns a reason not to serve while a forward jump is unresolved (CLOCK-2).
     pub fn distrust(&self) -> Option<String> {
         let mut steady = self.steady();
         self.follow(&mut steady);
         steady.distrust()
     }
 
-    /// Returns a reason to stop if the clock agrees with no majority (C3).
+    /// Returns a reason to stop if the clock agrees with no majority (CLOCK-3).
     pub fn complaint(&self) -> Option<String> {
         let mut steady = self.steady();
         self.follow(&mut steady);

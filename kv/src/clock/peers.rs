@@ -5,14 +5,15 @@
 //! of either sign without measuring round trips. A slow network can hide an offset, so the tolerance
 //! for a peer in a distant region is lower by a part of the known delay.
 //!
-//! - P1. A node stops if its clock does not agree with a majority of nodes, itself included. Nodes
-//!   that agree continue, even when some of them are down.
-//! - P2. Clocks disagree beyond [`TOLERATED_PERCENT`] of the maximum offset, so a node stops before
-//!   it violates the bound.
-//! - P3. Observations are ignored if they are stale or predate a local clock jump or restart. Each
-//!   node numbers its clock epochs (`course`), and a peer reports a lead together with its epoch.
-//! - P4. In a large cluster, most observations are seconds old and could outvote newer ones. One
-//!   disagreement therefore makes a node ask all peers again (W2 of `store::large_cluster`). It does
+//! - CLOCK-PEERS-1. A node stops if its clock does not agree with a majority of nodes, itself
+//!   included. Nodes that agree continue, even when some of them are down.
+//! - CLOCK-PEERS-2. Clocks disagree beyond [`TOLERATED_PERCENT`] of the maximum offset, so a node
+//!   stops before it violates the bound.
+//! - CLOCK-PEERS-3. Observations are ignored if they are stale or predate a local clock jump or
+//!   restart. Each node numbers its clock epochs (`course`), and a peer reports a lead together
+//!   with its epoch.
+//! - CLOCK-PEERS-4. In a large cluster, most observations are seconds old and could outvote newer
+//!   ones. One disagreement therefore makes a node ask all peers again (LARGE-CLUSTER-2). It does
 //!   not serve meanwhile if most of its neighbours disagree.
 
 use std::collections::BTreeMap;
@@ -142,7 +143,8 @@ impl Peers {
         !self.disagreeing.is_empty()
     }
 
-    /// Returns true while the node must wait for newer observations before it serves (P4).
+    /// Returns true while the node must wait for newer observations before it serves
+    /// (CLOCK-PEERS-4).
     pub(super) fn awaits_survey(&self, now: Duration) -> bool {
         let near = self.disagreeing.iter().filter(|peer| self.neighbours.contains(peer));
         now < self.disagreeing_since + SURVEY && near.count() * 2 > self.neighbours.len()
@@ -171,7 +173,7 @@ impl Peers {
         self.fresh(Duration::ZERO, now).any(|(_, seen)| seen.ahead_ms >= -lag_max)
     }
 
-    /// Discards observations and starts a new epoch after following a jump (P3).
+    /// Discards observations and starts a new epoch after following a jump (CLOCK-PEERS-3).
     pub(super) fn forget(&mut self) {
         self.seen.clear();
         self.disagreeing.clear();
@@ -201,7 +203,7 @@ impl Peers {
         (agree + 1) * 2 > self.nodes(now)
     }
 
-    /// Describes the offsets if the local clock agrees with no majority (P1).
+    /// Describes the offsets if the local clock agrees with no majority (CLOCK-PEERS-1).
     pub(super) fn complaint(&self, now: Duration, max_offset: Duration) -> Option<String> {
         let tolerated = tolerated_ms(max_offset);
         let off: Vec<(&NodeId, &OffsetSample)> =

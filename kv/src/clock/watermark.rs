@@ -5,14 +5,17 @@
 //! further ahead each time. The *watermark* lies only [`LEAD`] ahead. It needs no sync: the
 //! operating system keeps it when the process dies, and it is void once the machine has restarted.
 //!
-//! - W1. A stored watermark is at or above every timestamp at which any process of the store has
-//!   served a read, proposed a write, closed a range or started a lease.
-//! - W2. A process that finds a watermark continues its clock above it. It may then replace its
-//!   predecessors' leases at once: they have ended, and served nothing later.
-//! - W3. A process that finds none waits for those leases and for the durable bound. It stores a
-//!   watermark only when it holds every lease, since its clock has then passed all earlier use.
-//! - W4. The lead is added to physical time, never to a timestamp, so restarts do not add it up.
-//! - W5. A store gives up its watermark, durably and for good, before it admits its first peer.
+//! - WATERMARK-1. A stored watermark is at or above every timestamp at which any process of the
+//!   store has served a read, proposed a write, closed a range or started a lease.
+//! - WATERMARK-2. A process that finds a watermark continues its clock above it. It may then
+//!   replace its predecessors' leases at once: they have ended, and served nothing later.
+//! - WATERMARK-3. A process that finds none waits for those leases and for the durable bound. It
+//!   stores a watermark only when it holds every lease, since its clock has then passed all earlier
+//!   use.
+//! - WATERMARK-4. The lead is added to physical time, never to a timestamp, so restarts do not add
+//!   it up.
+//! - WATERMARK-5. A store gives up its watermark, durably and for good, before it admits its first
+//!   peer.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +39,7 @@ pub trait WatermarkStore: Send + Sync {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The timestamps of earlier processes are unknown (W3).
+    /// The timestamps of earlier processes are unknown (WATERMARK-3).
     Recovering,
     Recording,
     Retired,
@@ -78,7 +81,7 @@ impl Watermark {
         *self.phase() == Phase::Recovering
     }
 
-    /// Raises the watermark to `ts` at least (W1, W4).
+    /// Raises the watermark to `ts` at least (WATERMARK-1, WATERMARK-4).
     pub(super) fn cover(&self, ts: Timestamp, steady_ms: impl FnOnce() -> u64) -> io::Result<()> {
         if ts <= self.limit() {
             return Ok(());
@@ -95,7 +98,7 @@ impl Watermark {
         Ok(())
     }
 
-    /// Starts to store the watermark, which must cover the present by now (W3).
+    /// Starts to store the watermark, which must cover the present by now (WATERMARK-3).
     pub(crate) fn record(&self) -> io::Result<()> {
         let mut phase = self.phase();
         if *phase == Phase::Recovering {
@@ -105,7 +108,7 @@ impl Watermark {
         Ok(())
     }
 
-    /// See W5.
+    /// See WATERMARK-5.
     pub(super) fn retire(&self) -> io::Result<()> {
         let mut phase = self.phase();
         if *phase != Phase::Retired {

@@ -1,9 +1,9 @@
 //! Values that end with bytes of another stored value, so that a log entry need not repeat them.
 //!
-//! - C1. A copy reads its source as the preceding operations of its batch have left it. The result
-//!   therefore does not depend on which log entries share a batch.
-//! - C2. A copy names the checksum of its bytes. It yields exactly the bytes that its proposer saw,
-//!   or it fails.
+//! - COPY-1. A copy reads its source as the preceding operations of its batch have left it. The
+//!   result therefore does not depend on which log entries share a batch.
+//! - COPY-2. A copy names the checksum of its bytes. It yields exactly the bytes that its proposer
+//!   saw, or it fails.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl CopySource {
         xxh3_64(bytes) as u32
     }
 
-    /// Returns `prefix` followed by the copied bytes of `stored`, unless they differ (C2).
+    /// Returns `prefix` followed by the copied bytes of `stored`, unless they differ (COPY-2).
     pub fn complete(&self, prefix: &[u8], stored: &Bytes) -> Option<Bytes> {
         let start = stored.len().checked_sub(self.len)?;
         let copied = &stored[start..];
@@ -51,7 +51,7 @@ impl CopySource {
     }
 }
 
-/// What a batch has written so far to the sources of its copies (C1).
+/// What a batch has written so far to the sources of its copies (COPY-1).
 pub(super) struct WrittenSources<'b>(BTreeMap<&'b [u8], Source>);
 
 enum Source {

@@ -2,16 +2,17 @@
 //!
 //! Every implementation guarantees:
 //!
-//! - I1. [`Engine::apply`] is atomic, including across crashes.
-//! - I2. Batches become durable in order. A crash keeps all batches before the last completed
-//!   [`Engine::sync`] and a prefix of the rest.
-//! - I3. A snapshot is immutable and shows exactly the batches applied before it.
-//! - I4. A read of a damaged block fails. [`Engine::check_file`] discards such a block only after
-//!   the record of its span is durable, since reads of that span may then return any earlier state.
+//! - KV-ENGINE-1. [`Engine::apply`] is atomic, including across crashes.
+//! - KV-ENGINE-2. Batches become durable in order. A crash keeps all batches before the last
+//!   completed [`Engine::sync`] and a prefix of the rest.
+//! - KV-ENGINE-3. A snapshot is immutable and shows exactly the batches applied before it.
+//! - KV-ENGINE-4. A read of a damaged block fails. [`Engine::check_file`] discards such a block
+//!   only after the record of its span is durable, since reads of that span may then return any
+//!   earlier state.
 //!
 //! Durability requires `sync`; the Raft log replays lost batches. All data is in one fjall
 //! keyspace, prefixed by a space byte (`docs/internals/storage-format.md`), because independently
-//! flushed keyspaces would violate I2.
+//! flushed keyspaces would violate KV-ENGINE-2.
 
 mod batch;
 mod bulk;
@@ -222,7 +223,8 @@ pub trait Engine: Send + Sync {
         Ok(false)
     }
     /// Verifies one file and makes it readable again: corrects what can be reconstructed, and
-    /// discards other damaged blocks (I4). Returns `None` if there is no such file. Blocks.
+    /// discards other damaged blocks (KV-ENGINE-4). Returns `None` if there is no such file.
+    /// Blocks.
     fn check_file(
         &self,
         _choice: FileChoice,

@@ -12,15 +12,16 @@
 //! Clients that wait for their answers send few requests while scans delay them. The controller
 //! therefore measures demand during a pause. It pauses less often each time that it finds none.
 //!
-//! - P1. A task holds nothing of the pacer's while it computes or waits for anything else, so
+//! - PACER-1. A task holds nothing of the pacer's while it computes or waits for anything else, so
 //!   pacing cannot deadlock. Callers must not hold latches.
-//! - P2. Waiters run in arrival order, and none waits longer than [`WAIT_MAX`].
-//! - P3. A waiter that joins a burst wakes the next one, which runs once a thread is free. A task
-//!   that blocks early therefore does not waste the burst. A waiter that finds the burst over keeps
-//!   its place.
-//! - P4. Probes and bursts begin at multiples of their periods on the hybrid clock, so all nodes
-//!   pause together. A client that needs several nodes stalls while any of them is in a burst, and
-//!   its demand is then invisible to the others. Skewed clocks lose this gain, but change no share.
+//! - PACER-2. Waiters run in arrival order, and none waits longer than [`WAIT_MAX`].
+//! - PACER-3. A waiter that joins a burst wakes the next one, which runs once a thread is free. A
+//!   task that blocks early therefore does not waste the burst. A waiter that finds the burst over
+//!   keeps its place.
+//! - PACER-4. Probes and bursts begin at multiples of their periods on the hybrid clock, so all
+//!   nodes pause together. A client that needs several nodes stalls while any of them is in a
+//!   burst, and its demand is then invisible to the others. Skewed clocks lose this gain, but
+//!   change no share.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -53,7 +54,7 @@ const QUIET_INTERVALS: u32 = 8;
 const QUIET_PAUSES: u32 = 3;
 /// Short requests per second and core from which background work is throttled.
 const BUSY_RATE: usize = 400;
-/// See P2. Far below the timeout of a request.
+/// See PACER-2. Far below the timeout of a request.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A node's CPU pacer. Background work uses it through [`Env::pace`] and [`Env::throttle`].
@@ -89,7 +90,7 @@ impl State {
 enum Wake {
     /// The burst counts from when the waiter runs, however long it waits for a thread.
     BeginBurst,
-    /// See P3.
+    /// See PACER-3.
     JoinBurst,
 }
 
@@ -100,7 +101,8 @@ pub(super) enum Slice {
     Yielding,
     /// Local work that only throttling delays.
     Continuing,
-    /// A peer's next request. It occupies no thread yet, so P3 would admit all waiters at once.
+    /// A peer's next request. It occupies no thread yet, so PACER-3 would admit all waiters at
+    /// once.
     Requested,
 }
 
@@ -312,7 +314,7 @@ impl Controller {
         was_busy
     }
 
-    /// Rounds a delay so that it ends at a multiple of `period` on the hybrid clock (P4).
+    /// Rounds a delay so that it ends at a multiple of `period` on the hybrid clock (PACER-4).
     fn aligned(&self, delay: Duration, period: Duration) -> Duration {
         let now = self.clock.now_us();
         let latest = now + (delay + period / 2).as_micros() as u64;

@@ -61,7 +61,7 @@ pub fn check(
     }
     match write.truncate_to {
         Some(to) if to > last => refuse("a truncation beyond the last entry"),
-        // Truncate only durable entries (I4). Those covered by a snapshot are always durable.
+        // Truncate only durable entries (LOG-4). Those covered by a snapshot are always durable.
         Some(to)
             if to > truncated && to > write.durable_applied.unwrap_or(state.durable_applied) =>
         {

@@ -2,15 +2,15 @@
 //!
 //! Every implementation guarantees:
 //!
-//! - I1. After [`RaftLog::flush`] with `sync`, all previously appended batches survive a power
+//! - LOG-1. After [`RaftLog::flush`] with `sync`, all previously appended batches survive a power
 //!   loss. Batches are atomic.
-//! - I2. An append updates the group's state immediately, and its entries are readable after any
+//! - LOG-2. An append updates the group's state immediately, and its entries are readable after any
 //!   flush. A crash may lose a suffix of unsynced batches. A newly opened log's contents are
 //!   durable.
-//! - I3. Writing entries from index i replaces all entries at i and above.
-//! - I4. The log is never truncated beyond the durable applied index, so the engine's unsynced tail
-//!   can be replayed.
-//! - I5. An invalid write, such as a gap or a truncation that violates I4, rejects its entire
+//! - LOG-3. Writing entries from index i replaces all entries at i and above.
+//! - LOG-4. The log is never truncated beyond the durable applied index, so the engine's unsynced
+//!   tail can be replayed.
+//! - LOG-5. An invalid write, such as a gap or a truncation that violates LOG-4, rejects its entire
 //!   batch.
 //!
 //! A group with engine state but no log is new, from bootstrap or a split. Its log starts at
@@ -47,7 +47,7 @@ pub enum LogError {
     /// Stored data is corrupt.
     #[error("raft log is damaged: {0}")]
     Corrupt(String),
-    /// The caller broke a rule of this interface; nothing was written. See I5.
+    /// The caller broke a rule of this interface; nothing was written. See LOG-5.
     #[error("raft log of {range} refuses a write: {reason}")]
     Refused {
         /// The group.
@@ -74,9 +74,9 @@ pub struct GroupWrite {
     /// Lowest replica ID allowed on this store. Never decreases.
     pub replica_floor: Option<u64>,
     /// Drops all entries and restarts the log after this index and term, following a durable
-    /// snapshot installation. Exempt from I4.
+    /// snapshot installation. Exempt from LOG-4.
     pub reset: Option<(u64, u64)>,
-    /// Contiguous entries to append. They may replace a suffix of the log (I3).
+    /// Contiguous entries to append. They may replace a suffix of the log (LOG-3).
     pub entries: Vec<Entry>,
     /// The new hard state, if it changed.
     pub hard_state: Option<HardState>,
@@ -102,7 +102,7 @@ pub struct GroupState {
     pub truncated: (u64, u64),
     /// Index of the last entry, or the truncated one's.
     pub last_index: u64,
-    /// The engine was durable through this applied index. See I4.
+    /// The engine was durable through this applied index. See LOG-4.
     pub durable_applied: u64,
     /// Lowest replica ID allowed on this store, or zero if unset.
     pub replica_floor: u64,
@@ -135,7 +135,7 @@ pub trait RaftLog: Send + Sync {
     fn purge(&self) -> Result<(), LogError> {
         Ok(())
     }
-    /// Takes a batch to be written by the next flush. See I2.
+    /// Takes a batch to be written by the next flush. See LOG-2.
     fn append(&self, batch: LogBatch) -> Result<(), LogError>;
     /// Writes appended batches. With `sync`, makes them and all earlier ones durable.
     fn flush(&self, sync: bool) -> BoxFuture<'_, Result<(), LogError>>;

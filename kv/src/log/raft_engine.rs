@@ -1,12 +1,13 @@
 //! `RaftEngineLog`: the production Raft log, built on the raft-engine crate.
 //!
-//! - L1. A flush is one append and, with `sync`, one `fdatasync` for all batches and groups. It
-//!   blocks its caller, while others may append for the next flush.
-//! - L2. Entries are stored as raft-engine entries. The hard state, truncation point, durable
-//!   applied index and replica ID floor use the keys `h`, `t`, `d` and `f`, each with a version
-//!   byte.
-//! - L3. Group states are loaded into memory on open. Entries are read from the files.
-//! - L4. Entries at or below the truncation point are never returned, even if still stored.
+//! - RAFT-ENGINE-1. A flush is one append and, with `sync`, one `fdatasync` for all batches and
+//!   groups. It blocks its caller, while others may append for the next flush.
+//! - RAFT-ENGINE-2. Entries are stored as raft-engine entries. The hard state, truncation point,
+//!   durable applied index and replica ID floor use the keys `h`, `t`, `d` and `f`, each with a
+//!   version byte.
+//! - RAFT-ENGINE-3. Group states are loaded into memory on open. Entries are read from the files.
+//! - RAFT-ENGINE-4. Entries at or below the truncation point are never returned, even if still
+//!   stored.
 //!
 //! Hazards, from the source of raft-engine 0.4.2:
 //!
@@ -31,8 +32,8 @@
 //! - A purge deletes files based on possibly unsynced writes. It therefore starts with a sync, and
 //!   every flush syncs while it runs.
 //! - A purge drops `Compact` and delete records but preserves `Clean`, so copied data can reappear
-//!   on open. L4 hides truncated entries. Other deletions use `Clean` and then rewrite the
-//!   surviving values.
+//!   on open. RAFT-ENGINE-4 hides truncated entries. Other deletions use `Clean` and then rewrite
+//!   the surviving values.
 //! - A purge may delete a file between an entry's lookup and its read. A retry finds the entry.
 
 use std::cell::Cell;

@@ -5,8 +5,8 @@
 //! so `fdatasync` also writes metadata and takes up to twice as long. Pre-zeroing avoids that, as
 //! in PostgreSQL's WAL.
 //!
-//! - Z1. Zeros are written only to preallocated space after all data. It already reads as zeros, so
-//!   recovery is unaffected.
+//! - RAFT-ENGINE-FILES-1. Zeros are written only to preallocated space after all data. It already
+//!   reads as zeros, so recovery is unaffected.
 
 use std::io::{Error, ErrorKind, Result, Seek, SeekFrom, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

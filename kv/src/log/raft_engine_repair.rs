@@ -4,16 +4,16 @@
 //! that pages reach the disk in order. A power loss can zero a page of one unsynced batch while a
 //! later one is intact. Such a log opens and fails on a later read. Repair therefore runs first:
 //!
-//! - P1. If a queue's valid batches end before its synced position (`raft_engine_synced`), the log
-//!   is corrupt. Opening fails, and no file is changed.
-//! - P2. Otherwise each queue's newest file is truncated at its first invalid batch, and the tail
-//!   is saved. A tail without a recognisable batch is dropped silently: it holds zeros or a
-//!   recycled file's old contents.
-//! - P3. Older files were synced before their successors were created, and are left alone.
-//!   Corruption there fails recovery or the read of the entry.
-//! - P4. Nothing is modified while another process holds the log's lock.
-//! - P5. The remainder of each queue's newest file is made durable before use, even if the previous
-//!   process's syncs failed.
+//! - RAFT-ENGINE-REPAIR-1. If a queue's valid batches end before its synced position
+//!   (`raft_engine_synced`), the log is corrupt. Opening fails, and no file is changed.
+//! - RAFT-ENGINE-REPAIR-2. Otherwise each queue's newest file is truncated at its first invalid
+//!   batch, and the tail is saved. A tail without a recognisable batch is dropped silently: it
+//!   holds zeros or a recycled file's old contents.
+//! - RAFT-ENGINE-REPAIR-3. Older files were synced before their successors were created, and are
+//!   left alone. Corruption there fails recovery or the read of the entry.
+//! - RAFT-ENGINE-REPAIR-4. Nothing is modified while another process holds the log's lock.
+//! - RAFT-ENGINE-REPAIR-5. The remainder of each queue's newest file is made durable before use,
+//!   even if the previous process's syncs failed.
 //!
 //! The format (numbers big endian, checksums CRC-32 little endian):
 //!
@@ -151,7 +151,7 @@ mod tests {
 
     use super::*;
 
-    /// Readable contents need not be durable, so repair must rewrite them (P5).
+    /// Readable contents need not be durable, so repair must rewrite them (RAFT-ENGINE-REPAIR-5).
     #[test]
     fn the_newest_file_of_each_kind_is_written_again() {
         let dir = tempfile::tempdir().unwrap();

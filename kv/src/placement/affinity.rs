@@ -4,12 +4,12 @@
 //! ranges that they wrote. A *bond* joins it to a partner that takes part in most of them. A
 //! [`Group`] is a set of ranges that bonds connect.
 //!
-//! - A1. A bond forms at three quarters of the range's commits, once the samples rule out chance,
-//!   and ends at one half. With uniform keys, no range of a split table reaches that share.
-//! - A2. A partner with several times the range's commits forms no bond. Such a range, like that of
-//!   a shared log table, would join all groups into one.
-//! - A3. The tallies are bounded and decay. They only guide placement, so a new planner starts
-//!   without them.
+//! - AFFINITY-1. A bond forms at three quarters of the range's commits, once the samples rule out
+//!   chance, and ends at one half. With uniform keys, no range of a split table reaches that share.
+//! - AFFINITY-2. A partner with several times the range's commits forms no bond. Such a range, like
+//!   that of a shared log table, would join all groups into one.
+//! - AFFINITY-3. The tallies are bounded and decay. They only guide placement, so a new planner
+//!   starts without them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,13 +30,14 @@ const GROUP_MAX: usize = 64;
 const ONE: u64 = 1 << 10;
 /// Each second, a tally loses one part in this many.
 const DECAY_SECONDS: u64 = 16;
-/// A bond needs this many samples if the partner is in all of them, and more if it is not (A1).
+/// A bond needs this many samples if the partner is in all of them, and more if it is not
+/// (AFFINITY-1).
 const SAMPLES_MIN: u64 = 12;
 /// A bond needs a tally of this age, so that one burst of commits moves nothing.
 const AGE_MIN: Duration = Duration::from_secs(5);
 /// The bonds of a range do not count after this long without a sample.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
-/// A bond forms up to this ratio of commits, and ends at twice the ratio (A2).
+/// A bond forms up to this ratio of commits, and ends at twice the ratio (AFFINITY-2).
 const SHARED_RATIO: u64 = 4;
 
 /// Ranges that commit together.
@@ -105,7 +106,8 @@ impl Tally {
         }
     }
 
-    /// Forms and ends bonds (A1 and A2). `commits_of` returns the commits of another range.
+    /// Forms and ends bonds (AFFINITY-1 and AFFINITY-2). `commits_of` returns the commits of
+    /// another range.
     fn update_bonds(&mut self, now: Duration, commits_of: &dyn Fn(RangeId) -> Option<u64>) {
         let (samples, commits) = (self.samples, self.commits.max(1));
         let is_old = now >= self.first_at + AGE_MIN;
@@ -160,7 +162,8 @@ impl Affinity {
         }
     }
 
-    /// Applies the decay of the whole seconds that have passed, and drops empty tallies (A3).
+    /// Applies the decay of the whole seconds that have passed, and drops empty tallies
+    /// (AFFINITY-3).
     fn decay(&mut self, now: Duration) {
         let seconds = now.saturating_sub(self.decayed_at).as_secs();
         if seconds == 0 {

@@ -6,10 +6,10 @@
 //!  ◀── too light ──[ -1/8    [ -1/16    mean    +1/16 ]    +1/8 ]── too heavy ──▶
 //! ```
 //!
-//! - B1. A move for a goal starts or ends outside the outer band, and narrows the gap between the
-//!   two nodes by more than the noise of the measurement.
-//! - B2. No move increases the *excess* of an earlier goal: the sum of the nodes' squared distances
-//!   from the inner band.
+//! - BALANCE-1. A move for a goal starts or ends outside the outer band, and narrows the gap
+//!   between the two nodes by more than the noise of the measurement.
+//! - BALANCE-2. No move increases the *excess* of an earlier goal: the sum of the nodes' squared
+//!   distances from the inner band.
 //!
 //! Every move thus lowers one goal's excess and raises no earlier one, so placement under constant
 //! load ends. The space between the bands keeps noise from undoing the move of a later goal.
@@ -122,7 +122,7 @@ impl Scale {
         noise.max(total / MARGIN_OF_TOTAL).max(weight / MARGIN_OF_WEIGHT)
     }
 
-    /// Returns true if moving `weight` between nodes with these totals satisfies B1.
+    /// Returns true if moving `weight` between nodes with these totals satisfies BALANCE-1.
     pub(super) fn is_worthwhile(&self, from: u64, to: u64, weight: u64) -> bool {
         to + weight < from
             && (from > self.mean + self.slack() || to + self.slack() < self.mean)
@@ -154,12 +154,12 @@ impl Scale {
         total <= self.mean + self.mean / BAND
     }
 
-    /// Returns the change of the excess (B2) that these shifts would cause together.
+    /// Returns the change of the excess (BALANCE-2) that these shifts would cause together.
     pub(super) fn change(&self, shifts: &[Shift]) -> i128 {
         self.change_beyond(self.slack() / 2, shifts)
     }
 
-    /// Returns true if these shifts satisfy B2 for a band midway between the two bands.
+    /// Returns true if these shifts satisfy BALANCE-2 for a band midway between the two bands.
     pub(super) fn stays_clear_of_outer_band(&self, shifts: &[Shift]) -> bool {
         self.change_beyond(self.slack() / 4 * 3, shifts) <= 0
     }
@@ -265,8 +265,8 @@ impl Balance {
         [Goal::Load].into_iter().chain(tables).chain([Goal::Size])
     }
 
-    /// Returns true if moving these shares between nodes satisfies B2 for a move of `goal`. All
-    /// tables have the same priority, so none may gain at another's expense.
+    /// Returns true if moving these shares between nodes satisfies BALANCE-2 for a move of `goal`.
+    /// All tables have the same priority, so none may gain at another's expense.
     pub(super) fn tolerates(&self, goal: Goal, moves: &[(usize, usize, Share)]) -> bool {
         if goal == Goal::Load {
             return true;

@@ -2,12 +2,12 @@
 //!
 //! | Boundary | Made at | Removed at |
 //! |---|---|---|
-//! | Between databases | A tenth of `range.requests_max` | G1 of `service::merges` |
+//! | Between databases | A tenth of `range.requests_max` | SERVICE-MERGES-1 |
 //! | Cuts at most one write in 200 | `range.requests_max` | Half of that, or one write in 32 |
 //! | Cuts commits | 16 times that rate, on six nodes or more | Half of that |
 //!
-//! - H1. A steady load never alternates splits and merges. The conditions lie well apart, and a
-//!   merged range has at most half of its size limit.
+//! - BOUNDARIES-1. A steady load never alternates splits and merges. The conditions lie well apart,
+//!   and a merged range has at most half of its size limit.
 
 use bytes::Bytes;
 
@@ -38,7 +38,7 @@ pub(crate) struct LoadRules {
 
 impl LoadRules {
     /// Returns the rate above which the databases of one range part. It stays well above
-    /// `merging`, the rate at which small ranges merge (H1).
+    /// `merging`, the rate at which small ranges merge (BOUNDARIES-1).
     pub(crate) fn database_rate(&self, merging: u64) -> u64 {
         (self.rate / DATABASE_PART).max(merging.saturating_mul(2)).min(self.rate)
     }

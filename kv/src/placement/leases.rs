@@ -14,18 +14,18 @@
 //! A lease can only go to one of its range's voters. If none of them is light enough, the planner
 //! exchanges two leases, or passes leases along a chain of nodes that ends at a light one.
 //!
-//! - L1. A transfer, exchange or chain as a whole satisfies B1 and B2 of `placement::balance`.
-//! - L2. A lease that moved for load has a cooldown ([`super::planner`]). Preferences do not depend
-//!   on load, so they do not wait for it.
-//! - L3. Balancing leaves a lease with its local clients ([`super::RangeStats::is_at_home`]), because
-//!   follow-the-workload would bring it back.
-//! - L4. Until an upgrade is finalized, an earlier binary may plan next. Leases then have that
-//!   binary's weights, so that both planners work towards the same placement.
-//! - L5. Affinity is the last goal. Its transfers bring more leases together than they separate, a
-//!   count that has no noise, and keep every scale clear of the outer band. They therefore end, and
-//!   give the balance nothing to undo.
-//! - L6. A group with more than one node's share of the load is ignored. It cannot gather, and
-//!   moving a part of it would achieve little.
+//! - LEASES-1. A transfer, exchange or chain as a whole satisfies BALANCE-1 and BALANCE-2.
+//! - LEASES-2. A lease that moved for load has a cooldown ([`super::planner`]). Preferences do not
+//!   depend on load, so they do not wait for it.
+//! - LEASES-3. Balancing leaves a lease with its local clients ([`super::RangeStats::is_at_home`]),
+//!   because follow-the-workload would bring it back.
+//! - LEASES-4. Until an upgrade is finalized, an earlier binary may plan next. Leases then have
+//!   that binary's weights, so that both planners work towards the same placement.
+//! - LEASES-5. Affinity is the last goal. Its transfers bring more leases together than they
+//!   separate, a count that has no noise, and keep every scale clear of the outer band. They
+//!   therefore end, and give the balance nothing to undo.
+//! - LEASES-6. A group with more than one node's share of the load is ignored. It cannot gather,
+//!   and moving a part of it would achieve little.
 
 mod gather;
 
@@ -41,9 +41,9 @@ use super::{Host, RangeView, Restraints};
 use crate::ids::{NodeId, RangeId};
 
 /// From this many requests a second, earlier binaries weigh a lease by its requests, and below it
-/// by count (L4).
+/// by count (LEASES-4).
 const EARLIER_BUSY: u64 = 10;
-/// From this size, earlier binaries spread the leases of idle neighbours (L4).
+/// From this size, earlier binaries spread the leases of idle neighbours (LEASES-4).
 const EARLIER_LARGE_BYTES: u64 = 16 << 20;
 /// Leases of each node that are tried for an exchange.
 const EXCHANGE_TRIES: usize = 32;
@@ -135,7 +135,7 @@ pub fn plan_leases(
     most: usize,
 ) -> Vec<LeaseMove> {
     let by_node = CandidateIndex::of(hosts);
-    // An earlier binary knows no groups (L4).
+    // An earlier binary knows no groups (LEASES-4).
     let groups = if restraints.is_upgrading { &[][..] } else { &restraints.groups[..] };
     let mut round = Round {
         hosts,
@@ -154,7 +154,7 @@ pub fn plan_leases(
     round.balance.settle(&takers);
     round.counts.settle(&takers, takers.iter().filter(|takes| **takes).count());
     for lease in &mut round.leases {
-        // See L6.
+        // See LEASES-6.
         lease.group =
             lease.group.filter(|group| round.balance.load.fits_one_node(round.groups.load(*group)));
     }

@@ -1,4 +1,4 @@
-//! Which neighbours are small enough to merge (G1 and G3 of `service::merges`).
+//! Which neighbours are small enough to merge (SERVICE-MERGES-1 and SERVICE-MERGES-3).
 //!
 //! A merge first brings both leases and all replicas together. Balancing by count must not
 //! separate them meanwhile.

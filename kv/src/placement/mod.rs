@@ -7,27 +7,30 @@
 //!  rules ─┴─▶ plan_leases ─▶ "transfer r7's lease to n4"
 //! ```
 //!
-//! - D1. A range gets its configured replica count, or the largest odd count that the nodes allow:
-//!   with two voters, either failure blocks it. Missing nodes never reduce the count.
-//! - D2. Replicas move off decommissioning and dead nodes as soon as a target exists.
-//! - D3. No move loses a live quorum, even temporarily. A range without one is left alone, since a
-//!   missing replica may hold acknowledged writes.
-//! - D4. A range has one move at a time. Concurrent moves are limited overall and per target node.
-//! - D5. A move continues while [`is_possible`], and a new plan prefers existing learners.
-//! - D6. Replicas even out the CPU load, then each table, then bytes and replica count
+//! - KV-PLACEMENT-1. A range gets its configured replica count, or the largest odd count that the
+//!   nodes allow: with two voters, either failure blocks it. Missing nodes never reduce the count.
+//! - KV-PLACEMENT-2. Replicas move off decommissioning and dead nodes as soon as a target exists.
+//! - KV-PLACEMENT-3. No move loses a live quorum, even temporarily. A range without one is left
+//!   alone, since a missing replica may hold acknowledged writes.
+//! - KV-PLACEMENT-4. A range has one move at a time. Concurrent moves are limited overall and per
+//!   target node.
+//! - KV-PLACEMENT-5. A move continues while [`is_possible`], and a new plan prefers existing
+//!   learners.
+//! - KV-PLACEMENT-6. Replicas even out the CPU load, then each table, then bytes and replica count
 //!   ([`balance`]). Each rebalance must justify its cost. A new node receives its share without
 //!   moves among the others.
-//! - D7. Replicas are placed only where the zone configuration allows ([`zone_config`]). Counted
-//!   constraints take priority over the following goals.
-//! - D8. Replicas are spread over as many localities as possible, widest tier first ([`locality`]):
-//!   three regions rather than two, or three zones in one region. A node with three times the
-//!   average load is a last resort.
-//! - D9. The zone configuration sets the voter count ([`zone_config::ResolvedZoneConfig::votes`]).
-//!   Voters are spread too, and are all added before any non-voter.
-//! - D10. Voter constraints select the voters (`voters`). A live voter elsewhere is better than a
-//!   dead one that satisfies them.
-//! - D11. If a range must survive a region, no move gives one region a majority of its voters. It
-//!   keeps a dead or decommissioning voter instead.
+//! - KV-PLACEMENT-7. Replicas are placed only where the zone configuration allows
+//!   ([`zone_config`]). Counted constraints take priority over the following goals.
+//! - KV-PLACEMENT-8. Replicas are spread over as many localities as possible, widest tier first
+//!   ([`locality`]): three regions rather than two, or three zones in one region. A node with three
+//!   times the average load is a last resort.
+//! - KV-PLACEMENT-9. The zone configuration sets the voter count
+//!   ([`zone_config::ResolvedZoneConfig::votes`]). Voters are spread too, and are all added before
+//!   any non-voter.
+//! - KV-PLACEMENT-10. Voter constraints select the voters (`voters`). A live voter elsewhere is
+//!   better than a dead one that satisfies them.
+//! - KV-PLACEMENT-11. If a range must survive a region, no move gives one region a majority of its
+//!   voters. It keeps a dead or decommissioning voter instead.
 //!
 //! A round visits each range once, and each locality for ranges that move, so its cost is linear in
 //! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement, [`load`] for the
@@ -121,7 +124,7 @@ pub struct Host {
     pub node: NodeId,
     /// The node is live.
     pub is_up: bool,
-    /// The node keeps its replicas: it is neither decommissioning nor dead (D2).
+    /// The node keeps its replicas: it is neither decommissioning nor dead (KV-PLACEMENT-2).
     pub stays: bool,
     /// The node is shedding its leases.
     pub is_draining: bool,

@@ -2,17 +2,17 @@
 //!
 //! All of it only delays moves, so a new planner safely starts without it.
 //!
-//! - R1. A planned transfer counts at its target until the reports can show it.
-//! - R2. A range that moves for load or affinity has a cooldown, which doubles while it keeps
-//!   moving. Load that shifts faster than it can be measured therefore moves few ranges.
-//! - R3. Replicas move for load only after a node has been overloaded for [`PATIENCE`]. The
+//! - PLANNER-1. A planned transfer counts at its target until the reports can show it.
+//! - PLANNER-2. A range that moves for load or affinity has a cooldown, which doubles while it
+//!   keeps moving. Load that shifts faster than it can be measured therefore moves few ranges.
+//! - PLANNER-3. Replicas move for load only after a node has been overloaded for [`PATIENCE`]. The
 //!   averages outlast a burst, so that time starts again whenever the cluster's load falls by a
 //!   quarter.
-//! - R4. The meta range's lease never moves for balance. The planner runs at its leaseholder, and
-//!   a successor would start without statistics, or run an earlier binary.
-//! - R5. A move that another node drives, such as a scatter, looks like an interrupted one. It is
-//!   replanned only after [`STEP_TIME`] without a step. The two drivers would otherwise remove and
-//!   add its learner in turn.
+//! - PLANNER-4. The meta range's lease never moves for balance. The planner runs at its
+//!   leaseholder, and a successor would start without statistics, or run an earlier binary.
+//! - PLANNER-5. A move that another node drives, such as a scatter, looks like an interrupted one.
+//!   It is replanned only after [`STEP_TIME`] without a step. The two drivers would otherwise
+//!   remove and add its learner in turn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,12 +37,12 @@ const REPLICA_COOLDOWN: Duration = Duration::from_secs(4);
 const COOLDOWN_MAX: Duration = Duration::from_secs(600);
 /// A range that stays this long after its cooldown starts again with the first one.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
-/// See R3.
+/// See PLANNER-3.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// See R5.
+/// See PLANNER-5.
 const STEP_TIME: Duration = Duration::from_secs(5);
 
-/// The length and the end of each range's last cooldown (R2).
+/// The length and the end of each range's last cooldown (PLANNER-2).
 #[derive(Debug, Default)]
 struct Cooldowns(BTreeMap<RangeId, (Duration, Duration)>);
 
@@ -82,10 +82,10 @@ pub struct Planner {
     transfers: Vec<(LeaseMove, Duration)>,
     leases: Cooldowns,
     replicas: Cooldowns,
-    /// The start of the overload, and the cluster's highest load since then (R3).
+    /// The start of the overload, and the cluster's highest load since then (PLANNER-3).
     overload: Option<(Duration, u64)>,
     /// The ranges with a member that is not a plain voter, by ID. Each has its descriptor's
-    /// generation, and the time at which that was first seen (R5).
+    /// generation, and the time at which that was first seen (PLANNER-5).
     changing: Vec<(RangeId, u64, Duration)>,
 }
 

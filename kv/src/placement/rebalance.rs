@@ -1,4 +1,4 @@
-//! Rebalances replicas from heavily to lightly loaded nodes (D6 of `kv::placement`).
+//! Rebalances replicas from heavily to lightly loaded nodes (KV-PLACEMENT-6).
 //!
 //! The goals are those of [`super::balance`]: the CPU load, each table's replicas, and bytes. Each
 //! step moves the first eligible replica off the heaviest node.

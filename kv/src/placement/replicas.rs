@@ -29,7 +29,7 @@ pub(super) fn weight(view: &RangeView<'_>) -> u64 {
 }
 
 /// Returns the load of one replica. It includes an even part of the lease's load, because leases
-/// can only be as well spread as their replicas. A lease at home stays where it is (L3).
+/// can only be as well spread as their replicas. A lease at home stays where it is (LEASES-3).
 pub(super) fn load(view: &RangeView<'_>) -> u64 {
     let lease = if view.stats.is_at_home() { 0 } else { view.stats.rates.lease_load() };
     view.stats.rates.replica_load() + lease / view.terms.replicas.max(1) as u64
@@ -73,7 +73,8 @@ impl Fleet {
         up * 2 > voters.count()
     }
 
-    /// Returns why the range must move, if it must. Skips ranges without a live quorum (D3).
+    /// Returns why the range must move, if it must. Skips ranges without a live quorum
+    /// (KV-PLACEMENT-3).
     pub(super) fn need(&self, case: &RangeInputs<'_>) -> Option<MoveReason> {
         if case.candidates.is_empty()
             || !self.is_majority(case, has_voted)
@@ -129,7 +130,8 @@ impl Fleet {
         }
     }
 
-    /// Returns true if choosing other voters among the replicas improves the score (D9).
+    /// Returns true if choosing other voters among the replicas improves the score
+    /// (KV-PLACEMENT-9).
     fn votes_better(&self, case: &RangeInputs<'_>) -> bool {
         if case.fit.voters == case.fit.replicas {
             return false;
@@ -145,7 +147,7 @@ impl Fleet {
         case.candidates.iter().all(|candidate| self.candidate(*candidate).is_up)
     }
 
-    /// Returns the target numbers of voters and non-voters (D1 and D9).
+    /// Returns the target numbers of voters and non-voters (KV-PLACEMENT-1 and KV-PLACEMENT-9).
     fn size(&self, case: &RangeInputs<'_>) -> (usize, usize) {
         let is_taker = |candidate: &&usize| {
             self.candidate(**candidate).is_taker && self.is_allowed(case.fit, **candidate)
@@ -165,7 +167,7 @@ impl Fleet {
         (voters, followers)
     }
 
-    /// Selects diverse voters among `chosen`, with as few changes as possible (D9).
+    /// Selects diverse voters among `chosen`, with as few changes as possible (KV-PLACEMENT-9).
     pub(super) fn voting(
         &self,
         case: &RangeInputs<'_>,
@@ -241,7 +243,7 @@ impl Fleet {
             self.improve(case, &mut chosen);
         }
         if chosen.len() < size {
-            // Keep departing replicas until replacements exist (D1).
+            // Keep departing replicas until replacements exist (KV-PLACEMENT-1).
             go.sort_by_key(|(member, candidate)| {
                 (!self.candidate(*candidate).is_up, member.node_id)
             });

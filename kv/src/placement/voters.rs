@@ -1,4 +1,4 @@
-//! Places a range that has voter constraints (D10 and D11 of `kv::placement`).
+//! Places a range that has voter constraints (KV-PLACEMENT-10 and KV-PLACEMENT-11).
 //!
 //! Such a range's voters and non-voters are not interchangeable. The planner selects the voters
 //! first and the non-voters second, and moves the range only if that lowers its [`Cost`].
@@ -55,8 +55,8 @@ impl Fleet {
             let is_eligible = |node: &usize| {
                 let host = self.candidate(*node);
                 let remains = host.stays && self.is_allowed(fit, *node);
-                // A departing voter stays until it has a replacement (D1), and a silent non-voter
-                // cannot be promoted.
+                // A departing voter stays until it has a replacement (KV-PLACEMENT-1), and a silent
+                // non-voter cannot be promoted.
                 if votes { now.voting().contains(node) || remains && host.is_up } else { remains }
             };
             let members = now.nodes.iter().copied().filter(|node| !nodes.contains(node));
@@ -94,7 +94,8 @@ impl Fleet {
     pub(super) fn places_by_role(&self, case: &RangeInputs<'_>) -> Option<Vec<ReplicaTarget>> {
         let (fit, now) = (case.fit, Roles::of(case));
         let cost = self.cost_of(fit, &now);
-        // Fewer voters are better than a majority in one region, but the count never drops (D1).
+        // Fewer voters are better than a majority in one region, but the count never drops
+        // (KV-PLACEMENT-1).
         let counts = (now.voters.min(fit.voters)..=fit.voters).rev();
         let mut counts = counts.filter(|count| count % 2 == 1 || *count == now.voters);
         let best = counts.find_map(|count| {

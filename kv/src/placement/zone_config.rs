@@ -7,13 +7,16 @@
 //!  │  ├─ table 7   one replica and leases in eu ──▶ resolved: 5 replicas, one and leases in eu
 //! ```
 //!
-//! - U1. Spans are nested or disjoint. Unset fields inherit from the enclosing span and finally
-//!   from the node's settings, so every key has complete [`ResolvedZoneConfig`].
-//! - U2. Ranges split where the configuration changes (`service::splits`). Until then a range uses
-//!   its start key's configuration, but the longest GC TTL of its keys, since GC is irreversible.
-//! - U3. A node uses the old configuration until it learns the new one. Nodes need not agree.
-//! - U4. A span that names regions or a home region derives its placement from them instead of
-//!   inheriting it, but keeps a larger number of voters. Its explicit fields override the result.
+//! - PLACEMENT-ZONE-CONFIG-1. Spans are nested or disjoint. Unset fields inherit from the enclosing
+//!   span and finally from the node's settings, so every key has complete [`ResolvedZoneConfig`].
+//! - PLACEMENT-ZONE-CONFIG-2. Ranges split where the configuration changes (`service::splits`).
+//!   Until then a range uses its start key's configuration, but the longest GC TTL of its keys,
+//!   since GC is irreversible.
+//! - PLACEMENT-ZONE-CONFIG-3. A node uses the old configuration until it learns the new one. Nodes
+//!   need not agree.
+//! - PLACEMENT-ZONE-CONFIG-4. A span that names regions or a home region derives its placement from
+//!   them instead of inheriting it, but keeps a larger number of voters. Its explicit fields
+//!   override the result.
 //!
 //! kv knows nothing of tables. Higher layers define the spans and store the configurations.
 
@@ -147,10 +150,10 @@ pub struct ZoneConfig {
     /// Voter placement constraints.
     #[prost(message, optional, tag = "7")]
     pub voter_constraints: Option<ConstraintGroups>,
-    /// The regions and the survival goal (U4).
+    /// The regions and the survival goal (PLACEMENT-ZONE-CONFIG-4).
     #[prost(message, optional, tag = "8")]
     pub regions: Option<RegionConfig>,
-    /// The home region, among the regions of an enclosing span (U4).
+    /// The home region, among the regions of an enclosing span (PLACEMENT-ZONE-CONFIG-4).
     #[prost(string, optional, tag = "9")]
     pub home: Option<String>,
 }
@@ -228,7 +231,7 @@ impl ResolvedZoneConfig {
         }
     }
 
-    /// Replaces the placement with the one that follows from regions (U4).
+    /// Replaces the placement with the one that follows from regions (PLACEMENT-ZONE-CONFIG-4).
     fn derive(&self, config: Arc<RegionConfig>, rule: &ZoneConfig) -> ResolvedZoneConfig {
         let home = config.home(rule.home.as_deref());
         let voters = rule.voters.map_or(self.votes().max(config.goal().voters()), |n| n as usize);
@@ -383,7 +386,8 @@ impl Default for ZoneConfigMap {
 }
 
 impl ZoneConfigMap {
-    /// Resolves `rules` over `base`. A partly overlapping span is clipped to its parent (U1).
+    /// Resolves `rules` over `base`. A partly overlapping span is clipped to its parent
+    /// (PLACEMENT-ZONE-CONFIG-1).
     pub fn new(
         base: Arc<ResolvedZoneConfig>,
         mut rules: Vec<(Range<Bytes>, ZoneConfig)>,
@@ -449,13 +453,14 @@ impl ZoneConfigMap {
         self.parts.len() > 1
     }
 
-    /// Returns the first configuration boundary strictly inside the span (U2).
+    /// Returns the first configuration boundary strictly inside the span (PLACEMENT-ZONE-CONFIG-2).
     pub fn border(&self, start: &[u8], end: &[u8]) -> Option<&Bytes> {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
         self.parts.get(behind).map(|(border, _)| border).filter(|border| *border < end)
     }
 
-    /// Returns the longest GC TTL in the span, with `default_age` as the default (U2).
+    /// Returns the longest GC TTL in the span, with `default_age` as the default
+    /// (PLACEMENT-ZONE-CONFIG-2).
     pub fn garbage_age(&self, start: &[u8], end: &[u8], default_age: Duration) -> Duration {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
         let later = self.parts[behind..].iter().take_while(|(border, _)| border < end);

@@ -1,10 +1,11 @@
 //! The entry cache: keeps the tail of a group's log in memory for replication and application.
 //!
-//! - I1. The cache matches the log, including pending writes. An append evicts replaced entries.
-//! - I2. Cached entries are contiguous and end at the last index. Applied entries are evicted,
-//!   except for a few that followers may need.
-//! - I3. Every uncached entry is in the log. An entry stays cached until the log can read it
-//!   ([`EntryCache::unwritten_from`]).
+//! - ENTRY-CACHE-1. The cache matches the log, including pending writes. An append evicts replaced
+//!   entries.
+//! - ENTRY-CACHE-2. Cached entries are contiguous and end at the last index. Applied entries are
+//!   evicted, except for a few that followers may need.
+//! - ENTRY-CACHE-3. Every uncached entry is in the log. An entry stays cached until the log can
+//!   read it ([`EntryCache::unwritten_from`]).
 //!
 //! All groups of a store share a byte limit. Above it, a group keeps only pending writes, which the
 //! log writer bounds separately.

@@ -88,7 +88,8 @@ pub struct Group<W> {
     withheld: Option<(u64, u64)>,
     /// Size of the withheld entries.
     withheld_bytes: usize,
-    /// Index of a delivered but unapplied membership change, which blocks later entries (I6).
+    /// Index of a delivered but unapplied membership change, which blocks later entries
+    /// (KV-RAFT-6).
     changing: Option<u64>,
     /// Term and vote as the log has them.
     written_vote: (u64, u64),
@@ -267,7 +268,7 @@ impl<W> Group<W> {
 
     /// A message from another replica. Nonsense is ignored.
     pub fn receive(&mut self, message: RaftMessage) {
-        // The message is for an earlier or later replica of this range on this store (I2).
+        // The message is for an earlier or later replica of this range on this store (KV-RAFT-2).
         if message.to != self.node.raft.id {
             return;
         }
@@ -526,7 +527,7 @@ impl<W> Group<W> {
     /// The state machine has applied through `index`, an entry of this term.
     pub(crate) fn applied_to(&mut self, index: u64, term: u64) {
         self.node.advance_apply_to(index);
-        // Once a membership change has applied, later entries may be delivered (I6).
+        // Once a membership change has applied, later entries may be delivered (KV-RAFT-6).
         self.changing = self.changing.filter(|change| *change > index);
         // Keep entries cached for followers: a log read would load their entire multi-group batch.
         let has = self.followers().map(|(_, follower)| follower.has).min();
@@ -586,7 +587,7 @@ impl<W> Group<W> {
         let vote = |hard_state: &&HardState| (hard_state.term, hard_state.vote);
         let mut hard_state = ready.hs().filter(|state| vote(state) != self.written_vote).cloned();
         if ready.entries().iter().any(changes_members) {
-            // Persist the commit index with a membership change (I7).
+            // Persist the commit index with a membership change (KV-RAFT-7).
             hard_state = Some(self.node.raft.hard_state());
         }
         self.written_vote = hard_state.as_ref().map_or(self.written_vote, |state| vote(&state));
@@ -601,7 +602,7 @@ impl<W> Group<W> {
         self.node.advance_append_async(ready);
         let writes = first.is_some() || write.hard_state.is_some();
         // A response may acknowledge what an earlier turn is still writing, so it waits for that
-        // write too (I1).
+        // write too (KV-RAFT-1).
         let waits = writes || self.is_writing() && !after_sync.is_empty();
         if waits {
             self.writing.push_back((number, first.unwrap_or(u64::MAX)));
@@ -628,8 +629,8 @@ impl<W> Group<W> {
             return Vec::new();
         };
         let bytes: usize = entries.iter().map(bytes_of).sum();
-        // Membership changes go through `take_withheld`, which delivers them alone (I6). Nothing
-        // may overtake entries that are already withheld (I5).
+        // Membership changes go through `take_withheld`, which delivers them alone (KV-RAFT-6).
+        // Nothing may overtake entries that are already withheld (KV-RAFT-5).
         let waits = self.changing.is_some() || entries.iter().any(changes_members);
         if waits || self.withheld.is_some() || bytes > room {
             let first = self.withheld.map_or(first.index, |(first, _)| first);
@@ -677,7 +678,7 @@ impl<W> Group<W> {
         let fitting = fitting.count();
         entries.truncate(fitting);
         if let Some(change) = entries.iter().position(changes_members) {
-            // Deliver preceding entries first, then the membership change alone (I6).
+            // Deliver preceding entries first, then the membership change alone (KV-RAFT-6).
             entries.truncate(change.max(1));
             self.changing = (change == 0).then(|| entries[0].index);
         }
@@ -693,7 +694,8 @@ impl<W> Group<W> {
         self.withheld_bytes
     }
 
-    /// Returns a committed entry's waiter, and collects proposals that can never commit (I3).
+    /// Returns a committed entry's waiter, and collects proposals that can never commit
+    /// (KV-RAFT-3).
     fn settle(&mut self, entry: &Entry, superseded: &mut Vec<W>) -> Option<W> {
         let mut waiter = None;
         // Terms never decrease along the log, so later proposals of older terms are dead. Any that
@@ -727,7 +729,7 @@ impl<W> Group<W> {
         // The log cannot supply entries that are still being written, so the cache must keep them.
         let unwritten = self.writing.iter().map(|(_, first)| *first).min();
         self.node.mut_store().unwritten_from(unwritten.unwrap_or(u64::MAX));
-        // The leader's own copy counts only now (I1), and may complete a quorum.
+        // The leader's own copy counts only now (KV-RAFT-1), and may complete a quorum.
         let committed = self.node.raft.raft_log.committed;
         self.node.on_persist_ready(number);
         self.note_spare(committed);

@@ -1,7 +1,7 @@
 //! Addresses of a group's replicas.
 //!
-//! - I1. A replica ID never changes stores, so an address from any source stays valid.
-//! - I2. A replica can reply to any sender, even one absent from its applied descriptor.
+//! - RAFT-PEERS-1. A replica ID never changes stores, so an address from any source stays valid.
+//! - RAFT-PEERS-2. A replica can reply to any sender, even one absent from its applied descriptor.
 
 use std::collections::BTreeMap;
 

@@ -3,15 +3,16 @@
 //! A value often repeats bytes that its key already has in another space. The command then names
 //! those bytes, and each replica copies them from its own engine (`engine::copy`).
 //!
-//! - B1. A [`WriteBatch`] has whole values. Only [`WriteBatch::into_copying_ops`] shortens them.
-//! - B2. A command copies only what the evaluation read: no source that the batch itself changes
-//!   first. The evaluation's latches keep other commands from changing it.
-//! - B3. A range with followers copies only recent values. The leaseholder has just read the
-//!   source, but a follower would read an old one from disk, and stall its whole apply loop.
-//! - B4. A command with many keys copies only long values. Its evaluation has scanned the sources,
-//!   so no row cache has them, and a lookup costs more than logging a short value.
-//! - B5. Packing a batch into sorted runs changes only its encoding. The runs have every operation
-//!   on intents and versions, and no two on one entry.
+//! - RANGE-BATCH-1. A [`WriteBatch`] has whole values. Only [`WriteBatch::into_copying_ops`]
+//!   shortens them.
+//! - RANGE-BATCH-2. A command copies only what the evaluation read: no source that the batch itself
+//!   changes first. The evaluation's latches keep other commands from changing it.
+//! - RANGE-BATCH-3. A range with followers copies only recent values. The leaseholder has just read
+//!   the source, but a follower would read an old one from disk, and stall its whole apply loop.
+//! - RANGE-BATCH-4. A command with many keys copies only long values. Its evaluation has scanned
+//!   the sources, so no row cache has them, and a lookup costs more than logging a short value.
+//! - RANGE-BATCH-5. Packing a batch into sorted runs changes only its encoding. The runs have every
+//!   operation on intents and versions, and no two on one entry.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +27,7 @@ use crate::range::span_entry::SpanEntry;
 
 /// Shorter values are not copied: naming them would save less than the read costs.
 const COPIED_BYTES_MIN: usize = 32;
-/// The most short values that a command copies (B4).
+/// The most short values that a command copies (RANGE-BATCH-4).
 const SHORT_COPIES_MAX: usize = 64;
 /// The length at which logging a value costs about as much as a lookup in the engine's tree.
 const LONG_BYTES: usize = 1 << 10;
@@ -127,8 +128,8 @@ impl WriteBatch {
         self.prefers_runs = true;
     }
 
-    /// Packs the operations into runs, if that was asked for and the keys of each space ascend (B5).
-    /// Requires `Gate::WriteRuns`.
+    /// Packs the operations into runs, if that was asked for and the keys of each space ascend
+    /// (RANGE-BATCH-5). Requires `Gate::WriteRuns`.
     pub fn pack(&mut self) {
         if !self.prefers_runs || self.bulk.is_some() || self.bytes > PACKED_BYTES_MAX {
             return;
@@ -158,7 +159,8 @@ impl WriteBatch {
         }
     }
 
-    /// Returns the operations, with copies in place of the repeated bytes that B2 to B4 allow.
+    /// Returns the operations, with copies in place of the repeated bytes that RANGE-BATCH-2 to
+    /// RANGE-BATCH-4 allow.
     pub fn into_copying_ops(mut self, has_followers: bool) -> Vec<BatchOp> {
         // A bulk change precedes the operations, and may replace any source.
         if self.bulk.is_some() {

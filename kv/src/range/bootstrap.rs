@@ -55,7 +55,7 @@ pub struct StoreIdent {
     /// The newest cluster version that the node knows to be active.
     #[prost(uint32, tag = "4")]
     pub active_version: u32,
-    /// The cluster version that a binary must support to open the store (V1 of `kv::version`).
+    /// The cluster version that a binary must support to open the store (VERSION-1).
     #[prost(uint32, tag = "5")]
     pub required_version: u32,
 }

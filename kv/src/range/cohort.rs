@@ -3,9 +3,9 @@
 //! A tracker joins while it has no writers ([`super::tracker::Tracker::join`]). It leaves before a
 //! write or when its lease is revoked, and keeps the cohort's values at that time.
 //!
-//! - I1. After `close` and then `take_left`, the timestamp is closed on every member not returned,
-//!   even one that is leaving concurrently.
-//! - I2. Joining never advances a tracker: one that lags the cohort cannot join.
+//! - COHORT-1. After `close` and then `take_left`, the timestamp is closed on every member not
+//!   returned, even one that is leaving concurrently.
+//! - COHORT-2. Joining never advances a tracker: one that lags the cohort cannot join.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
@@ -49,7 +49,8 @@ impl Cohort {
 
     /// Removes a range and returns its lease end and closed timestamp.
     pub(super) fn leave(&self, range: RangeId) -> (Timestamp, Timestamp) {
-        // Record the departure before reading. The closing thread uses the opposite order (I1).
+        // Record the departure before reading. The closing thread uses the opposite order
+        // (COHORT-1).
         self.left().push(range);
         (self.lasts(), self.closed())
     }

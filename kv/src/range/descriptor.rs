@@ -1,8 +1,10 @@
 //! A range's bounds and members.
 //!
-//! - I1. The replica kinds alone define the Raft configuration ([`RangeDescriptor::conf_state`]).
-//!   The descriptor is written with the applied index, so it is the configuration at that index.
-//! - I2. Replica IDs are never reused. See [`crate::range::members`] for membership changes.
+//! - DESCRIPTOR-1. The replica kinds alone define the Raft configuration
+//!   ([`RangeDescriptor::conf_state`]). The descriptor is written with the applied index, so it is
+//!   the configuration at that index.
+//! - DESCRIPTOR-2. Replica IDs are never reused. See [`crate::range::members`] for membership
+//!   changes.
 
 use ::raft::eraftpb::ConfState;
 use bytes::Bytes;
@@ -118,7 +120,7 @@ impl RangeDescriptor {
         self.replicas.iter().find(|replica| replica.store() == store)
     }
 
-    /// Derives the Raft configuration from the replica kinds (I1).
+    /// Derives the Raft configuration from the replica kinds (DESCRIPTOR-1).
     pub fn conf_state(&self) -> ConfState {
         let mut conf = ConfState::default();
         let is_joint = |kind| !matches!(kind, ReplicaKind::Voter | ReplicaKind::Learner);

@@ -9,16 +9,17 @@
 //!                                          ◀─ max. offset ─▶
 //! ```
 //!
-//! - I1. At most one lease serves a timestamp. A new lease starts at or after the previous
-//!   expiration (checked when [`crate::range::command::LeaseChange`] applies). The leaseholder
-//!   serves only timestamps before *stasis*, the final maximum clock offset of its lease, so no
-//!   clock within the offset sees two leaseholders. In a lease transfer, the old leaseholder stops
-//!   serving first. The new one receives a [`ReadSummary`] and serves once its clock reaches the
-//!   transfer time. Its lease expires no earlier than the old one. The same holds when a store
-//!   without peers restarts above its watermark (W2 of `clock::watermark`).
-//! - I2. Only the process incarnation that acquired a lease serves under it, because a restart
-//!   loses the timestamp cache.
-//! - I3. A leaseholder does not serve while its clock is suspect, because leases depend on clocks.
+//! - RANGE-LEASE-1. At most one lease serves a timestamp. A new lease starts at or after the
+//!   previous expiration (checked when [`crate::range::command::LeaseChange`] applies). The
+//!   leaseholder serves only timestamps before *stasis*, the final maximum clock offset of its
+//!   lease, so no clock within the offset sees two leaseholders. In a lease transfer, the old
+//!   leaseholder stops serving first. The new one receives a [`ReadSummary`] and serves once its
+//!   clock reaches the transfer time. Its lease expires no earlier than the old one. The same holds
+//!   when a store without peers restarts above its watermark (WATERMARK-2).
+//! - RANGE-LEASE-2. Only the process incarnation that acquired a lease serves under it, because a
+//!   restart loses the timestamp cache.
+//! - RANGE-LEASE-3. A leaseholder does not serve while its clock is suspect, because leases depend
+//!   on clocks.
 //!
 //! # Example
 //!
@@ -89,7 +90,8 @@ impl Lease {
         self.node_id == holder.node.0 && self.incarnation == holder.incarnation
     }
 
-    /// Returns true if the lease is valid at `now` and `ts` is before its stasis period (I1).
+    /// Returns true if the lease is valid at `now` and `ts` is before its stasis period
+    /// (RANGE-LEASE-1).
     pub fn covers(&self, ts: Timestamp, now: Timestamp, max_offset: Duration) -> bool {
         let is_current = self.start_ts() <= now && now < self.expiration_ts();
         ts < self.expiration_ts().saturating_sub(max_offset) && is_current

@@ -5,17 +5,17 @@
 //!
 //! The apply-time checks (CockroachDB's forced errors), in order:
 //!
-//! - I1. An empty entry (a new leader's first) changes only the applied index.
-//! - I2. The lease sequence must be current. A lease command must name the current lease. A new
-//!   sequence starts at or after the old expiration unless transferred, and an extension cannot
+//! - MACHINE-1. An empty entry (a new leader's first) changes only the applied index.
+//! - MACHINE-2. The lease sequence must be current. A lease command must name the current lease. A
+//!   new sequence starts at or after the old expiration unless transferred, and an extension cannot
 //!   shorten a lease.
-//! - I3. The lease index must exceed all applied ones. Gaps are allowed.
-//! - I4. The write timestamp must be above the GC threshold.
-//! - I5. All keys and spans must be within the current bounds, which rejects a batch that raced
-//!   with a split.
-//! - I6. The write timestamp must be above the closed timestamp. A violation stops the
+//! - MACHINE-3. The lease index must exceed all applied ones. Gaps are allowed.
+//! - MACHINE-4. The write timestamp must be above the GC threshold.
+//! - MACHINE-5. All keys and spans must be within the current bounds, which rejects a batch that
+//!   raced with a split.
+//! - MACHINE-6. The write timestamp must be above the closed timestamp. A violation stops the
 //!   leaseholder's store. No replica applies the write, so follower reads stay valid.
-//! - I7. A frozen range applies no commands (M3 of `range::merge`). This is checked first.
+//! - MACHINE-7. A frozen range applies no commands (MERGE-3). This is checked first.
 //!
 //! A rejected command still advances the applied index. Changes and the applied index share one
 //! engine batch, which may cover many entries.
@@ -97,7 +97,7 @@ impl RangeState {
         mutations::apply(kind, self, batch, mutation).map(Ok)
     }
 
-    /// Runs the apply-time checks (I2 to I7).
+    /// Runs the apply-time checks (MACHINE-2 to MACHINE-7).
     fn check(
         &self,
         command: &Command,
@@ -111,20 +111,21 @@ impl RangeState {
         let kind = command.kind.as_ref().expect("decoding checked it");
         // A lease command names the whole previous lease instead, and has no lease index.
         if !kind.replaces_lease() {
-            // A later leaseholder may have changed or served what this command read (I2).
+            // A later leaseholder may have changed or served what this command read (MACHINE-2).
             if self.lease.as_ref().map(|lease| lease.sequence) != Some(command.lease_sequence)
                 && !mutation(Mutant::LeaseSequenceUnchecked)
             {
                 return Err(Rejection::Lease);
             }
             // The command is a duplicate, or was overtaken by a later one whose closed timestamp
-            // assumed that it had applied (I3).
+            // assumed that it had applied (MACHINE-3).
             if command.max_lease_index <= self.applied.lease_index
                 && !mutation(Mutant::LeaseIndexUnchecked)
             {
                 return Err(Rejection::LeaseIndex);
             }
-            // Garbage collection may have removed versions that the evaluation relied on (I4).
+            // Garbage collection may have removed versions that the evaluation relied on
+            // (MACHINE-4).
             if command.write_ts != 0 && command.write_ts <= self.applied.gc_threshold {
                 return Err(Rejection::Floor);
             }
@@ -134,7 +135,7 @@ impl RangeState {
             checked => checked?,
         }
         // Check this last. A violation stops the proposer's store, which a command that is merely
-        // stale must not do (I6).
+        // stale must not do (MACHINE-6).
         match command.write_ts != 0 && command.write_ts <= self.applied.closed_ts {
             true if !mutation(Mutant::ClosedUnchecked) => Err(Rejection::Closed),
             _ => Ok(()),

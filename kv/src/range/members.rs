@@ -5,12 +5,13 @@
 //!            (4): learner                        [3] [4]: joint configuration
 //! ```
 //!
-//! - M1. Quorums of consecutive configurations intersect. Learners change one at a time, and voters
-//!   through a joint configuration that requires both majorities.
-//! - M2. The leaseholder remains a voter, and must transfer its lease before removal. The range
-//!   stays available, and no leader removes itself.
-//! - M3. Replica IDs are never reused, and a store has at most one replica of a range.
-//! - M4. Any leader with the lease leaves a joint configuration. No other change can follow one.
+//! - MEMBERS-1. Quorums of consecutive configurations intersect. Learners change one at a time, and
+//!   voters through a joint configuration that requires both majorities.
+//! - MEMBERS-2. The leaseholder remains a voter, and must transfer its lease before removal. The
+//!   range stays available, and no leader removes itself.
+//! - MEMBERS-3. Replica IDs are never reused, and a store has at most one replica of a range.
+//! - MEMBERS-4. Any leader with the lease leaves a joint configuration. No other change can follow
+//!   one.
 //!
 //! HAZARD: when a range grows from one replica, that replica alone is the old quorum. If it is lost
 //! before the others learn that the joint configuration ended, no leader can be elected. Applying a
@@ -63,7 +64,7 @@ pub enum NextStep {
     Nothing,
     /// Change to this descriptor.
     Step(RangeDescriptor),
-    /// Transfer the lease before removing or demoting its holder (M2).
+    /// Transfer the lease before removing or demoting its holder (MEMBERS-2).
     HandOver,
 }
 
@@ -74,7 +75,7 @@ impl RangeDescriptor {
         self.replicas.iter().any(|member| !settled.contains(&member.kind()))
     }
 
-    /// Returns the next unused replica ID (M3).
+    /// Returns the next unused replica ID (MEMBERS-3).
     pub fn next_id(&self) -> ReplicaId {
         let last = self.replicas.iter().map(|member| member.replica_id).max().unwrap_or(0);
         ReplicaId(self.next_replica_id.max(last + 1))
@@ -144,7 +145,7 @@ impl RangeDescriptor {
         next
     }
 
-    /// Returns true if `next` is a legal single step (M1 and M3).
+    /// Returns true if `next` is a legal single step (MEMBERS-1 and MEMBERS-3).
     pub fn may_become(&self, next: &RangeDescriptor) -> bool {
         if self.is_joint() {
             return *next == self.after_joint();

@@ -6,25 +6,25 @@
 //!                                        └ can never freeze ─▶ left rolls back
 //! ```
 //!
-//! - M1. From [`PrepareMerge`](super::command::PrepareMerge) until commit or rollback, the left
-//!   range's bounds and members are fixed, and both ranges are on the same stores.
-//! - M2. Before the freeze, every right replica durably holds all data, and only lease commands may
-//!   intervene. Every store can therefore apply the commit.
-//! - M3. A frozen range applies no commands, not even leases, and serves nothing. Freezing is
+//! - MERGE-1. From [`PrepareMerge`](super::command::PrepareMerge) until commit or rollback, the
+//!   left range's bounds and members are fixed, and both ranges are on the same stores.
+//! - MERGE-2. Before the freeze, every right replica durably holds all data, and only lease
+//!   commands may intervene. Every store can therefore apply the commit.
+//! - MERGE-3. A frozen range applies no commands, not even leases, and serves nothing. Freezing is
 //!   final.
-//! - M4. Rollback requires that the freeze can never apply, as when the right range's lease or
+//! - MERGE-4. Rollback requires that the freeze can never apply, as when the right range's lease or
 //!   generation has changed. Commit requires a frozen right range. The two are mutually exclusive.
-//! - M5. Reads of the right range stay valid. The merged lease gets a new start, and its end and
-//!   closed timestamp are at least the right range's. Earlier reads are covered by the serving
+//! - MERGE-5. Reads of the right range stay valid. The merged lease gets a new start, and its end
+//!   and closed timestamp are at least the right range's. Earlier reads are covered by the serving
 //!   node's record of them or by the old lease's end.
-//! - M6. The keys move in one engine batch with the applied index. The right log is deleted only
-//!   when that is durable. An earlier crash restores the right range, and the left log replays the
-//!   merge.
-//! - M7. The merged generation exceeds both. A descriptor with another ID and a higher generation
-//!   that covers a range's start key proves that the range is gone
+//! - MERGE-6. The keys move in one engine batch with the applied index. The right log is deleted
+//!   only when that is durable. An earlier crash restores the right range, and the left log replays
+//!   the merge.
+//! - MERGE-7. The merged generation exceeds both. A descriptor with another ID and a higher
+//!   generation that covers a range's start key proves that the range is gone
 //!   ([`RangeDescriptor::supersedes`]).
-//! - M8. A store deletes a replica on that proof, unless its local left neighbour may still absorb
-//!   it.
+//! - MERGE-8. A store deletes a replica on that proof, unless its local left neighbour may still
+//!   absorb it.
 //!
 //! See `docs/internals/splits-and-merges.md` for the rationale and failure cases.
 
@@ -66,7 +66,7 @@ pub struct Frozen {
 }
 
 impl MergeSource {
-    /// Returns true if the right range's descriptor or lease rules out the freeze (M4).
+    /// Returns true if the right range's descriptor or lease rules out the freeze (MERGE-4).
     pub fn is_void(&self, now: &RangeDescriptor, lease: Option<&Lease>) -> bool {
         now.generation > self.right.generation
             || lease.is_some_and(|lease| lease.sequence > self.sequence)
@@ -74,7 +74,7 @@ impl MergeSource {
 }
 
 impl RangeDescriptor {
-    /// Checks that the ranges are adjacent and colocated (M1).
+    /// Checks that the ranges are adjacent and colocated (MERGE-1).
     pub fn may_take(&self, right: &RangeDescriptor) -> Result<(), Rejection> {
         let is_there = |range: &RangeDescriptor, other: &RangeDescriptor| {
             let kind = |member: &Replica| other.replica_on(member.store()).map(Replica::kind);
@@ -89,7 +89,7 @@ impl RangeDescriptor {
         }
     }
 
-    /// Returns true if this applied descriptor proves that `other` was merged away (M7).
+    /// Returns true if this applied descriptor proves that `other` was merged away (MERGE-7).
     pub fn supersedes(&self, other: &RangeDescriptor) -> bool {
         self.range_id != other.range_id
             && self.generation > other.generation
@@ -97,7 +97,7 @@ impl RangeDescriptor {
     }
 
     /// Returns true if a left neighbour older than `now` may still absorb this superseded range
-    /// (M8).
+    /// (MERGE-8).
     pub fn is_awaited<'r>(
         &self,
         now: &RangeDescriptor,

@@ -4,13 +4,13 @@
 //!  founded or joined ──▶ member ◀──▶ leaving ── no replicas left ──▶ removed
 //! ```
 //!
-//! - N1. Node IDs are never reused. Removed nodes stay registered.
-//! - N2. Changes have consecutive revisions, and only one change per base revision applies. A
-//!   reader needs only the changes since its last revision.
-//! - N3. A node is identified by a random number drawn when its store was created. A replacement
-//!   store is a new node.
-//! - N4. Each change also records the active cluster version, so the highest version in any entry
-//!   is the cluster's.
+//! - RANGE-NODES-1. Node IDs are never reused. Removed nodes stay registered.
+//! - RANGE-NODES-2. Changes have consecutive revisions, and only one change per base revision
+//!   applies. A reader needs only the changes since its last revision.
+//! - RANGE-NODES-3. A node is identified by a random number drawn when its store was created. A
+//!   replacement store is a new node.
+//! - RANGE-NODES-4. Each change also records the active cluster version, so the highest version in
+//!   any entry is the cluster's.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,10 +52,10 @@ pub struct NodeDescriptor {
     /// The node ID.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Revision of the last change to this entry (N2).
+    /// Revision of the last change to this entry (RANGE-NODES-2).
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// The store's random identity (N3). Zero until reported.
+    /// The store's random identity (RANGE-NODES-3). Zero until reported.
     #[prost(fixed64, tag = "3")]
     pub identity: u64,
     /// Address for peer connections. Empty if unreported or not needed.
@@ -76,7 +76,7 @@ pub struct NodeDescriptor {
     /// Last reported disk space status.
     #[prost(enumeration = "DiskStatus", tag = "9")]
     pub room: i32,
-    /// The cluster's active version as of `revision` (N4).
+    /// The cluster's active version as of `revision` (RANGE-NODES-4).
     #[prost(uint32, tag = "10")]
     pub cluster_version: u32,
 }
@@ -108,7 +108,7 @@ impl Nodes {
         self.revision
     }
 
-    /// The active cluster version as of the last change (N4).
+    /// The active cluster version as of the last change (RANGE-NODES-4).
     pub fn version(&self) -> ClusterVersion {
         ClusterVersion::from_field(self.version)
     }
@@ -128,7 +128,7 @@ impl Nodes {
         self.iter().filter(move |node| node.revision > revision)
     }
 
-    /// Applies a change if it has the next revision (N2).
+    /// Applies a change if it has the next revision (RANGE-NODES-2).
     pub fn change(&mut self, next: NodeDescriptor) -> bool {
         let is_next = next.revision == self.revision + 1 && next.node_id != 0;
         if is_next {
@@ -147,7 +147,7 @@ impl Nodes {
         }
     }
 
-    /// Returns an ID above all nodes that are registered or hold replicas (N1).
+    /// Returns an ID above all nodes that are registered or hold replicas (RANGE-NODES-1).
     pub fn next_id(&self, directory: &Directory) -> NodeId {
         let replicas = directory.from(&[]).flat_map(|range| &range.replicas);
         let highest = replicas.map(|replica| replica.node_id).max().unwrap_or(0);

@@ -2,8 +2,8 @@
 //!
 //! The leaseholder's size scan finds them, and every replica stores them.
 //!
-//! - E1. Segments never affect results. However old the stored boundaries are, the segments cover
-//!   each key of the range's current bounds once.
+//! - SEGMENTS-1. Segments never affect results. However old the stored boundaries are, the segments
+//!   cover each key of the range's current bounds once.
 
 use std::ops::Range;
 
@@ -65,7 +65,8 @@ impl Segments {
         drift >= (size / 2).max(if grows_fast { scanned } else { scanned / 8 })
     }
 
-    /// Returns the spans and estimated sizes in a range that now has these bounds and `bytes` (E1).
+    /// Returns the spans and estimated sizes in a range that now has these bounds and `bytes`
+    /// (SEGMENTS-1).
     pub fn within(&self, range: &RangeDescriptor, mut bytes: u64) -> Vec<(Range<Bytes>, u64)> {
         let (mut spans, mut start) = (Vec::new(), range.start.clone());
         for segment in &self.all {

@@ -4,10 +4,10 @@
 //! and intents ([`Space::Lock`]). Records, replicated locks and span entries hold no row values and
 //! are left out. Each batch carries its own growth, so all replicas reach the same sum.
 //!
-//! - Z1. A *counted* size exactly equals the result of [`SizeScan`] at the same applied index.
-//! - Z2. A split assigns half to each side and marks both uncounted. The leaseholder then scans the
-//!   range and replicates the difference (`range::command::Recount`), which concurrent writes do
-//!   not affect.
+//! - SIZE-1. A *counted* size exactly equals the result of [`SizeScan`] at the same applied index.
+//! - SIZE-2. A split assigns half to each side and marks both uncounted. The leaseholder then scans
+//!   the range and replicates the difference (`range::command::Recount`), which concurrent writes
+//!   do not affect.
 
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, ControlFlow, Range, Sub};

@@ -15,7 +15,7 @@ pub struct SpanEntry {
     pub suffix: Bytes,
     /// The payload.
     pub value: Bytes,
-    /// Half-open subspan covering all keys written since the entry, if any (E3 of `range::spans`).
+    /// Half-open subspan covering all keys written since the entry, if any (RANGE-SPANS-3).
     pub changed: Option<(Bytes, Bytes)>,
 }
 

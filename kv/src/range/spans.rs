@@ -4,12 +4,12 @@
 //! suffix and payload. Entries are few and every read consults them, so a range keeps them in
 //! memory as of its applied index.
 //!
-//! - E1. Entries that cover a key are stored in that key's range. Any part beyond the range's end
-//!   is ignored.
-//! - E2. A split copies entries that cross the split key to the right range's start. A merge clips
-//!   the left range's entries to its old end and combines both sets.
-//! - E3. Each entry tracks one subspan that covers all later writes. After a restart, that is the
-//!   entire span. This is not replicated state.
+//! - RANGE-SPANS-1. Entries that cover a key are stored in that key's range. Any part beyond the
+//!   range's end is ignored.
+//! - RANGE-SPANS-2. A split copies entries that cross the split key to the right range's start. A
+//!   merge clips the left range's entries to its old end and combines both sets.
+//! - RANGE-SPANS-3. Each entry tracks one subspan that covers all later writes. After a restart,
+//!   that is the entire span. This is not replicated state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ impl SpanEntries {
         self.measure();
     }
 
-    /// Clips all entries to one side of a split (E2).
+    /// Clips all entries to one side of a split (RANGE-SPANS-2).
     pub fn within(&self, start: &Bytes, end: &Bytes) -> SpanEntries {
         Self::of(self.entries.iter().filter_map(|entry| entry.clipped(start, end)))
     }

@@ -53,7 +53,7 @@ pub struct AppliedState {
     /// Size of the range's versions and intents.
     #[prost(message, required, tag = "6")]
     pub size: Size,
-    /// The size is right, and not a guess: Z1 and Z2 of `range::size`.
+    /// The size is right, and not a guess: SIZE-1 and SIZE-2.
     ///
     /// Tag 7 is reserved. Stores up to format 9 set it for a size without intents, so their ranges
     /// load as uncounted and are measured again.
@@ -248,7 +248,7 @@ impl RangeState {
         }
     }
 
-    /// Merges the right range's metadata into this range and deletes it (M6 of `range::merge`).
+    /// Merges the right range's metadata into this range and deletes it (MERGE-6).
     pub fn absorb(&mut self, right: &RangeState, batch: &mut EngineBatch) {
         let range = right.descriptor.id();
         for name in [APPLIED, DESCRIPTOR, LEASE, SEGMENTS] {

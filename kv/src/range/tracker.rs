@@ -9,10 +9,11 @@
 //! in log order, so a replica that applies it has all writes up to that time. Before a transfer,
 //! the lease is *revoked*: new evaluations are refused and existing ones drain.
 //!
-//! - I1. A new slot writes above the closed timestamp, which stays below every open write slot.
-//! - I2. The closed timestamp never regresses, even across other leaseholders, whose commands carry
-//!   theirs.
-//! - I3. No slot is taken under a revoked lease, and none remains after draining.
+//! - TRACKER-1. A new slot writes above the closed timestamp, which stays below every open write
+//!   slot.
+//! - TRACKER-2. The closed timestamp never regresses, even across other leaseholders, whose
+//!   commands carry theirs.
+//! - TRACKER-3. No slot is taken under a revoked lease, and none remains after draining.
 //!
 //! HAZARD: after a split, the right range's tracker does not know of requests that began on the
 //! left. Only the transaction layer's latches cover those ([`crate::api::RangeObserver`]).
@@ -178,7 +179,7 @@ impl Tracker {
     }
 
     /// Ties the lease end and closed timestamp to `cohort`. Returns false if there are writers, the
-    /// lease is revoked or the cohort is ahead (I2 of `range::cohort`).
+    /// lease is revoked or the cohort is ahead (COHORT-2).
     pub(crate) fn join(&self, cohort: &Arc<Cohort>, range: RangeId, lease: u64) -> bool {
         let lasts = self.lasts();
         let mut writers = self.single();
@@ -303,8 +304,7 @@ mod tests {
         assert_eq!((times(), cohort.take_left()), ((30, 35), vec![RANGE]));
     }
 
-    /// Races leaving with closing (I1 of `range::cohort`), which the single-threaded simulator
-    /// cannot.
+    /// Races leaving with closing (COHORT-1), which the single-threaded simulator cannot.
     #[test]
     fn writer_leaving_a_cohort_writes_above_its_closed_timestamp() {
         for _ in 0..2_000 {

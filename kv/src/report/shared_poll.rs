@@ -63,7 +63,7 @@ impl SharedPoll {
         let (env, period) = (&self.reports.0.env, self.period);
         loop {
             // The meta range's replicas must learn of new zone configurations in time even if a
-            // delegate fails (H3 of `store::horizon`). They are few.
+            // delegate fails (HORIZON-3). They are few.
             let store = self.reports.0.store.get();
             let has_meta = store.is_some_and(|store| store.published(META_RANGE).is_some());
             let Some(tree) = self.reports.tree().filter(|_| !has_meta) else {

@@ -9,14 +9,15 @@
 //!     └─ Relay ─▶ another replica's node ─▶ leaseholder (response returned unchanged)
 //! ```
 //!
-//! - D1. A request is relayed only if all earlier attempts definitely did not arrive, preserving
-//!   at-most-once execution.
-//! - D2. The response and its observed timestamp belong to the leaseholder. Each hop checks and
-//!   advances clocks.
-//! - D3. Relaying starts only after [`DETOUR_AFTER`]. By then other nodes have also detected a dead
-//!   node and refuse immediately, so failover is not delayed and no outcome becomes unknown.
-//! - D4. A relay is one hop and follows no redirects.
-//! - D5. A gateway is served while it can reach a replica's node that can reach the leaseholder.
+//! - RELAY-1. A request is relayed only if all earlier attempts definitely did not arrive,
+//!   preserving at-most-once execution.
+//! - RELAY-2. The response and its observed timestamp belong to the leaseholder. Each hop checks
+//!   and advances clocks.
+//! - RELAY-3. Relaying starts only after [`DETOUR_AFTER`]. By then other nodes have also detected a
+//!   dead node and refuse immediately, so failover is not delayed and no outcome becomes unknown.
+//! - RELAY-4. A relay is one hop and follows no redirects.
+//! - RELAY-5. A gateway is served while it can reach a replica's node that can reach the
+//!   leaseholder.
 //!
 //! Limits: only nodes with a replica relay. Raft messages are not relayed, so the cut-off replica
 //! lags until the link recovers.
@@ -35,8 +36,8 @@ use crate::rpc::{
     RangeError, RangeErrorReason, Relay, RequestBody, ResponseBody, RpcRequest, RpcResponse,
 };
 
-/// Delay before relaying (D3). Exceeds the half-second heartbeat interval, by which nodes' failure
-/// detection can differ.
+/// Delay before relaying (RELAY-3). Exceeds the half-second heartbeat interval, by which nodes'
+/// failure detection can differ.
 const DETOUR_AFTER: Duration = Duration::from_millis(600);
 
 impl<P: Protocol> Router<P> {
@@ -109,7 +110,7 @@ impl<P: Protocol> Router<P> {
     }
 }
 
-/// Extracts the relayed call's outcome, distinguishing unsent from unknown (D1).
+/// Extracts the relayed call's outcome, distinguishing unsent from unknown (RELAY-1).
 fn relayed(answer: RpcResponse) -> Result<RpcResponse, RpcError> {
     match answer.body {
         Some(ResponseBody::Relayed(response)) => {

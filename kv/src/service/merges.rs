@@ -4,10 +4,11 @@
 //! configuration and stay small and idle, it takes the neighbour's lease, colocates the replicas
 //! and merges them (`store::merges`). It resumes interrupted merges immediately.
 //!
-//! - G1. To avoid oscillating with splits, the pair must fit in a quarter of the size limit and
-//!   have few requests. Load-based splits last ten minutes, and manual splits indefinitely.
-//! - G2. A node merges one pair at a time, unfinished merges first.
-//! - G3. No merge crosses a zone configuration boundary.
+//! - SERVICE-MERGES-1. To avoid oscillating with splits, the pair must fit in a quarter of the size
+//!   limit and have few requests. Load-based splits last ten minutes, and manual splits
+//!   indefinitely.
+//! - SERVICE-MERGES-2. A node merges one pair at a time, unfinished merges first.
+//! - SERVICE-MERGES-3. No merge crosses a zone configuration boundary.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -8,11 +8,12 @@
 //! In a large cluster, a node's delegate ([`crate::tree`]) holds its report until the next second,
 //! sends it with the others in one request, and returns the leaseholder's answer.
 //!
-//! - E1. The start of a node's silence is replicated, so it survives lease changes and all nodes
-//!   see it.
-//! - E2. A node stops with an error if its registry entry shows it as removed or names another
-//!   store. It trusts only the leaseholder's registry for this.
-//! - E3. A node can be removed only if it is decommissioning and has no replicas in the directory.
+//! - SERVICE-NODES-1. The start of a node's silence is replicated, so it survives lease changes and
+//!   all nodes see it.
+//! - SERVICE-NODES-2. A node stops with an error if its registry entry shows it as removed or names
+//!   another store. It trusts only the leaseholder's registry for this.
+//! - SERVICE-NODES-3. A node can be removed only if it is decommissioning and has no replicas in
+//!   the directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -328,7 +329,7 @@ impl<P: Protocol> Service<P> {
         }
         let id = NodeId(report.node_id);
         if self.store.nodes().get(id).is_some_and(|known| !is_same(known, &report)) {
-            // The node will see its registry entry and stop (E2).
+            // The node will see its registry entry and stop (SERVICE-NODES-2).
             return Ok(());
         }
         let now = self.store.clock().monotonic();
@@ -470,8 +471,8 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Registers unknown nodes that hold replicas, as after bootstrap, and marks silent nodes (E1).
-    /// Returns the live nodes, or `None` if it is too early to tell.
+    /// Registers unknown nodes that hold replicas, as after bootstrap, and marks silent nodes
+    /// (SERVICE-NODES-1). Returns the live nodes, or `None` if it is too early to tell.
     pub(super) async fn live_nodes(
         &self,
         env: &Env,

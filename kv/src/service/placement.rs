@@ -1,16 +1,19 @@
 //! Executes the plans of [`crate::placement`], only on the meta range's leaseholder.
 //!
-//! - P1. Each round plans from the directory and registry, so no essential state is kept. A failed
-//!   driver leaves learners or a joint configuration, which the next plan uses or removes.
-//! - P2. Concurrent drivers are safe, because each range's leaseholder takes one legal step at a
-//!   time.
-//! - P3. A range counts as moving until the directory is updated, so no round plans from its old
-//!   descriptor.
-//! - P4. Planning waits for the zone configurations, or it would undo their placement.
-//! - P5. A move outlasts a single request, because snapshots queue and can take minutes. Otherwise
-//!   successive plans would remove and re-add the learner forever.
-//! - P6. A round plans from the moves in progress as of before it read the directory. A move that
-//!   ends in between would otherwise leave an old descriptor unmarked (P3).
+//! - SERVICE-PLACEMENT-1. Each round plans from the directory and registry, so no essential state
+//!   is kept. A failed driver leaves learners or a joint configuration, which the next plan uses or
+//!   removes.
+//! - SERVICE-PLACEMENT-2. Concurrent drivers are safe, because each range's leaseholder takes one
+//!   legal step at a time.
+//! - SERVICE-PLACEMENT-3. A range counts as moving until the directory is updated, so no round
+//!   plans from its old descriptor.
+//! - SERVICE-PLACEMENT-4. Planning waits for the zone configurations, or it would undo their
+//!   placement.
+//! - SERVICE-PLACEMENT-5. A move outlasts a single request, because snapshots queue and can take
+//!   minutes. Otherwise successive plans would remove and re-add the learner forever.
+//! - SERVICE-PLACEMENT-6. A round plans from the moves in progress as of before it read the
+//!   directory. A move that ends in between would otherwise leave an old descriptor unmarked
+//!   (SERVICE-PLACEMENT-3).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -258,7 +261,7 @@ impl<P: Protocol> Service<P> {
             let (now, directory) = (env.clock.monotonic(), self.store.shared().directory());
             let bytes = self.node_reports.with_stats(&directory, |all| all.of(range, now).bytes);
             let deadline = now + MOVE_MAX * (1 + (bytes >> 30) as u32);
-            // Keep retrying beyond a single request (P5).
+            // Keep retrying beyond a single request (SERVICE-PLACEMENT-5).
             let goes_on = || {
                 let directory = self.store.shared().directory();
                 let hosts = busy.moving.hosts();
@@ -279,7 +282,8 @@ impl<P: Protocol> Service<P> {
                 }
             };
             match moved {
-                // Update the directory first (P3). On failure, the leaseholder reports it later.
+                // Update the directory first (SERVICE-PLACEMENT-3). On failure, the leaseholder
+                // reports it later.
                 Ok(now) => drop(self.router.report(now).await),
                 // Completed steps remain, and the next round plans the rest.
                 Err(why) => tracing::info!(%range, %why, "replica move abandoned"),

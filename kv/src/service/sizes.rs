@@ -1,9 +1,9 @@
 //! Measures ranges, and splits those that are too large.
 //!
-//! The leaseholder scans a range that is too large or uncounted (Z2 of `range::size`), or whose
-//! segments are stale, in slices over one engine snapshot. It corrects the recorded size. A range of
-//! several segments splits between two databases. One above its limit splits near its midpoint,
-//! where few writes span the key. The next pass counts both sides and splits them again if needed.
+//! The leaseholder scans a range that is too large or uncounted (SIZE-2), or whose segments are
+//! stale, in slices over one engine snapshot. It corrects the recorded size. A range of several
+//! segments splits between two databases. One above its limit splits near its midpoint, where few
+//! writes span the key. The next pass counts both sides and splits them again if needed.
 //!
 //! A range with one large row cannot split, and is rescanned only after growing by an eighth.
 

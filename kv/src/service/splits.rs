@@ -74,7 +74,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Splits ranges at zone configuration boundaries (U2 of `placement::zone_config`).
+    /// Splits ranges at zone configuration boundaries (PLACEMENT-ZONE-CONFIG-2).
     async fn split_at_zone_boundaries(&self, bordered: Vec<(RangeId, Bytes)>) {
         for (range, border) in bordered {
             match self.split(range, border, 0).await {

@@ -4,7 +4,7 @@
 //! 2. Every node durably records that its store requires the new version. Without this step, a
 //!    node could return to the previous binary just after it answered.
 //! 3. It activates the version in the node registry, unless a node has joined since step 2. Joins
-//!    and activations are registry changes, so one log orders them (N2 of `range::nodes`).
+//!    and activations are registry changes, so one log orders them (RANGE-NODES-2).
 //! 4. It tells every node. A node that misses this reads the version from the registry.
 //!
 //! Every step is idempotent, so the operator repeats an interrupted finalization.

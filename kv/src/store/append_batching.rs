@@ -11,20 +11,23 @@
 //! "There Is More Consensus in Egalitarian Parliaments", 2013), except that every replica still
 //! gets every entry.
 //!
-//! - T1. Appends are neither dropped nor reordered. Raft just sees a slower link.
-//! - T2. An uncommitted append waits at most 1.25 base periods. If a quorum member or the leader's
-//!   disk fails, one commit is delayed that long, and the follower stops being spare. A committed
-//!   append waits at most until shortly after its period.
-//! - T3. Each period's first append goes to all followers immediately, revealing the fastest.
-//! - T4. Batching requires [`BUSY`] turns with messages for the node in the previous period. Below
-//!   that it saves little, and racing both followers is faster.
-//! - T5. A period lasts for the base period, and then until it has had [`PERIOD_TURNS`] turns or
-//!   reached [`MAX_STRETCH`] times that length. A moderate load thus gets batches too.
-//! - T6. From [`MANY_ENTRIES`] on, committed appends wait no longer than others. They could fill
-//!   Raft's window of unanswered appends, and the follower would not be sent what T2 promises.
+//! - APPEND-BATCHING-1. Appends are neither dropped nor reordered. Raft just sees a slower link.
+//! - APPEND-BATCHING-2. An uncommitted append waits at most 1.25 base periods. If a quorum member
+//!   or the leader's disk fails, one commit is delayed that long, and the follower stops being
+//!   spare. A committed append waits at most until shortly after its period.
+//! - APPEND-BATCHING-3. Each period's first append goes to all followers immediately, revealing the
+//!   fastest.
+//! - APPEND-BATCHING-4. Batching requires [`BUSY`] turns with messages for the node in the previous
+//!   period. Below that it saves little, and racing both followers is faster.
+//! - APPEND-BATCHING-5. A period lasts for the base period, and then until it has had
+//!   [`PERIOD_TURNS`] turns or reached [`MAX_STRETCH`] times that length. A moderate load thus gets
+//!   batches too.
+//! - APPEND-BATCHING-6. From [`MANY_ENTRIES`] on, committed appends wait no longer than others.
+//!   They could fill Raft's window of unanswered appends, and the follower would not be sent what
+//!   APPEND-BATCHING-2 promises.
 //!
 //! HAZARD: the consensus loop sends overdue appends, so they are delayed while it waits for the
-//! disk (W3 to W5 of `store::writer`).
+//! disk (STORE-WRITER-3 to STORE-WRITER-5).
 //!
 //! At most [`HELD_BYTES_MAX`] are buffered per node.
 
@@ -39,11 +42,11 @@ use crate::rpc::RaftMessage;
 
 /// Turns per period at which batching starts.
 const BUSY: u32 = 4;
-/// Turns after which a period may end (T5).
+/// Turns after which a period may end (APPEND-BATCHING-5).
 const PERIOD_TURNS: u32 = 8;
 /// The longest period, in base periods.
 const MAX_STRETCH: u32 = 12;
-/// Half of Raft's window, in which each entry may take a place (T6).
+/// Half of Raft's window, in which each entry may take a place (APPEND-BATCHING-6).
 const MANY_ENTRIES: usize = 32;
 /// Bytes that wait for one node.
 const HELD_BYTES_MAX: usize = 256 << 10;
@@ -72,7 +75,7 @@ struct BufferedAppends {
     bytes: usize,
 }
 
-/// Returns how long an uncommitted append may wait (T2).
+/// Returns how long an uncommitted append may wait (APPEND-BATCHING-2).
 fn patience(base_period: Duration) -> Duration {
     base_period + base_period / BUSY
 }
@@ -88,7 +91,7 @@ impl BufferedAppends {
         join_appends(self.messages.drain(..).chain(more), HELD_BYTES_MAX)
     }
 
-    /// Counts a turn, which may begin a period (T5).
+    /// Counts a turn, which may begin a period (APPEND-BATCHING-5).
     fn count_turn(&mut self, now: Duration, base_period: Duration) {
         let (age, longest) = (now.saturating_sub(self.began), base_period * MAX_STRETCH);
         if self.turns == 0 || age >= longest || (age >= base_period && self.turns >= PERIOD_TURNS) {
@@ -152,8 +155,8 @@ impl AppendBatcher {
         self.due().into_iter().chain(ahead).min()
     }
 
-    /// Takes the messages that have reached their maximum delay (T2). `is_committed` tells whether a
-    /// range has committed an index.
+    /// Takes the messages that have reached their maximum delay (APPEND-BATCHING-2). `is_committed`
+    /// tells whether a range has committed an index.
     pub(super) fn overdue(
         &mut self,
         now: Duration,

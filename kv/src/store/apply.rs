@@ -214,7 +214,7 @@ impl Applier {
             let mut done = self.apply(tasks)?;
             self.env.preemption().await;
             // Deliver all events before publishing any range. Otherwise a request could be served
-            // under a new lease before the timestamp cache covers the old one (I2 of `kv::store`).
+            // under a new lease before the timestamp cache covers the old one (KV-STORE-2).
             for task in done.iter_mut().filter(|task| !task.events.is_empty()) {
                 self.deliver_events(task);
                 self.env.preemption().await;
@@ -323,8 +323,8 @@ impl Applier {
                 let result = match &outcome {
                     Ok(effects) => ProposalResult::Applied(effects.value),
                     Err(rejection) if waiter.was_acknowledged() => {
-                        // Early acknowledgement guarantees success (I5 of `store::core`), and other
-                        // logs have the entry.
+                        // Early acknowledgement guarantees success (CORE-5), and other logs have
+                        // the entry.
                         let what = format!("{range} rejected an acknowledged write: {rejection:?}");
                         return Err(EngineError::Corrupt(what));
                     }
@@ -411,7 +411,7 @@ impl Applier {
     /// Publishes each range of a pass once, then answers the proposers.
     ///
     /// `self.states` holds the result of the whole pass, so the caller must first deliver the
-    /// events of every task in it (I2 of `kv::store`).
+    /// events of every task in it (KV-STORE-2).
     fn publish(&self, pass: Vec<Done>) {
         let mut by_range: BTreeMap<RangeId, Vec<&Done>> = BTreeMap::new();
         for done in &pass {
@@ -445,7 +445,7 @@ impl Applier {
         let begins = |event: &RangeEvent| matches!(event, RangeEvent::LeaseAcquired { .. });
         let state = self.states.get(&done.range);
         // The previous leaseholder may have left a merge unfinished, and frozen keys are
-        // unavailable until it ends (J1 of `store::merges`).
+        // unavailable until it ends (STORE-MERGES-1).
         if done.events.iter().any(begins) && state.is_some_and(|s| s.applied.merging.is_some()) {
             self.shared.merge_due.notify_one();
         }

@@ -8,10 +8,11 @@
 //! | An acknowledged commit that holds only latches | The same, or when a request meets any latch |
 //! | Any other | At once |
 //!
-//! - A1. Deferral changes no order. The entry is durable, keeps its place in the queue, and holds
-//!   its latches until it is applied.
-//! - A2. A request that meets a deferred commit waits for two thread switches. After each conflict,
-//!   the next [`StoreConfig::prompt_applies`](super::StoreConfig) commits are therefore not deferred.
+//! - APPLY-QUEUE-1. Deferral changes no order. The entry is durable, keeps its place in the queue,
+//!   and holds its latches until it is applied.
+//! - APPLY-QUEUE-2. A request that meets a deferred commit waits for two thread switches. After
+//!   each conflict, the next [`StoreConfig::prompt_applies`](super::StoreConfig) commits are
+//!   therefore not deferred.
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub(super) struct ApplyQueue {
     signal: WakeOnDrop,
     backlog: Backlog,
     prompt_applies: usize,
-    /// The commits that remain of `prompt_applies` (A2).
+    /// The commits that remain of `prompt_applies` (APPLY-QUEUE-2).
     prompt_left: usize,
 }
 

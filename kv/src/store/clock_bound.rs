@@ -3,12 +3,13 @@
 //! A lease that rests on support leaves no record of how far it has served. Each store therefore
 //! keeps a timestamp a few seconds ahead of its clock, which the sync loop advances.
 //!
-//! - B1. A store supports no lease, its own included, for serving beyond its durable bound. If the
-//!   bound falls behind, leases are extended in the log, which is durable too.
-//! - B2. After a restart, the store takes no lease before the bound and passes the bound on with
-//!   its votes (Q5 of `store::store_liveness`). Its transactions are uncertain up to the bound.
-//! - B3. The bound advances only while a peer corroborates the clock. Otherwise one start with a
-//!   clock in the future would keep the node from starting after the clock is corrected.
+//! - CLOCK-BOUND-1. A store supports no lease, its own included, for serving beyond its durable
+//!   bound. If the bound falls behind, leases are extended in the log, which is durable too.
+//! - CLOCK-BOUND-2. After a restart, the store takes no lease before the bound and passes the bound
+//!   on with its votes (STORE-LIVENESS-5). Its transactions are uncertain up to the bound.
+//! - CLOCK-BOUND-3. The bound advances only while a peer corroborates the clock. Otherwise one
+//!   start with a clock in the future would keep the node from starting after the clock is
+//!   corrected.
 //!
 //! The wait for the bound overlaps the wait for earlier support, which every restart in a cluster
 //! has. A store that has never had a peer needs the bound only without a `clock::watermark`.
@@ -65,8 +66,8 @@ impl ClockBound {
         Ok(ClockBound { clock: clock.clone(), lead, bound: read(&*engine.snapshot())? })
     }
 
-    /// Makes leases and reads respect the watermark, or else the stored bound (B2). The store's
-    /// ranges must be open.
+    /// Makes leases and reads respect the watermark, or else the stored bound (CLOCK-BOUND-2). The
+    /// store's ranges must be open.
     pub(super) fn restore(&self, env: &Env, shared: &Shared) -> Result<(), ClockBehind> {
         if let Some(watermark) = self.clock.watermark().and_then(|found| found.inherited) {
             // In a copy of a running store, the watermark can be older than the other files.
@@ -90,7 +91,8 @@ impl ClockBound {
         }
         // A write can have been one offset ahead of the clock. See `store::horizon` for the second.
         let margin = self.clock.now().saturating_add(2 * self.clock.max_offset());
-        // Without peers, the bound has always advanced (B3), and no other clock has led a write.
+        // Without peers, the bound has always advanced (CLOCK-BOUND-3), and no other clock has led
+        // a write.
         let is_alone = self.clock.watermark().is_some();
         self.clock.set_restart_bound(if is_alone { self.bound } else { self.bound.max(margin) });
         let behind = remaining_wait(&self.clock);
@@ -114,7 +116,7 @@ impl ClockBound {
         Ok(())
     }
 
-    /// Writes a later bound if B3 allows it. The engine's next sync makes it durable.
+    /// Writes a later bound if CLOCK-BOUND-3 allows it. The engine's next sync makes it durable.
     pub(super) fn advance(
         &mut self,
         engine: &dyn Engine,
@@ -130,7 +132,7 @@ impl ClockBound {
         engine.apply(batch)
     }
 
-    /// Limits support to the last bound written, which must be durable (B1).
+    /// Limits support to the last bound written, which must be durable (CLOCK-BOUND-1).
     pub(super) fn limit_support(&self, shared: &Shared) {
         // A lease serves no timestamp in its last maximum offset.
         shared.supports().set_limit(self.bound.saturating_add(self.clock.max_offset()));

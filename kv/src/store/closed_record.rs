@@ -4,10 +4,10 @@
 //! The sync loop records the newer timestamps. Ranges that keep up share one, so a round normally
 //! writes a single key, however many ranges there are.
 //!
-//! - D1. The engine holds every write of a range at or below its recorded timestamp. A record is
-//!   derived from published state, and batches become durable in order (I2 of `kv::engine`).
-//! - D2. A recorded timestamp never decreases. A survivor that restarts without a quorum receives
-//!   no closed timestamps, and must keep those that it had.
+//! - CLOSED-RECORD-1. The engine holds every write of a range at or below its recorded timestamp. A
+//!   record is derived from published state, and batches become durable in order (KV-ENGINE-2).
+//! - CLOSED-RECORD-2. A recorded timestamp never decreases. A survivor that restarts without a
+//!   quorum receives no closed timestamps, and must keep those that it had.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

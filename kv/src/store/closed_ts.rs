@@ -9,17 +9,17 @@
 //!  follower     has applied r3 through index 12, serves r3 at or below 70 ◀────┘
 //! ```
 //!
-//! - P1. A replica serves a follower read only at a closed timestamp whose writes it has all
-//!   applied.
-//! - P2. An update permanently promises that, under a given lease, commands after a given lease
-//!   index write above the timestamp. Missing a range's return to activity would pair later
+//! - CLOSED-TS-1. A replica serves a follower read only at a closed timestamp whose writes it has
+//!   all applied.
+//! - CLOSED-TS-2. An update permanently promises that, under a given lease, commands after a given
+//!   lease index write above the timestamp. Missing a range's return to activity would pair later
 //!   timestamps with an old index. Messages are therefore numbered, and a possible loss triggers a
 //!   full resend.
-//! - P3. A lease transfer carries the closed timestamp, including side-channel updates, so the
-//!   target writes above it. A lease acquired after expiration starts above the old end, beyond
+//! - CLOSED-TS-3. A lease transfer carries the closed timestamp, including side-channel updates, so
+//!   the target writes above it. A lease acquired after expiration starts above the old end, beyond
 //!   which nothing is closed.
-//! - P4. The GC threshold is read from the snapshot being served, so a read never misses collected
-//!   versions.
+//! - CLOSED-TS-4. The GC threshold is read from the snapshot being served, so a read never misses
+//!   collected versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl Peer {
             Some(IdleRange { range_id: range.0, lease_sequence: sequence, lease_index })
         });
         // Unlike additions, withdrawals are never deferred: the peer would apply this message's
-        // timestamp to a stale position (P2).
+        // timestamp to a stale position (CLOSED-TS-2).
         let busy = self.due.iter().filter(|(_, was_announced)| **was_announced);
         ClosedTimestamps {
             incarnation,
@@ -194,7 +194,7 @@ impl ClosedTsSender {
                 match body {
                     Some(ResponseBody::Descriptors(_)) => peer.record_delivery(&news),
                     // The peer may have missed a withdrawal, so further deltas would be unsafe
-                    // (P2).
+                    // (CLOSED-TS-2).
                     _ => peer.schedule_full_update(),
                 }
             }

@@ -6,13 +6,13 @@
 //!       └ different ── bisect to one key ── find the replicas outside the majority
 //! ```
 //!
-//! - V1. The check covers all range data ([`crate::range::snapshot`]) at one log index. Any
-//!   difference means corruption.
-//! - V2. A replica that differs from an agreeing majority gives up all its data and is refilled
-//!   ([`super::damage`]). Before `Gate::DamageRepair`, its store stops instead. Without a majority,
-//!   the difference is only reported.
-//! - V3. An unresponsive or damaged replica is left out of the comparison.
-//! - V4. Engine snapshots pin garbage, so they are few and short-lived.
+//! - CONSISTENCY-1. The check covers all range data ([`crate::range::snapshot`]) at one log index.
+//!   Any difference means corruption.
+//! - CONSISTENCY-2. A replica that differs from an agreeing majority gives up all its data and is
+//!   refilled ([`super::damage`]). Before `Gate::DamageRepair`, its store stops instead. Without a
+//!   majority, the difference is only reported.
+//! - CONSISTENCY-3. An unresponsive or damaged replica is left out of the comparison.
+//! - CONSISTENCY-4. Engine snapshots pin garbage, so they are few and short-lived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -176,7 +176,7 @@ impl StoreHandle {
                 };
                 let answers = others.iter().map(|node| self.ask_digest(*node, asked.clone()));
                 let answers = join_all(answers).await;
-                // Skip unresponsive replicas (V3).
+                // Skip unresponsive replicas (CONSISTENCY-3).
                 let there: BTreeMap<NodeId, DigestAnswer> = answers.into_iter().flatten().collect();
                 others.retain(|node| there.contains_key(node));
                 if there.values().all(|answer| answer.digest == here.digest) {
@@ -217,7 +217,7 @@ impl StoreHandle {
         }
     }
 
-    /// Reports the difference, and tells the replicas outside the majority (V2).
+    /// Reports the difference, and tells the replicas outside the majority (CONSISTENCY-2).
     async fn report_divergence(&self, range: RangeId, index: u64, difference: &Difference) {
         let Difference { keys, wrong, .. } = difference;
         let nodes: Vec<String> = wrong.iter().map(NodeId::to_string).collect();
@@ -269,7 +269,7 @@ impl StoreHandle {
         Ok(DigestAnswer { digest: found.digest, first: found.first.unwrap_or_default() })
     }
 
-    /// Acts on a divergence report, if it refers to a check that ran here (V2).
+    /// Acts on a divergence report, if it refers to a check that ran here (CONSISTENCY-2).
     pub fn differs(&self, mismatch: &DigestMismatch) {
         let range = RangeId(mismatch.range_id);
         let Some(view) = self.shared.views().find(range, mismatch.index) else { return };

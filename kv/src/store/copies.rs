@@ -1,8 +1,8 @@
 //! Reads the values that applied commands copy (`kv::range::batch`).
 //!
-//! - P1. A copy that fails marks its destination as lost, before its batch is applied. The replica
-//!   goes on applying, and is refilled like any damaged one (D3 of `store::damage`).
-//! - P2. On an intact replica, no copy fails.
+//! - COPIES-1. A copy that fails marks its destination as lost, before its batch is applied. The
+//!   replica goes on applying, and is refilled like any damaged one (DAMAGE-3).
+//! - COPIES-2. On an intact replica, no copy fails.
 
 use std::ops::Range;
 
@@ -63,7 +63,7 @@ pub(super) fn fill(
 }
 
 /// Reads a source in a damaged or lost block. The checksum decides whether the result is usable
-/// (C2 of `engine::copy`).
+/// (COPY-2).
 fn read_damaged(engine: &dyn Engine, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
     let (mut value, mut repairs) = (None, 0);
     engine.read_through(&mut |view| {
@@ -76,7 +76,7 @@ fn read_damaged(engine: &dyn Engine, key: &[u8]) -> Result<Option<Bytes>, Engine
     Ok(value)
 }
 
-/// Adds the destination of a failed copy to `lost` (P1). Returns true if its source was lost.
+/// Adds the destination of a failed copy to `lost` (COPIES-1). Returns true if its source was lost.
 pub(super) fn add_failed(lost: &mut SpanSet, FailedCopy { from, to }: &FailedCopy) -> bool {
     let in_destination_space = |key: &[u8]| Bytes::from([&to[..1], &key[1..]].concat());
     let source = lost.overlapping(from, &keys::successor(from)).first().cloned();

@@ -4,22 +4,22 @@
 //!
 //! Leases are tied to leadership ([`leases`]):
 //!
-//! - I1. A leader proposes a lease only after applying an entry of its own term, so it knows the
-//!   current lease.
-//! - I2. The lease of another replica or an earlier incarnation is replaced only after it expires
-//!   by the local clock, or by a transfer ([`super::lease_transfer`]). A leaseholder never serves
-//!   the last maximum offset of its lease, so no clock within the offset sees two holders of a
-//!   timestamp. A store without peers need not wait ([`alone`]).
-//! - I3. A lease is extended when [`StoreConfig::lease_renewal`] remains, unless fortification
+//! - CORE-1. A leader proposes a lease only after applying an entry of its own term, so it knows
+//!   the current lease.
+//! - CORE-2. The lease of another replica or an earlier incarnation is replaced only after it
+//!   expires by the local clock, or by a transfer ([`super::lease_transfer`]). A leaseholder never
+//!   serves the last maximum offset of its lease, so no clock within the offset sees two holders of
+//!   a timestamp. A store without peers need not wait ([`alone`]).
+//! - CORE-3. A lease is extended when [`StoreConfig::lease_renewal`] remains, unless fortification
 //!   ([`fortification`]) sustains it. A group has at most one lease proposal in flight.
-//! - I4. Leadership follows the lease, since only the leaseholder serves and only the leader
+//! - CORE-4. Leadership follows the lease, since only the leaseholder serves and only the leader
 //!   proposes. A leader transfers leadership to the leaseholder if the lease will outlast the
 //!   transfer, and does so immediately after a lease transfer. A leaseholder without a leader
 //!   campaigns repeatedly.
 //!
 //! Acknowledgements:
 //!
-//! - I5. As in CockroachDB, a batch is acknowledged at commit if it cannot fail to apply: all
+//! - CORE-5. As in CockroachDB, a batch is acknowledged at commit if it cannot fail to apply: all
 //!   unapplied entries before it are batches under the same lease. All other proposals are
 //!   acknowledged when applied ([`certain`]).
 //!
@@ -162,7 +162,7 @@ struct Replica {
     durable_to_log: bool,
     /// This replica's ID must be persisted as the lowest allowed on the store.
     floor_to_log: bool,
-    /// The commit index must be persisted (U6 of `core::uninitialised`, I8 of `kv::raft`).
+    /// The commit index must be persisted (UNINITIALISED-6, KV-RAFT-8).
     commit_to_log: bool,
     /// A snapshot is being installed. The replica sends and receives nothing meanwhile.
     is_installing: bool,
@@ -326,7 +326,7 @@ impl Core {
     ) -> Self {
         let own = Address { node: env.node_id, store };
         // Promises are not persisted, so a restarted store assumes that it made one just before it
-        // stopped (Q5 of `store::store_liveness`). A new store has made none.
+        // stopped (STORE-LIVENESS-5). A new store has made none.
         let promised_before = match log.groups().is_empty() {
             true => Timestamp::ZERO,
             false => env.clock.now().saturating_add(config.support_duration),
@@ -386,7 +386,7 @@ impl Core {
         let (id, conf) = (member.id(), state.descriptor.conf_state());
         let is_newer = |other: &Replica| other.group.id() > id;
         if self.replicas.get(&range).is_some_and(is_newer) || self.replica_floor(range)? > id.0 {
-            // It was removed since: U3 of `core::uninitialised`.
+            // It was removed since: UNINITIALISED-3.
             self.order_removal(range);
             return Ok(());
         }
@@ -484,13 +484,13 @@ impl Core {
                 command.lease_sequence = current;
             }
             // The command was evaluated under another lease, so a later leaseholder may have
-            // changed what it read. Every replica would reject it (I2 of `kv::range::machine`).
+            // changed what it read. Every replica would reject it (MACHINE-2).
             if current != command.lease_sequence {
                 waiter.settle(ProposalResult::Rejected(Rejection::Lease));
                 return;
             }
             if needs_plain_lease && !state.is_plain() && replica.lease_in_flight.is_none() {
-                // The lease must first be extended in the log (Q4 of `store::store_liveness`).
+                // The lease must first be extended in the log (STORE-LIVENESS-4).
                 waiter.settle(ProposalResult::Overloaded);
                 return;
             }
@@ -511,7 +511,7 @@ impl Core {
         } else if matches!(&command.kind, Some(CommandKind::Lease(change)) if change.handed_over_by.is_some())
             && !self.env.mutation(Mutant::HandOverForgetsClosed)
         {
-            // A lease transfer carries the closed timestamp (P3 of `store::closed_ts`).
+            // A lease transfer carries the closed timestamp (CLOSED-TS-3).
             command.closed_ts = state.tracker.close(Timestamp::ZERO).raw();
         }
         if is_batch {
@@ -540,7 +540,7 @@ impl Core {
         };
         match proposed {
             // Until this entry applies, it may invalidate later batches, so those are not
-            // acknowledged at commit (I5).
+            // acknowledged at commit (CORE-5).
             Ok(index) if !is_batch => replica.last_rule.1 = index,
             Ok(index) => replica.batch_appended(index, &self.env),
             Err(waiter) => waiter.settle(ProposalResult::Superseded),
@@ -564,7 +564,7 @@ impl Core {
         let (mut due, mut idle) = (Vec::new(), Vec::new());
         self.awake.retain(|&range| {
             let Some(replica) = self.replicas.get_mut(&range) else { return false };
-            // A fortified follower must not time out and campaign (Q2 of `store::store_liveness`).
+            // A fortified follower must not time out and campaign (STORE-LIVENESS-2).
             if replica.fortifications.follows() {
                 return false;
             }
@@ -612,7 +612,7 @@ impl Core {
         // A frozen range applies no commands.
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else { return };
         if !replica.group.is_leader() {
-            // A leaseholder cannot propose without leading, so it campaigns (I4). So does the
+            // A leaseholder cannot propose without leading, so it campaigns (CORE-4). So does the
             // replica designated to succeed a failed leader, which saves an election timeout.
             let holds = |lease: &Lease| lease.is_held_by(self.holder) && now < state.lease_end();
             if state.lease.as_ref().is_some_and(holds)
@@ -623,7 +623,7 @@ impl Core {
             }
             return;
         }
-        // Entries of earlier terms may still change the lease (I1).
+        // Entries of earlier terms may still change the lease (CORE-1).
         if state.applied_term != replica.group.term()
             && !self.env.mutation(Mutant::LeaseBeforeCatchUp)
         {
@@ -633,7 +633,7 @@ impl Core {
             self.maintain_lease(range, now, &state);
         }
         // raft-rs may not leave a joint configuration by itself after a leader change
-        // (M4 of `range::members`).
+        // (MEMBERS-4).
         if state.descriptor.is_joint() {
             self.leave_joint(range, now, &state);
         }
@@ -677,7 +677,7 @@ impl Core {
                 let known = replica.state.as_ref().map(|state| state.descriptor.replicas.len());
                 let counts = known != Some(applied.state.descriptor.replicas.len());
                 let changes_members = applied.state.descriptor.is_joint();
-                // Persist the commit index after a membership change (I8 of `kv::raft`).
+                // Persist the commit index after a membership change (KV-RAFT-8).
                 replica.commit_to_log |= replica.state.as_ref().is_some_and(|known| {
                     known.descriptor.replicas != applied.state.descriptor.replicas
                 });
@@ -735,7 +735,7 @@ impl Core {
         let mut is_turn = false;
         let now = self.env.clock.now();
         // Votes must report promises from before a restart, but only until those have expired
-        // (Q5 of `store::store_liveness`).
+        // (STORE-LIVENESS-5).
         let before = self.promised_before(None);
         let promised_before = if now < before { before } else { Timestamp::ZERO };
         for range in std::mem::take(&mut self.active) {
@@ -754,10 +754,10 @@ impl Core {
             let Some(replica) = self.replicas.get_mut(&range) else { continue };
             if replica.is_installing {
                 // The log is about to be reset, so the group must neither append nor acknowledge
-                // (S8 of `store::snapshot`).
+                // (STORE-SNAPSHOT-8).
                 continue;
             }
-            // Acknowledge at commit, even before the local write is durable (I5).
+            // Acknowledge at commit, even before the local write is durable (CORE-5).
             replica.group.newly_committed().for_each(Waiter::committed);
             let mut write = None;
             // A replica that awaits a refill applies nothing, so that it does not overtake the
@@ -839,7 +839,7 @@ impl Core {
                 replica.durable_to_log = false;
                 let write = write.get_or_insert_default();
                 write.durable_applied = Some(replica.durable);
-                // Never truncate beyond the engine's durable index (I4 of `kv::log`).
+                // Never truncate beyond the engine's durable index (LOG-4).
                 let cut = match self.env.mutation(Mutant::LogCutBeforeSync) {
                     true => replica.truncate_to,
                     false => replica.truncate_to.min(replica.durable),

@@ -7,18 +7,20 @@
 //!     the lease moves away, and the leader's snapshot ◀┘ replaces the data ─▶ erase the record
 //! ```
 //!
-//! - D1. No read returns anything from a lost span ([`super::readable`]), so nothing from it is
-//!   served, compared or sent. Everything else here only restores availability.
-//! - D2. The record is durable before the block is discarded (I4 of `kv::engine`), and is erased
+//! - DAMAGE-1. No read returns anything from a lost span ([`super::readable`]), so nothing from it
+//!   is served, compared or sent. Everything else here only restores availability.
+//! - DAMAGE-2. The record is durable before the block is discarded (KV-ENGINE-4), and is erased
 //!   only after a snapshot has replaced the span. It names keys, so it outlasts splits and merges.
-//! - D3. A damaged replica remains a full member of its Raft group. It votes, acknowledges and
-//!   applies entries. If one copies a lost value, the copy is lost too (P1 of `store::copies`). One
-//!   intact replica therefore suffices.
-//! - D4. A refill keeps the log if that has the snapshot's last entry, since later entries may be
-//!   acknowledged. The old data stays until the whole snapshot is durable (S2 of `store::snapshot`).
-//! - D5. A damaged replica accepts no lease transfer, and gives its lease to any intact voter.
-//!   Without one, it serves the keys that it still has.
-//! - D6. A damaged leaseholder changes no members, which could remove the last intact replica.
+//! - DAMAGE-3. A damaged replica remains a full member of its Raft group. It votes, acknowledges
+//!   and applies entries. If one copies a lost value, the copy is lost too (COPIES-1). One intact
+//!   replica therefore suffices.
+//! - DAMAGE-4. A refill keeps the log if that has the snapshot's last entry, since later entries
+//!   may be acknowledged. The old data stays until the whole snapshot is durable
+//!   (STORE-SNAPSHOT-2).
+//! - DAMAGE-5. A damaged replica accepts no lease transfer, and gives its lease to any intact
+//!   voter. Without one, it serves the keys that it still has.
+//! - DAMAGE-6. A damaged leaseholder changes no members, which could remove the last intact
+//!   replica.
 //!
 //! The store's and the ranges' own records are restored from memory instead ([`super::mirror`]).
 //! Before `Gate::DamageRepair`, a loss stops the store: the previous release would ignore the record.
@@ -136,8 +138,9 @@ pub(super) fn record(
     engine.apply(batch)
 }
 
-/// Erases the record for a replica that a snapshot has replaced (D2). `losses` is their count from
-/// before the installation, which a later loss may have hit. Returns true if it erased anything.
+/// Erases the record for a replica that a snapshot has replaced (DAMAGE-2). `losses` is their count
+/// from before the installation, which a later loss may have hit. Returns true if it erased
+/// anything.
 pub(super) fn replaced(
     engine: &dyn Engine,
     shared: &Shared,

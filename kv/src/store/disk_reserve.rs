@@ -9,12 +9,14 @@
 //! evaluation checks [`crate::api::Ranges::shortage`]. etcd's NOSPACE alarm and Elasticsearch's
 //! flood stage are similar.
 //!
-//! - O1. A range rejects writes while any replica's node is low on space. Unresponsive nodes
-//!   receive no writes and do not count.
-//! - O2. Leases, log truncation, catalog writes, intent resolution and GC are always allowed, so
-//!   reads work and tables can be dropped.
-//! - O3. A node low on space gets no new replicas. A node out of space accepts no snapshots.
-//! - O4. To avoid flapping, the status improves only at an eighth of the reserve above a threshold.
+//! - DISK-RESERVE-1. A range rejects writes while any replica's node is low on space. Unresponsive
+//!   nodes receive no writes and do not count.
+//! - DISK-RESERVE-2. Leases, log truncation, catalog writes, intent resolution and GC are always
+//!   allowed, so reads work and tables can be dropped.
+//! - DISK-RESERVE-3. A node low on space gets no new replicas. A node out of space accepts no
+//!   snapshots.
+//! - DISK-RESERVE-4. To avoid flapping, the status improves only at an eighth of the reserve above
+//!   a threshold.
 //!
 //! HAZARD: other nodes learn the status within two seconds. Their writes until then, and those of
 //! other programs, consume the reserve. If it runs out, a write fails and the store stops.
@@ -55,7 +57,7 @@ fn room_on(space: DiskSpace, before: DiskStatus) -> DiskStatus {
         _ if free < reserve => DiskStatus::Short,
         _ => DiskStatus::Enough,
     };
-    // Apply hysteresis (O4).
+    // Apply hysteresis (DISK-RESERVE-4).
     by(space.free).max(before.min(by(space.free.saturating_sub(reserve / 8))))
 }
 
@@ -90,7 +92,7 @@ impl Shared {
         DiskStatus::try_from(self.room.load(Ordering::Relaxed)).unwrap_or_default()
     }
 
-    /// Returns the worst disk shortage among the range's replicas, if any (O1).
+    /// Returns the worst disk shortage among the range's replicas, if any (DISK-RESERVE-1).
     pub(super) fn least_room(&self, own: NodeId, range: &RangeDescriptor) -> Option<DiskShortage> {
         let nodes = self.nodes();
         let room_of = |node: NodeId| match nodes.get(node) {

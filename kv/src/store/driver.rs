@@ -9,22 +9,25 @@
 //! proposal, message or completed write therefore runs the next turn itself if the [`DriverLock`]
 //! lock is free.
 //!
-//! - D1. Turns run one at a time, under the lock.
-//! - D2. Only the loop awaits while holding the lock. Other callers leave unfinished work in the
-//!   [`Driver`] as [`DeferredEffects`] and wake the loop, which completes it first.
-//! - D3. The loop handles inputs that arrive while the lock is held.
-//! - D4. The loop runs all turns if recent ones had more than [`CROWD`] inputs, so that they share
-//!   fsyncs. It also does so after an fsync slower than [`BRIEF`], so that session threads do not
-//!   block on the disk.
-//! - D5. Entries that nobody awaits share a wakeup of the apply loop ([`super::apply_queue`]).
-//! - D6. When many proposals are pending, a proposer yields before waking the loop, so that other
-//!   ready tasks' proposals share its turn, messages and fsync. With no ready tasks, this adds no
-//!   delay.
-//! - D7. A commit on several ranges makes its proposals from one task, where inline turns would
-//!   sync them one after another. They yield as in D6, and the first to resume runs one turn for
-//!   all. A background proposal waits up to [`BACKGROUND_DELAY`] for another proposal's turn.
-//! - D8. A message or a completed write gets an inline turn in a crowd too, because its commits
-//!   gain nothing by waiting. That turn leaves its write to the log writer, which shares the fsyncs.
+//! - STORE-DRIVER-1. Turns run one at a time, under the lock.
+//! - STORE-DRIVER-2. Only the loop awaits while holding the lock. Other callers leave unfinished
+//!   work in the [`Driver`] as [`DeferredEffects`] and wake the loop, which completes it first.
+//! - STORE-DRIVER-3. The loop handles inputs that arrive while the lock is held.
+//! - STORE-DRIVER-4. The loop runs all turns if recent ones had more than [`CROWD`] inputs, so that
+//!   they share fsyncs. It also does so after an fsync slower than [`BRIEF`], so that session
+//!   threads do not block on the disk.
+//! - STORE-DRIVER-5. Entries that nobody awaits share a wakeup of the apply loop
+//!   ([`super::apply_queue`]).
+//! - STORE-DRIVER-6. When many proposals are pending, a proposer yields before waking the loop, so
+//!   that other ready tasks' proposals share its turn, messages and fsync. With no ready tasks,
+//!   this adds no delay.
+//! - STORE-DRIVER-7. A commit on several ranges makes its proposals from one task, where inline
+//!   turns would sync them one after another. They yield as in STORE-DRIVER-6, and the first to
+//!   resume runs one turn for all. A background proposal waits up to [`BACKGROUND_DELAY`] for
+//!   another proposal's turn.
+//! - STORE-DRIVER-8. A message or a completed write gets an inline turn in a crowd too, because its
+//!   commits gain nothing by waiting. That turn leaves its write to the log writer, which shares
+//!   the fsyncs.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -57,7 +60,7 @@ pub(super) const CROWD: usize = 3;
 const CALM_TURNS: u32 = 8;
 /// Longest fsync acceptable on a session thread.
 const BRIEF: Duration = Duration::from_millis(1);
-/// How long a background proposal waits before it starts a turn (D7).
+/// How long a background proposal waits before it starts a turn (STORE-DRIVER-7).
 pub(super) const BACKGROUND_DELAY: Duration = Duration::from_millis(3);
 
 /// The state needed to run turns.
@@ -78,7 +81,7 @@ pub(crate) struct Driver {
     calm: u32,
     /// The last fsync here was a brief one.
     is_brief: bool,
-    /// The current turns run inline in a crowd (D8).
+    /// The current turns run inline in a crowd (STORE-DRIVER-8).
     is_relaying: bool,
 }
 
@@ -93,7 +96,7 @@ struct DeferredEffects {
     needs_writer: bool,
 }
 
-/// The lock that serializes turns (D1).
+/// The lock that serializes turns (STORE-DRIVER-1).
 pub struct DriverLock(Mutex<Driver>);
 
 impl DriverLock {
@@ -167,14 +170,15 @@ impl DriverLock {
         }
     }
 
-    /// Like [`Self::offer_turn`], after a message or a completed write (D8).
+    /// Like [`Self::offer_turn`], after a message or a completed write (STORE-DRIVER-8).
     pub(crate) fn offer_relay(driver_lock: Option<&Weak<DriverLock>>, shared: &Shared) {
         if !driver_lock.and_then(Weak::upgrade).is_some_and(|lock| lock.run_inline(true)) {
             shared.wake.notify_one();
         }
     }
 
-    /// Tries to run a turn inline (D2 to D4). Returns false if the loop must be woken.
+    /// Tries to run a turn inline (STORE-DRIVER-2 to STORE-DRIVER-4). Returns false if the loop
+    /// must be woken.
     pub fn take_turn(&self) -> bool {
         self.run_inline(false)
     }
@@ -223,7 +227,8 @@ impl Driver {
         self.alarm.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due - now))
     }
 
-    /// Consumes inputs and runs turns. Returns false if the store has stopped. Cancel-safe (D2).
+    /// Consumes inputs and runs turns. Returns false if the store has stopped. Cancel-safe
+    /// (STORE-DRIVER-2).
     async fn run_turns(&mut self, is_tick: bool) -> Result<bool, LogError> {
         if self.shared.failure.get().is_some() {
             return Ok(false);
@@ -263,7 +268,7 @@ impl Driver {
             self.core.step(self.env.clock.now(), Input::Tick)?;
         }
         if self.shared.disk.is_suspected() {
-            // Block on a stalled disk, so that this node stops leading (W5 of `store::writer`).
+            // Block on a stalled disk, so that this node stops leading (STORE-WRITER-5).
             self.finish_writes().await?;
         }
         while let Some(effects) = self.core.turn()? {
@@ -327,7 +332,7 @@ impl Driver {
                 let due = self.due.take().expect("it was just there");
                 return self.writes.begin(due.write);
             }
-            // Complete the write inline (W3 and W4).
+            // Complete the write inline (STORE-WRITER-3 and STORE-WRITER-4).
             if is_empty {
                 return self.written();
             }

@@ -3,9 +3,11 @@
 //! A statement whose gateway is the leaseholder needs no other node before commit, which halves its
 //! latency and work.
 //!
-//! - F1. A lease moves only to a dominant requester, and stays while gateways share the range.
-//! - F2. A move requires two consecutive intervals, which also limits its frequency.
-//! - F3. A lease never moves to a node with a worse lease preference. See `placement::leases`.
+//! - FOLLOW-WORKLOAD-1. A lease moves only to a dominant requester, and stays while gateways share
+//!   the range.
+//! - FOLLOW-WORKLOAD-2. A move requires two consecutive intervals, which also limits its frequency.
+//! - FOLLOW-WORKLOAD-3. A lease never moves to a node with a worse lease preference. See
+//!   `placement::leases`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

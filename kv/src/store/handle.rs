@@ -594,11 +594,11 @@ impl StoreHandle {
             early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
             turn.take_inline();
         } else if Arc::strong_count(&self.proposers) > CROWD + 1 {
-            // Yield so that other proposals can share the turn (D6 of `store::driver`).
+            // Yield so that other proposals can share the turn (STORE-DRIVER-6).
             let _turn = WakeGuard(self);
             self.env.tasks.give_way().await;
         } else if urgency == Urgency::Grouped {
-            // The commit's first proposal to resume runs one turn for all (D7 of `store::driver`).
+            // The commit's first proposal to resume runs one turn for all (STORE-DRIVER-7).
             let turn = WakeGuard(self);
             self.env.tasks.give_way().await;
             turn.take_inline();
@@ -623,7 +623,7 @@ impl StoreHandle {
             }
             Ok(ProposalResult::Rejected(Rejection::Closed)) => {
                 // This store violated its closed timestamp and cannot be trusted
-                // (I6 of `range::machine`).
+                // (MACHINE-6).
                 let what = format!("a write to {range} at a timestamp that was closed");
                 self.shared.fail(Failure::new(FailureKind::Bug, what));
                 Err(rejected(RangeErrorReason::Unavailable))
@@ -710,7 +710,7 @@ impl StoreHandle {
             .with_spans(published.spans.clone())
             .with_write_bound(published.write_bound);
         if self.shared.hidden() != hidden {
-            // The snapshot may show a replaced replica (S7 of `store::snapshot`).
+            // The snapshot may show a replaced replica (STORE-SNAPSHOT-7).
             return Err(self.refuse(range, Some(&published), RangeErrorReason::Unavailable));
         }
         // Read the GC threshold after the snapshot, which may already reflect a recent collection.

@@ -3,20 +3,20 @@
 //! A reader at the horizon needs no uncertainty interval. It could reach the same state by waiting
 //! for the maximum clock offset; polling the nodes takes one round trip instead.
 //!
-//! - H1. A node reports the highest timestamp at which it has proposed a write. Its clock would not
-//!   do, because a commit can be ahead of every clock. A restarted node has forgotten its writes,
-//!   so it does not report before they are more than the maximum offset old.
-//! - H2. The poll includes every node that a report names.
-//! - H3. Nodes may fail to report only if no reporting node has heard from them recently and they
-//!   are too few to be a majority of any range. They cannot have committed anything since then, and
-//!   every report covers older commits.
+//! - HORIZON-1. A node reports the highest timestamp at which it has proposed a write. Its clock
+//!   would not do, because a commit can be ahead of every clock. A restarted node has forgotten its
+//!   writes, so it does not report before they are more than the maximum offset old.
+//! - HORIZON-2. The poll includes every node that a report names.
+//! - HORIZON-3. Nodes may fail to report only if no reporting node has heard from them recently and
+//!   they are too few to be a majority of any range. They cannot have committed anything since
+//!   then, and every report covers older commits.
 //!
 //! In a large cluster, polls from every gateway would cost each node in proportion to the number of
 //! nodes. A gateway there polls only now and then. Otherwise its request climbs the [`crate::tree`],
 //! joining others on the way, and the root polls through a few nodes that each gather a branch.
 //!
-//! - H4. A gathered report covers every node of its branch, or lists it as missing.
-//! - H5. Each node on the way answers from a request that it sent later (R1 of `kv::rounds`).
+//! - HORIZON-4. A gathered report covers every node of its branch, or lists it as missing.
+//! - HORIZON-5. Each node on the way answers from a request that it sent later (ROUNDS-1).
 //!
 //! A poll of one region yields no horizon for the cluster. Each of its reports vouches only for the
 //! node that sent it, so any node may be left out.
@@ -248,7 +248,7 @@ fn unpacked(mut report: HorizonReport) -> Option<HorizonReport> {
     Some(report)
 }
 
-/// Returns one report that leads to the same horizon as all of these (H4).
+/// Returns one report that leads to the same horizon as all of these (HORIZON-4).
 fn merge(reports: Vec<HorizonReport>) -> HorizonReport {
     let mut all = HorizonReport::default();
     for report in reports {
@@ -265,7 +265,7 @@ fn merge(reports: Vec<HorizonReport>) -> HorizonReport {
     all
 }
 
-/// Returns the highest reported timestamp if only a silent minority is missing (H3).
+/// Returns the highest reported timestamp if only a silent minority is missing (HORIZON-3).
 fn combine(reports: &[HorizonReport], missing: &[u64]) -> Option<Timestamp> {
     let tolerated = reports.iter().filter_map(|report| report.tolerated).min().unwrap_or(0);
     let is_recent = |node| reports.iter().any(|report| report.recent_peers.contains(node));

@@ -1,4 +1,5 @@
-//! Storage for staged snapshot parts and installation markers (S2 to S4 of `store::snapshot`).
+//! Storage for staged snapshot parts and installation markers (STORE-SNAPSHOT-2 to
+//! STORE-SNAPSHOT-4).
 
 use std::ops::Range;
 

@@ -1,8 +1,8 @@
 //! Decides whether the cluster is large, and which peers a node of a large cluster must watch.
 //!
-//! - W1. A node watches every node that shares a range with it, as in a small cluster.
-//! - W2. A node that doubts a clock watches all nodes, because only a majority of them can tell
-//!   whose clock is wrong (P4 of `clock::peers`).
+//! - LARGE-CLUSTER-1. A node watches every node that shares a range with it, as in a small cluster.
+//! - LARGE-CLUSTER-2. A node that doubts a clock watches all nodes, because only a majority of them
+//!   can tell whose clock is wrong (CLOCK-PEERS-4).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,16 +6,19 @@
 //!  target  ▼   │ incarnation                                          ▼ apply ─▶ serve
 //! ```
 //!
-//! - I1. After revoking its lease, the leaseholder serves again only if the transfer definitely
-//!   failed. If the outcome is unknown, the lease is left to expire.
-//! - I2. The new lease starts after all of the old leaseholder's writes, by the old leaseholder's
-//!   clock. The summary carries its reads and other state that must survive. The target serves once
-//!   its own clock reaches the start.
-//! - I3. A lease is transferred only to the process incarnation that has just accepted the offer.
-//! - I4. Every step has a timeout. A node that cannot transfer a lease keeps it, even at shutdown.
-//! - I5. A transfer loses no state. Only an expired lease does, which its successor can tell.
+//! - LEASE-TRANSFER-1. After revoking its lease, the leaseholder serves again only if the transfer
+//!   definitely failed. If the outcome is unknown, the lease is left to expire.
+//! - LEASE-TRANSFER-2. The new lease starts after all of the old leaseholder's writes, by the old
+//!   leaseholder's clock. The summary carries its reads and other state that must survive. The
+//!   target serves once its own clock reaches the start.
+//! - LEASE-TRANSFER-3. A lease is transferred only to the process incarnation that has just
+//!   accepted the offer.
+//! - LEASE-TRANSFER-4. Every step has a timeout. A node that cannot transfer a lease keeps it, even
+//!   at shutdown.
+//! - LEASE-TRANSFER-5. A transfer loses no state. Only an expired lease does, which its successor
+//!   can tell.
 //!
-//! Raft leadership follows the lease (I4 of `store::core`).
+//! Raft leadership follows the lease (CORE-4).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -94,12 +97,12 @@ impl Drop for Revoked {
 }
 
 impl StoreHandle {
-    /// Answers a lease offer with this store's incarnation, if it can serve (I3).
+    /// Answers a lease offer with this store's incarnation, if it can serve (LEASE-TRANSFER-3).
     pub fn answer_lease_offer(&self, range: RangeId) -> Result<LeaseCandidate, RangeError> {
         let published = self.shared.published(range);
         let would = self.unavailable_reason().is_none() && self.trusts_clock();
         match published {
-            // A damaged replica takes none (D5 of `store::damage`).
+            // A damaged replica takes none (DAMAGE-5).
             Some(published) if would && !self.shared.is_damaged(&published.descriptor) => {
                 Ok(LeaseCandidate {
                     incarnation: self.holder.incarnation,
@@ -134,7 +137,8 @@ impl StoreHandle {
         if is_damaged || self.is_draining() {
             observer.persist_for_transfer(&published.descriptor).await;
         }
-        // Stop serving before summarizing, or a later read would be missing from the summary (I1).
+        // Stop serving before summarizing, or a later read would be missing from the summary
+        // (LEASE-TRANSFER-1).
         let tracker = published.tracker.clone();
         if !self.env.mutation(Mutant::HandOverWhileServing) && !tracker.revoke(lease.sequence) {
             return Err(TransferError::NotHere);
@@ -158,7 +162,8 @@ impl StoreHandle {
             return Err(TransferError::Refused);
         }
         if !served.is_whole {
-            // A damaged replica may never manage to store the rest, so it lets the lease expire (I5).
+            // A damaged replica may never manage to store the rest, so it lets the lease expire
+            // (LEASE-TRANSFER-5).
             revoked.restores = !is_damaged;
             return Err(TransferError::Busy);
         }
@@ -177,7 +182,8 @@ impl StoreHandle {
         revoked: &mut Revoked,
     ) -> Result<(), TransferError> {
         for _ in 0..ATTEMPTS {
-            // Read the clock after draining, so that the new lease starts above every write (I2).
+            // Read the clock after draining, so that the new lease starts above every write
+            // (LEASE-TRANSFER-2).
             let now = self.env.clock.now();
             let published = self.shared.published(range).ok_or(TransferError::NotHere)?;
             let is_it =
@@ -220,7 +226,7 @@ impl StoreHandle {
             }
             self.take_turn();
             // From here the command may apply, even if this future is dropped. Serving again could
-            // then overlap the new lease (I1).
+            // then overlap the new lease (LEASE-TRANSFER-1).
             revoked.restores = false;
             match self.env.clock.timeout(STEP_TIMEOUT, result).await {
                 Some(Ok(ProposalResult::Applied(_))) => return Ok(()),

@@ -1,8 +1,8 @@
 //! Merge tombstones: markers for subsumed ranges whose logs must still be deleted.
 //!
 //! One batch deletes the range's state and writes the tombstone, so a crash leaves exactly one of
-//! them. Once that is durable, the log and then the tombstone are deleted (M6 of `range::merge`).
-//! Startup resumes from any remaining tombstones.
+//! them. Once that is durable, the log and then the tombstone are deleted (MERGE-6). Startup
+//! resumes from any remaining tombstones.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

@@ -5,13 +5,13 @@
 //!                           └────── any later leaseholder resumes from the applied state
 //! ```
 //!
-//! - J1. The next step depends only on both ranges' applied state, so any leaseholder of the left
-//!   range can resume or restart the merge.
-//! - J2. If a merge is prepared and this node has a valid, unrevoked lease on the right range, no
-//!   freeze is in flight. A freeze with an unknown outcome leaves the lease revoked until it
-//!   expires.
-//! - J3. The right range stays latched until the merge applies. Waiters are then redirected to the
-//!   left range.
+//! - STORE-MERGES-1. The next step depends only on both ranges' applied state, so any leaseholder
+//!   of the left range can resume or restart the merge.
+//! - STORE-MERGES-2. If a merge is prepared and this node has a valid, unrevoked lease on the right
+//!   range, no freeze is in flight. A freeze with an unknown outcome leaves the lease revoked until
+//!   it expires.
+//! - STORE-MERGES-3. The right range stays latched until the merge applies. Waiters are then
+//!   redirected to the left range.
 //!
 //! HAZARD: a quiesced range's lease outlasts its logged expiration. The range must wake before
 //! freezing, because the log cannot be updated afterwards.
@@ -122,8 +122,8 @@ impl StoreHandle {
         Some(shown)
     }
 
-    /// Prepares the left range. Returns the lease index that all right replicas have applied (M1
-    /// and M2 of `range::merge`).
+    /// Prepares the left range. Returns the lease index that all right replicas have applied
+    /// (MERGE-1 and MERGE-2).
     async fn prepare(&self, left: &Published) -> Result<u64, MergeError> {
         let right = self.shared.table().beginning_at(&left.descriptor.end).cloned();
         let right = right.ok_or(MergeError::Placed)?;
@@ -147,7 +147,7 @@ impl StoreHandle {
             ));
         }
         // A frozen range cannot log its lease's true end, so log it now
-        // (Q4 of `store::store_liveness`).
+        // (STORE-LIVENESS-4).
         let right = self.with_logged_expiration(right).await?;
         // Check both ranges before preparing. A prepared merge blocks splits and membership
         // changes, including the replacement of a dead replica.
@@ -240,7 +240,7 @@ impl StoreHandle {
         known: Option<u64>,
     ) -> Result<RangeDescriptor, MergeError> {
         let deadline = self.env.clock.monotonic() + MERGE_TIMEOUT;
-        // Keep the right range latched until the merge applies (J3).
+        // Keep the right range latched until the merge applies (STORE-MERGES-3).
         let mut _latched = None;
         loop {
             let left = self.held_now(range).ok_or(MergeError::NotHere)?;
@@ -257,18 +257,18 @@ impl StoreHandle {
                     self.roll_back(range, takes).await;
                 }
                 // Freezing is final, so the only way to serve these keys again is to commit
-                // (M3 of `range::merge`).
+                // (MERGE-3).
                 Some((right, Some(Merging::Frozen(frozen)))) => {
                     self.commit(&left, right, *frozen).await?;
                 }
-                // The freeze can never apply, which makes the rollback safe (M4 of `range::merge`).
+                // The freeze can never apply, which makes the rollback safe (MERGE-4).
                 Some((right, _)) if takes.is_void(&right.descriptor, right.lease.as_ref()) => {
                     self.roll_back(range, takes).await;
                     return Err(MergeError::Later("its neighbour has changed"));
                 }
                 Some((right, _)) if self.is_elsewhere(right) => {
                     // Transferring the lease here changes its sequence and voids this merge
-                    // (M4 of `range::merge`).
+                    // (MERGE-4).
                     return Err(MergeError::Served((*right.descriptor).clone()));
                 }
                 Some((right, _)) => match self.freeze(range, takes, right, known).await {
@@ -303,8 +303,8 @@ impl StoreHandle {
         let _ = self.propose_command(range, kind).await;
     }
 
-    /// Stops serving the right range, freezes it and returns its latch guard (J2; M2 and
-    /// M3 of `range::merge`).
+    /// Stops serving the right range, freezes it and returns its latch guard (STORE-MERGES-2;
+    /// MERGE-2 and MERGE-3).
     async fn freeze(
         &self,
         into: RangeId,
@@ -313,7 +313,8 @@ impl StoreHandle {
         known: Option<u64>,
     ) -> Result<Box<dyn Send>, FreezeError> {
         let (range, sequence) = (right.descriptor.id(), takes.sequence);
-        // An earlier freeze may still be in flight, so this is no definite failure (J2).
+        // An earlier freeze may still be in flight, so this is no definite failure
+        // (STORE-MERGES-2).
         if self.usable_lease(right, self.env.clock.now()).is_none()
             || !right.tracker.revoke(sequence)
         {
@@ -331,7 +332,7 @@ impl StoreHandle {
         let served = served.ok_or(FreezeError::Never("its neighbour is busy"))?;
         let now = self.shared.published(range).ok_or(FreezeError::Unknown)?;
         // Commands have applied since the replicas were last checked, or the merge was resumed.
-        // Check again now that no more can start (M2 of `range::merge`).
+        // Check again now that no more can start (MERGE-2).
         if known != Some(now.lease_index)
             && !self.await_all_durable(&now.descriptor, now.applied_index).await
         {
@@ -347,7 +348,7 @@ impl StoreHandle {
         }
         self.take_turn();
         // From here the freeze may apply, so the lease stays revoked unless it definitely fails
-        // (J2).
+        // (STORE-MERGES-2).
         revoked.restores = false;
         match self.env.clock.timeout(STEP_TIMEOUT, result).await {
             Some(Ok(ProposalResult::Applied(_))) => Ok(served.held),
@@ -363,7 +364,7 @@ impl StoreHandle {
         }
     }
 
-    /// Commits the merge, preserving the frozen range's read guarantees (M5 of `range::merge`).
+    /// Commits the merge, preserving the frozen range's read guarantees (MERGE-5).
     async fn commit(
         &self,
         left: &Published,

@@ -40,11 +40,12 @@
 //!
 //! Invariants:
 //!
-//! - I1. A command is applied and acknowledged only after commit. It is acknowledged before local
-//!   application only if that cannot fail (I5 of [`core`]).
-//! - I2. The observer receives an event before the resulting state is published and served.
-//! - I3. Apart from such a block, any failed log or engine operation ([`fail_stop`]) or disk stall
-//!   ([`stall`]) stops the store's loops and all serving. [`StoreHandle::failure`] reports the cause.
+//! - KV-STORE-1. A command is applied and acknowledged only after commit. It is acknowledged before
+//!   local application only if that cannot fail (CORE-5).
+//! - KV-STORE-2. The observer receives an event before the resulting state is published and served.
+//! - KV-STORE-3. Apart from such a block, any failed log or engine operation ([`fail_stop`]) or
+//!   disk stall ([`stall`]) stops the store's loops and all serving. [`StoreHandle::failure`]
+//!   reports the cause.
 
 mod append_batching;
 pub(crate) mod apply;

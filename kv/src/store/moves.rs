@@ -50,7 +50,7 @@ impl StoreHandle {
             let descriptor = &state.descriptor;
             match descriptor.towards(places, ReplicaId(lease.replica_id)) {
                 NextStep::Nothing => return Ok((**descriptor).clone()),
-                // See D6 of `store::damage`.
+                // See DAMAGE-6.
                 NextStep::Step(_) if self.shared.is_damaged(descriptor) => {}
                 // The core leaves joint configurations automatically.
                 NextStep::Step(_) if descriptor.is_joint() => {}

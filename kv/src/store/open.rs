@@ -125,7 +125,7 @@ impl Store {
         let engine = FailStopEngine::open(engine, shared.clone(), env.version.clone(), env.mutant)?;
         let engine = Arc::new(engine);
         let (mut states, mut stored) = (BTreeMap::new(), Vec::new());
-        // First finish interrupted snapshot installations (S3 of `store::snapshot`).
+        // First finish interrupted snapshot installations (STORE-SNAPSHOT-3).
         let mut installed = Vec::new();
         for note in InstallNote::load_all(&*engine.snapshot())? {
             let mut install = Install::resume(note);
@@ -133,7 +133,7 @@ impl Store {
             installed.push(install.note);
         }
         install::forget_staged(&*engine)?;
-        // Resume cleanup of subsumed ranges (M6 of `range::merge`).
+        // Resume cleanup of subsumed ranges (MERGE-6).
         let gone = merge_tombstone::load_all(&*engine.snapshot())?;
         let mut remains = PendingRemovals::default();
         engine.read_through(&mut |view| RangeState::load_all(view).map(|all| stored = all))?;
@@ -175,7 +175,7 @@ impl Store {
         let mut resets = BTreeSet::new();
         for InstallNote { descriptor, index, .. } in installed {
             // A log that starts after the snapshot was already reset and may have grown
-            // (S4 of `store::snapshot`).
+            // (STORE-SNAPSHOT-4).
             let begins = log.state(descriptor.id())?.map_or(0, |state| state.truncated.0);
             match begins < index {
                 true => drop(resets.insert(descriptor.id())),

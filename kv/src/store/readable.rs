@@ -1,5 +1,5 @@
 //! The engine snapshots of a running store. A read fails on reaching a lost span
-//! (D1 of `store::damage`), and reports any other error to the store.
+//! (DAMAGE-1), and reports any other error to the store.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Weak};

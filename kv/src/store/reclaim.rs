@@ -3,12 +3,12 @@
 //! Collected garbage, dropped tables and removed replicas occupy disk until a compaction. The store
 //! counts deleted bytes and requests one when it is worthwhile.
 //!
-//! - C1. Cost is proportional to deletions: they must reach an eighth of the store's size and at
-//!   least [`REMOVED_MIN`].
-//! - C2. Reclamation uses at most half a thread: it pauses after each step for that step's
+//! - RECLAIM-1. Cost is proportional to deletions: they must reach an eighth of the store's size
+//!   and at least [`REMOVED_MIN`].
+//! - RECLAIM-2. Reclamation uses at most half a thread: it pauses after each step for that step's
 //!   duration.
-//! - C3. Dropped data is reclaimed whatever its share of the store, once its removal has ended.
-//!   Such runs take at most a tenth of the time.
+//! - RECLAIM-3. Dropped data is reclaimed whatever its share of the store, once its removal has
+//!   ended. Such runs take at most a tenth of the time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use crate::store::shared::SharedRef;
 
 /// Minimum deleted bytes that justify a compaction.
 const REMOVED_MIN: u64 = 32 << 20;
-/// Like [`REMOVED_MIN`], for bytes that were removed by span (C3).
+/// Like [`REMOVED_MIN`], for bytes that were removed by span (RECLAIM-3).
 const CLEARED_MIN: u64 = 1 << 20;
 /// Interval between checks.
 const LOOK: Duration = Duration::from_secs(10);

@@ -6,19 +6,19 @@
 //!                      └ no response: keep the replica
 //! ```
 //!
-//! - R1. Removal requires proof: a valid leaseholder has applied a descriptor, at least as new as
-//!   the replica's, that omits the replica. Silence proves nothing, since the replica may hold one
-//!   of the last copies of acknowledged writes.
-//! - R2. The log is deleted first, leaving a replica ID floor above the replica's ID
-//!   (U2 of `core::uninitialised`). This marks the engine data for deletion, even after a crash.
-//! - R3. Keys are deleted in batches. The descriptor identifies them, so it is deleted last.
-//! - R4. Remaining data blocks overlapping snapshots (S6 of `store::snapshot`).
-//! - R5. The log stays until the replica's splits are durable in the engine. Otherwise a crash
-//!   could leave right ranges with logs but no state and no split to replay, stuck forever
-//!   (U6 of `core::uninitialised`).
+//! - REMOVAL-1. Removal requires proof: a valid leaseholder has applied a descriptor, at least as
+//!   new as the replica's, that omits the replica. Silence proves nothing, since the replica may
+//!   hold one of the last copies of acknowledged writes.
+//! - REMOVAL-2. The log is deleted first, leaving a replica ID floor above the replica's ID
+//!   (UNINITIALISED-2). This marks the engine data for deletion, even after a crash.
+//! - REMOVAL-3. Keys are deleted in batches. The descriptor identifies them, so it is deleted last.
+//! - REMOVAL-4. Remaining data blocks overlapping snapshots (STORE-SNAPSHOT-6).
+//! - REMOVAL-5. The log stays until the replica's splits are durable in the engine. Otherwise a
+//!   crash could leave right ranges with logs but no state and no split to replay, stuck forever
+//!   (UNINITIALISED-6).
 //!
-//! An already removed replica created by a late split (U3 of `core::uninitialised`) is below the
-//! floor, and is deleted without asking the leaseholder.
+//! An already removed replica created by a late split (UNINITIALISED-3) is below the floor, and is
+//! deleted without asking the leaseholder.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -48,7 +48,8 @@ struct PendingRemoval {
     wipes: Vec<Range<Bytes>>,
 }
 
-/// Returns true if the replica ID floor marks this descriptor's local replica as removed (R2).
+/// Returns true if the replica ID floor marks this descriptor's local replica as removed
+/// (REMOVAL-2).
 pub(crate) fn is_removed(descriptor: &RangeDescriptor, store: StoreId, floor: u64) -> bool {
     descriptor.heir_on(store).0 <= floor
 }

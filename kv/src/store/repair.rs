@@ -31,7 +31,7 @@ pub(super) async fn repair_loop(env: Env, engine: Arc<FailStopEngine>, shared: S
     }
 }
 
-/// Transfers the leases of damaged replicas (D5 of `store::damage`).
+/// Transfers the leases of damaged replicas (DAMAGE-5).
 pub(super) async fn shed_loop(store: StoreHandle) {
     let shared = store.shared();
     while shared.failure.get().is_none() {

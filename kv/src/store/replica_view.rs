@@ -23,7 +23,7 @@ impl StoreHandle {
         is_complete: impl FnOnce(&Published) -> bool,
     ) -> Result<Option<(RangeSnapshot, u64)>, RangeError> {
         // Read the counter first, so that the recheck below detects a replica that was removed or
-        // replaced meanwhile (S7 of `store::snapshot`).
+        // replaced meanwhile (STORE-SNAPSHOT-7).
         let hidden = self.shared.hidden();
         let has_span = |shown: &Arc<Published>| shown.descriptor.contains_span(start, end);
         let published = self.shared.published(range).filter(has_span);

@@ -3,15 +3,15 @@
 //! Such a node still responds to its peers, so they would wait for it forever. The watchdog tracks
 //! log writes, engine writes and engine syncs. Syncs also probe an idle store.
 //!
-//! - D1. After [`SUSPECTED_AFTER`], the store rejects proposals and gives waiting requests an
+//! - STALL-1. After [`SUSPECTED_AFTER`], the store rejects proposals and gives waiting requests an
 //!   unknown outcome. Their batches still apply if the disk recovers.
-//! - D2. Meanwhile the node takes no leadership, by transfer or as leaseholder. It keeps existing
-//!   ones, since a compaction backlog is temporary.
-//! - D3. After [`ENDED_AFTER`], the store fails with a disk error, and peers elect new leaders
+//! - STALL-2. Meanwhile the node takes no leadership, by transfer or as leaseholder. It keeps
+//!   existing ones, since a compaction backlog is temporary.
+//! - STALL-3. After [`ENDED_AFTER`], the store fails with a disk error, and peers elect new leaders
 //!   immediately.
-//! - D4. An engine write's age counts from the last [progress](Engine::progress) of a bulk load,
-//!   which takes long on a busy machine. A batch has a bounded size, so progress ends soon after
-//!   the disk hangs. It excuses neither a log write nor a sync.
+//! - STALL-4. An engine write's age counts from the last [progress](Engine::progress) of a bulk
+//!   load, which takes long on a busy machine. A batch has a bounded size, so progress ends soon
+//!   after the disk hangs. It excuses neither a log write nor a sync.
 //!
 //! HAZARD: after SIGSTOP, every operation would appear old by the clock. The watchdog therefore
 //! counts its own checks, which pause with the process.
@@ -44,7 +44,7 @@ struct StallDetector {
 }
 
 impl StallDetector {
-    /// Restarts the age of engine writes if the engine has advanced (D4).
+    /// Restarts the age of engine writes if the engine has advanced (STALL-4).
     fn note_progress(&mut self, progress: u64) {
         if std::mem::replace(&mut self.progress, progress) != progress {
             self.periods[DiskOperation::Apply as usize] = (None, 0);

@@ -17,21 +17,23 @@
 //!  n3's lease starts after 70.
 //! ```
 //!
-//! - Q1. A lease counts only voters fortified in the leader's current round, under a support epoch
-//!   that has continued since. It lasts until the latest time promised by a majority of all voters.
-//! - Q2. A fortified replica does not vote. Each later vote reports how long a former leader may
-//!   rely on it. A new lease starts no earlier than any reported time, and at least one of the
-//!   voters supported the old lease.
-//! - Q3. A replica is released only when its leader relies on no later promise. A delayed message
-//!   cannot release it.
-//! - Q4. Only batches and truncations are proposed under a support-based lease. Before any other
-//!   command, the round ends and a log entry extends the lease to cover its support: a split copies
-//!   the logged lease, and new members have promised nothing. Support does not extend the lease
-//!   while that entry is in flight. A lease is never shortened.
-//! - Q5. A restarted store reports the latest time that it could have promised, until that passes.
-//! - Q6. A leader stays quiesced only while each other member's node either supports it under the
-//!   epoch in which that member was fortified and caught up, or does not support it at all. A dead
-//!   node thus keeps no range awake, and its return wakes its ranges.
+//! - STORE-LIVENESS-1. A lease counts only voters fortified in the leader's current round, under a
+//!   support epoch that has continued since. It lasts until the latest time promised by a majority
+//!   of all voters.
+//! - STORE-LIVENESS-2. A fortified replica does not vote. Each later vote reports how long a former
+//!   leader may rely on it. A new lease starts no earlier than any reported time, and at least one
+//!   of the voters supported the old lease.
+//! - STORE-LIVENESS-3. A replica is released only when its leader relies on no later promise. A
+//!   delayed message cannot release it.
+//! - STORE-LIVENESS-4. Only batches and truncations are proposed under a support-based lease.
+//!   Before any other command, the round ends and a log entry extends the lease to cover its
+//!   support: a split copies the logged lease, and new members have promised nothing. Support does
+//!   not extend the lease while that entry is in flight. A lease is never shortened.
+//! - STORE-LIVENESS-5. A restarted store reports the latest time that it could have promised, until
+//!   that passes.
+//! - STORE-LIVENESS-6. A leader stays quiesced only while each other member's node either supports
+//!   it under the epoch in which that member was fortified and caught up, or does not support it at
+//!   all. A dead node thus keeps no range awake, and its return wakes its ranges.
 //!
 //! HAZARD: a node with a suspect disk or a stalled consensus loop must not request support. It
 //! would keep leading ranges that it cannot write.
@@ -60,7 +62,7 @@ impl StoreHandle {
         let now = self.env.clock.now();
         let until = Timestamp::from_raw(request.until);
         // A correct clock never requests more, and the bound assumed after a restart covers no more
-        // (Q5).
+        // (STORE-LIVENESS-5).
         let most = now.saturating_add(self.support_duration + self.env.clock.max_offset());
         if self.shared.failure.get().is_some() || until > most {
             return Err(RangeError {

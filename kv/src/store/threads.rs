@@ -1,5 +1,5 @@
 //! Requests race the apply loop under shuttle. They must never see a range state whose events the
-//! observer has not received (I2 of `kv::store`).
+//! observer has not received (KV-STORE-2).
 
 use std::sync::Arc;
 

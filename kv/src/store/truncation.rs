@@ -1,20 +1,21 @@
 //! The leader's log truncation policy.
 //!
-//! - T1. Unapplied entries are kept. Each store also keeps entries beyond its own durable applied
-//!   index (I4 of `kv::log`).
-//! - T2. Entries needed by a live follower, or following an in-flight snapshot, are kept up to
-//!   [`Bounds::retention_factor`] times the larger of the byte limit and the range size. Large
-//!   ranges take longer to send, and truncating concurrent writes would cause endless snapshots.
-//! - T3. A follower being probed blocks truncation for a limited number of checks, then counts as
-//!   down.
-//! - T4. Beyond the log's limits, entries are kept for a down follower while they are smaller than
-//!   the range, until its node counts as dead. Otherwise it gets a snapshot on return.
-//! - T5. A log within its limits is truncated only when old, and only by entries that no replica
-//!   needs.
-//! - T6. A quiesced range never checks its log. Before quiescing, the leader truncates unneeded
-//!   entries, unless they are too few to be worth a command.
-//! - T7. What all logs of a store keep beyond their limits has one budget. A full budget causes
-//!   snapshots, never a full disk ([`Pressure`]).
+//! - TRUNCATION-1. Unapplied entries are kept. Each store also keeps entries beyond its own durable
+//!   applied index (LOG-4).
+//! - TRUNCATION-2. Entries needed by a live follower, or following an in-flight snapshot, are kept
+//!   up to [`Bounds::retention_factor`] times the larger of the byte limit and the range size.
+//!   Large ranges take longer to send, and truncating concurrent writes would cause endless
+//!   snapshots.
+//! - TRUNCATION-3. A follower being probed blocks truncation for a limited number of checks, then
+//!   counts as down.
+//! - TRUNCATION-4. Beyond the log's limits, entries are kept for a down follower while they are
+//!   smaller than the range, until its node counts as dead. Otherwise it gets a snapshot on return.
+//! - TRUNCATION-5. A log within its limits is truncated only when old, and only by entries that no
+//!   replica needs.
+//! - TRUNCATION-6. A quiesced range never checks its log. Before quiescing, the leader truncates
+//!   unneeded entries, unless they are too few to be worth a command.
+//! - TRUNCATION-7. What all logs of a store keep beyond their limits has one budget. A full budget
+//!   causes snapshots, never a full disk ([`Pressure`]).
 
 use crate::raft::{Follower, FollowerState};
 use crate::store::StoreConfig;
@@ -30,13 +31,13 @@ const QUIESCED_ENTRIES: u64 = 32;
 /// Log bytes that a quiesced range may keep.
 const QUIESCED_BYTES: u64 = 64 << 10;
 
-/// Returns whether a log of this length is truncated before its range quiesces (T6).
+/// Returns whether a log of this length is truncated before its range quiesces (TRUNCATION-6).
 pub(crate) fn is_due_before_quiescing(entries: u64, bytes: u64) -> bool {
     // A truncation leaves its own entry behind, and `bytes` drops only after the next engine sync.
     entries >= QUIESCED_ENTRIES || entries > 1 && bytes >= QUIESCED_BYTES
 }
 
-/// How much of the store's budget the logs use (T7).
+/// How much of the store's budget the logs use (TRUNCATION-7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pressure {
     #[default]
@@ -58,7 +59,7 @@ pub(crate) struct Bounds {
     pub(crate) looks: u64,
     /// Checks after which a probed follower counts as down.
     pub(crate) probing_looks: u64,
-    /// Checks for which a down follower may return (T4).
+    /// Checks for which a down follower may return (TRUNCATION-4).
     pub(crate) absent_looks: u64,
 }
 
@@ -117,10 +118,10 @@ pub(crate) fn cut(
         can_catch_up && absent < bounds.absent_looks && length.bytes < length.range_bytes
     };
     let needs = |(follower, looks): (Follower, u64)| match follower.state {
-        // A down follower must not make the log grow without bound (T4).
+        // A down follower must not make the log grow without bound (TRUNCATION-4).
         FollowerState::Gone if is_beyond && !is_awaited(follower, looks) => None,
         FollowerState::Probed if looks >= bounds.probing_looks && is_beyond => None,
-        // The follower's position is unknown, so any entry may be needed (T3).
+        // The follower's position is unknown, so any entry may be needed (TRUNCATION-3).
         FollowerState::Probed => is_within_retention.then_some(length.truncated),
         FollowerState::Gone | FollowerState::Follows | FollowerState::TakesSnapshot => {
             is_within_retention.then_some(follower.has)

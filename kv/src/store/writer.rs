@@ -8,16 +8,18 @@
 //! A quorum of followers can commit an entry regardless of the leader's disk, and new proposals are
 //! sent immediately. Batches appended during a flush join the next one.
 //!
-//! - W1. Writes complete in order.
-//! - W2. The core is notified before the write's messages are sent, so it is current when responses
-//!   arrive.
-//! - W3. If the writer is idle, the consensus loop itself flushes writes that followers cannot
-//!   commit without it. This saves two thread switches. It does not flush a dependent batch, or one
-//!   whose proposer expects successors. They must be appended meanwhile to share the next flush, and
-//!   a session's thread that blocked in the flush would also hold back the tasks that it has woken.
-//! - W4. A log reset or removal is written alone ([`Effects::is_alone`](super::core::Effects)).
-//! - W5. During a disk stall ([`super::stall`]), the loop waits for the writer. A leader that
-//!   cannot write goes silent and is replaced.
+//! - STORE-WRITER-1. Writes complete in order.
+//! - STORE-WRITER-2. The core is notified before the write's messages are sent, so it is current
+//!   when responses arrive.
+//! - STORE-WRITER-3. If the writer is idle, the consensus loop itself flushes writes that followers
+//!   cannot commit without it. This saves two thread switches. It does not flush a dependent batch,
+//!   or one whose proposer expects successors. They must be appended meanwhile to share the next
+//!   flush, and a session's thread that blocked in the flush would also hold back the tasks that it
+//!   has woken.
+//! - STORE-WRITER-4. A log reset or removal is written alone
+//!   ([`Effects::is_alone`](super::core::Effects)).
+//! - STORE-WRITER-5. During a disk stall ([`super::stall`]), the loop waits for the writer. A
+//!   leader that cannot write goes silent and is replaced.
 //!
 //! The consensus loop blocks beyond [`WRITES_MAX`] pending writes or [`WRITING_BYTES_MAX`] bytes.
 
@@ -157,7 +159,8 @@ impl Writer {
             self.shared.log_counters.note(writes.iter().map(|write| write.bytes).sum(), sync);
             let mut by_node = BTreeMap::<NodeId, Vec<RaftMessage>>::new();
             for Write { persisting, after_sync, bytes, .. } in writes.drain(..) {
-                // Notify the core before sending (W2). The channel has room for all pending writes.
+                // Notify the core before sending (STORE-WRITER-2). The channel has room for all
+                // pending writes.
                 if self.ended.try_send(Written { persisting, bytes }).is_err() {
                     return;
                 }

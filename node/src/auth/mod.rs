@@ -1,11 +1,11 @@
 //! Decides how a client must authenticate, and judges its password.
 //!
-//! - I1. Root's client certificate is accepted before any read and any rule, so neither the rules
-//!   nor a lost quorum can lock the operator out.
-//! - I2. An unknown role, a missing password, a wrong one and an expired one produce the same
+//! - AUTH-1. Root's client certificate is accepted before any read and any rule, so neither the
+//!   rules nor a lost quorum can lock the operator out.
+//! - AUTH-2. An unknown role, a missing password, a wrong one and an expired one produce the same
 //!   exchange and the same error. Only the audit log tells them apart.
-//! - I3. Each SQL login reads the committed roles descriptor, so a change applies on all nodes at
-//!   once.
+//! - AUTH-3. Each SQL login reads the committed roles descriptor, so a change applies on all nodes
+//!   at once.
 
 mod jwks;
 mod jwt;
@@ -42,7 +42,7 @@ pub(crate) enum Requirement {
     Jwt,
 }
 
-/// The stored password of a role, or a stand-in (I2).
+/// The stored password of a role, or a stand-in (AUTH-2).
 pub(crate) struct Credential {
     pub(crate) verifier: Verifier,
     /// Why no password can succeed.
@@ -121,7 +121,7 @@ impl Authenticator {
         jwt::verify(&self.db.settings().values(), token, role, now)
     }
 
-    /// Throttles an attempt, and refuses it if there is a `reason` (I2).
+    /// Throttles an attempt, and refuses it if there is a `reason` (AUTH-2).
     fn conclude(
         &self,
         connection: &Connection<'_>,

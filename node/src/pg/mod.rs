@@ -11,17 +11,17 @@
 //! clients. Output is flushed at Flush, at Sync, after a simple query, when COPY requests data and
 //! when the buffer is full, so a batch normally takes one write.
 //!
-//! - I1. Client input cannot cause a panic or an allocation beyond the data received. Lengths are
+//! - PG-1. Client input cannot cause a panic or an allocation beyond the data received. Lengths are
 //!   validated, and buffers grow with received bytes, never with declared lengths.
-//! - I2. Invalid framing closes the connection with FATAL 08P01. An invalid body is an ordinary
+//! - PG-2. Invalid framing closes the connection with FATAL 08P01. An invalid body is an ordinary
 //!   error.
-//! - I3. After an extended-protocol error, all messages except Terminate are skipped until Sync.
-//! - I4. A statement's output can be discarded until its first byte is sent ([`sink`]).
-//! - I5. Shutdown waits for the running statement, and for its Sync if already received. A cancel
+//! - PG-3. After an extended-protocol error, all messages except Terminate are skipped until Sync.
+//! - PG-4. A statement's output can be discarded until its first byte is sent ([`sink`]).
+//! - PG-5. Shutdown waits for the running statement, and for its Sync if already received. A cancel
 //!   request drops the statement and asks the session for the outcome. An unknown outcome is
 //!   reported as 40003, never as an abort.
-//! - I6. A connection is in the cancel table for exactly its lifetime.
-//! - I7. An implicit transaction commits at Sync, or with its last statement if Sync has already
+//! - PG-6. A connection is in the cancel table for exactly its lifetime.
+//! - PG-7. An implicit transaction commits at Sync, or with its last statement if Sync has already
 //!   arrived. ReadyForQuery follows the commit. Nothing commits if the client disconnects without
 //!   Sync.
 //!

@@ -4,11 +4,11 @@
 //! with cold caches. A nearby client that sends one statement after another pays that each time. As
 //! in Linux's `haltpoll` governor, polling goes on only while it succeeds.
 //!
-//! - B1. A worker polls only after several answers in a row to one client, and for at most
+//! - BUSY-POLL-1. A worker polls only after several answers in a row to one client, and for at most
 //!   [`LIMIT`]. No other socket waits longer for it.
-//! - B2. It yields the core between two checks, so it delays no other thread.
-//! - B3. Failed polls take no more time than successful ones have saved, plus [`ALLOWANCE`] for each
-//!   answer. A distant or slow client therefore costs almost nothing.
+//! - BUSY-POLL-2. It yields the core between two checks, so it delays no other thread.
+//! - BUSY-POLL-3. Failed polls take no more time than successful ones have saved, plus
+//!   [`ALLOWANCE`] for each answer. A distant or slow client therefore costs almost nothing.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
@@ -60,7 +60,7 @@ struct Worker {
 #[derive(Default)]
 struct Policy {
     streak: u32,
-    /// In microseconds (B3).
+    /// In microseconds (BUSY-POLL-3).
     credit: i64,
     /// The worker has not been idle since its latest answer.
     has_answered: bool,

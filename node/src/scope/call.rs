@@ -2,7 +2,7 @@
 //!
 //! A call that completes on its first poll costs two atomic loads. A pending call is registered, so
 //! that aborting the scope drops it immediately and wakes its caller. The abort and cleanup
-//! guarantees (I1 and I2 of `node::scope`) thus also hold for calls.
+//! guarantees (SCOPE-1 and SCOPE-2) thus also hold for calls.
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;

@@ -2,11 +2,11 @@
 //!
 //! The production wrapper stops the scope on drop. The simulation wrapper adds crashes and pauses.
 //!
-//! - I1. After [`ScopeHandle::abort`] no task starts or is polled again. A poll in progress
+//! - SCOPE-1. After [`ScopeHandle::abort`] no task starts or is polled again. A poll in progress
 //!   finishes.
-//! - I2. When [`ScopeHandle::gone`] returns, every task has been dropped, so its files, sockets and
-//!   locks are free for a restarted node.
-//! - I3. Finished tasks are removed, so memory is bounded by the live tasks.
+//! - SCOPE-2. When [`ScopeHandle::gone`] returns, every task has been dropped, so its files,
+//!   sockets and locks are free for a restarted node.
+//! - SCOPE-3. Finished tasks are removed, so memory is bounded by the live tasks.
 //!
 //! HAZARD: tokio catches task panics, so a broken invariant ends only the task that found it. The
 //! scope's owner must check [`ScopeHandle::panicked`].
@@ -98,7 +98,8 @@ impl ScopeHandle {
         ScopeHandle { inner: self.inner.clone(), runtime: Some(runtime) }
     }
 
-    /// Ends the scope (I1). The tasks are dropped by the runtime, soon: see [`ScopeHandle::gone`].
+    /// Ends the scope (SCOPE-1). The tasks are dropped by the runtime, soon: see
+    /// [`ScopeHandle::gone`].
     pub fn abort(&self) {
         let (handles, calls) = {
             let mut state = self.inner.state();
@@ -137,8 +138,8 @@ impl ScopeHandle {
         self.wait_until(|state| state.aborted).await;
     }
 
-    /// Completes when the scope has been aborted and its last task dropped (I2). Never completes
-    /// within a task of the scope.
+    /// Completes when the scope has been aborted and its last task dropped (SCOPE-2). Never
+    /// completes within a task of the scope.
     pub async fn gone(&self) {
         self.wait_until(State::is_gone).await;
     }
@@ -297,7 +298,7 @@ impl Inner {
 }
 
 /// A task and its entry in the scope. The order of the fields matters: the entry is dropped last
-/// (I2).
+/// (SCOPE-2).
 struct Tracked {
     task: BoxFuture<'static, ()>,
     entry: Entry,

@@ -3,9 +3,10 @@
 //! A sequence advances in a transaction of its own, whose timestamp can be later than that of the
 //! row that uses the value. Its position at the restored time would therefore issue values again.
 //!
-//! - Q1. A value is allocated before its row is written. Once all rows at a timestamp have been
-//!   read, the sequence's history up to the present includes every value in them.
-//! - Q2. A restored sequence stands at the furthest position in that history.
+//! - BACKUP-SEQUENCES-1. A value is allocated before its row is written. Once all rows at a
+//!   timestamp have been read, the sequence's history up to the present includes every value in
+//!   them.
+//! - BACKUP-SEQUENCES-2. A restored sequence stands at the furthest position in that history.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,7 +29,7 @@ use crate::spans::{self, Span};
 use crate::state::RestorePlan;
 
 /// Returns the furthest positions of the cluster's sequences that have moved on since the source's
-/// time. `spans` hold their states. The caller must have read the rows (Q1).
+/// time. `spans` hold their states. The caller must have read the rows (BACKUP-SEQUENCES-1).
 async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec<Record>> {
     if spans.is_empty() {
         return Ok(Vec::new());
@@ -104,7 +105,8 @@ fn needed_states(image: &Image, plan: &RestorePlan) -> SqlResult<Vec<Range<Bytes
 }
 
 /// Adds the states that lie among the data to an image, and moves all sequences of the plan's
-/// databases to their furthest positions (Q2). For a copy, the caller must have read the rows.
+/// databases to their furthest positions (BACKUP-SEQUENCES-2). For a copy, the caller must have
+/// read the rows.
 pub(crate) async fn advance(
     source: &Source<'_>,
     image: &mut Image,

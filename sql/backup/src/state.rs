@@ -256,7 +256,7 @@ impl<'e> JobState<'e> {
         self.engine.env.clock.monotonic().saturating_sub(self.last_checkpoint)
     }
 
-    /// Fails if this runner was replaced (J2 of `sql_schema::jobs`).
+    /// Fails if this runner was replaced (JOBS-2).
     pub(crate) fn check_runner(&self, stored: Option<&Job>) -> SqlResult<()> {
         let owns = stored.is_some_and(|job| job.runner == self.job.runner && !job.has_ended());
         if owns { Ok(()) } else { Err(replaced()) }

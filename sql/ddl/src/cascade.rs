@@ -1,9 +1,9 @@
 //! Dependency handling for DROP.
 //!
-//! - P1. An object's parts, such as a column's indexes, checks, foreign keys and sequence, are
-//!   dropped silently. Other dependents block the drop (2BP01), or are dropped with a notice under
-//!   CASCADE.
-//! - P2. Objects named in the same statement never block each other.
+//! - CASCADE-1. An object's parts, such as a column's indexes, checks, foreign keys and sequence,
+//!   are dropped silently. Other dependents block the drop (2BP01), or are dropped with a notice
+//!   under CASCADE.
+//! - CASCADE-2. Objects named in the same statement never block each other.
 
 use sql_catalog::descriptor::definition::{ObjectRef, providers, references};
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};

@@ -162,7 +162,7 @@ impl<'a> Catalog<'a> {
 }
 
 /// Fails with 55006 for any change during a transition, except ending it
-/// (F1 of `jobs::transition`).
+/// (TRANSITION-1).
 fn check_no_transition(old: &TableDescriptor, new: &TableDescriptor) -> SqlResult<()> {
     if old.layout.transition.is_none() || new.layout.transition.is_none() {
         return Ok(());

@@ -49,7 +49,7 @@ pub(crate) async fn keep_named_roles(open: &mut OpenTxn) -> SqlResult<()> {
     Ok(())
 }
 
-/// Verifies that defaults and checks bind (D3).
+/// Verifies that defaults and checks bind (DDL-3).
 pub(crate) async fn check_expressions(
     cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,

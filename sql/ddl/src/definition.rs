@@ -464,7 +464,7 @@ pub(crate) async fn spelling(
 }
 
 /// Returns whether a descriptor differs only in string constants, so that a statement notices if it
-/// combines the old one with the new type (V1 of `sql_schema::store::one_version`).
+/// combines the old one with the new type (ONE-VERSION-1).
 fn differs_in_constants(old: &Descriptor, new: &Descriptor) -> bool {
     // A job binds the definitions of a table in its own transactions.
     let has_job =

@@ -3,15 +3,17 @@
 //! The values are written as amendments ([`Txn::amend`]), outside the schema change's transaction.
 //! Readers with an earlier descriptor skip them like a dropped column, and row locks do not matter.
 //!
-//! - H1. A rollback leaves the values behind, and frees their column IDs. A statement therefore
-//!   stores them under reserved IDs, which no other kind of column uses. It writes every row, even
-//!   for NULL, so that it replaces what a failed build has left and refuses its late requests.
-//! - H2. A job's columns are committed, and writers fill them. The job computes a row's values only
-//!   if all are NULL, and builds the entries from stored values. A function that is wrongly marked
-//!   IMMUTABLE therefore cannot make an entry differ from its row.
-//! - H3. A writer may have read a row before a job amended it, and would then not delete the row's
-//!   entry. Only a job that repairs its entries from a change log may therefore amend. One that works
-//!   in batches rewrites the rows, unless its statement has stored the values while it excluded writers.
+//! - INDEX-VALUES-1. A rollback leaves the values behind, and frees their column IDs. A statement
+//!   therefore stores them under reserved IDs, which no other kind of column uses. It writes every
+//!   row, even for NULL, so that it replaces what a failed build has left and refuses its late
+//!   requests.
+//! - INDEX-VALUES-2. A job's columns are committed, and writers fill them. The job computes a row's
+//!   values only if all are NULL, and builds the entries from stored values. A function that is
+//!   wrongly marked IMMUTABLE therefore cannot make an entry differ from its row.
+//! - INDEX-VALUES-3. A writer may have read a row before a job amended it, and would then not
+//!   delete the row's entry. Only a job that repairs its entries from a change log may therefore
+//!   amend. One that works in batches rewrites the rows, unless its statement has stored the values
+//!   while it excluded writers.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
@@ -29,9 +31,9 @@ use txn::version::Gate;
 use crate::change::{self, Table};
 use crate::{computed, ingestion, rows};
 
-/// The first reserved ID (H1).
+/// The first reserved ID (INDEX-VALUES-1).
 const RESERVED: u16 = 0x8000;
-/// The most rows whose values a statement stores for its job, while writers wait (H3).
+/// The most rows whose values a statement stores for its job, while writers wait (INDEX-VALUES-3).
 const MAX_ROWS_BEFORE_JOB: usize = 10_000;
 /// The attempts of a job before it locks the rows that writers keep changing, and in all.
 const UNLOCKED_ATTEMPTS: usize = 2;
@@ -51,7 +53,7 @@ fn columns_of(table: &TableDescriptor, index: &IndexDescriptor) -> Vec<ColumnId>
     index.key.iter().map(|(id, _)| *id).filter(is_computed).collect()
 }
 
-/// Returns whether the statement that starts a job should call [`add_columns`] (H3).
+/// Returns whether the statement that starts a job should call [`add_columns`] (INDEX-VALUES-3).
 pub(crate) async fn precede_job(cx: &mut CatalogEditor<'_>, table: &Table) -> SqlResult<bool> {
     Ok(can_amend(&cx.open.txn)
         && !ingestion::is_worthwhile(cx, table).await?
@@ -122,8 +124,8 @@ async fn amend_all(
     Ok(())
 }
 
-/// Gives a job's `columns` to the rows that `source` has read (H2). All later snapshots on this node
-/// see the values.
+/// Gives a job's `columns` to the rows that `source` has read (INDEX-VALUES-2). All later snapshots
+/// on this node see the values.
 #[txn::boxed]
 pub(crate) async fn fill(
     cx: &mut DataEditor<'_>,

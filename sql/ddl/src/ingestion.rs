@@ -133,8 +133,7 @@ pub(crate) async fn try_backfill(
 }
 
 /// Returns whether a rewrite must replace the indexes however small the table is. Logical decoding
-/// could otherwise not tell it from the transaction's other writes (M3 of
-/// `sql_schema::store::commit_mark`).
+/// could otherwise not tell it from the transaction's other writes (COMMIT-MARK-3).
 pub(crate) async fn must_move(
     cx: &mut CatalogEditor<'_>,
     table: &TableDescriptor,

@@ -7,13 +7,13 @@
 //! on a large table processes rows online, in a job (`backfill`, `transition`). In a transaction
 //! block, the block does that work and fails with 54000 beyond the transaction write limit.
 //!
-//! - D1. A transaction changes a table only while holding its schema lock (`sql_schema::lease`),
+//! - DDL-1. A transaction changes a table only while holding its schema lock (`sql_schema::lease`),
 //!   unless it created the table.
-//! - D2. Rows are read after the schema lock is acquired, so no write under the old descriptor is
-//!   missed.
-//! - D3. Every expression stored in a descriptor has been bound against its table.
-//! - D4. A change works through a `CatalogEditor`, which cannot run statements. Only one that may
-//!   process rows has a `DataEditor` (`sql_statement::context::editor`).
+//! - DDL-2. Rows are read after the schema lock is acquired, so no write under the old descriptor
+//!   is missed.
+//! - DDL-3. Every expression stored in a descriptor has been bound against its table.
+//! - DDL-4. A change works through a `CatalogEditor`, which cannot run statements. Only one that
+//!   may process rows has a `DataEditor` (`sql_statement::context::editor`).
 //!
 //! The modules are listed in reading order: catalog access and shared steps, then the statements in
 //! `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a trait

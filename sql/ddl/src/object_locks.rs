@@ -1,7 +1,7 @@
 //! Schema locks on functions, types and other objects without rows.
 //!
 //! As in PostgreSQL, a change of such an object waits for no query. It waits for open DDL that has
-//! looked the object up, which counts as a writer of it (D1 of `sql_schema::store::objects`).
+//! looked the object up, which counts as a writer of it (OBJECTS-1).
 
 use sql_catalog::descriptor::Descriptor;
 use sql_schema::level::Level;

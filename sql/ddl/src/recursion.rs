@@ -13,7 +13,7 @@ use crate::object_address::ObjectAddress;
 
 /// Implemented in `cascade`.
 pub(crate) trait Cascade {
-    /// Drops objects with their parts and dependents (P1 and P2 of `sql_ddl::cascade`).
+    /// Drops objects with their parts and dependents (CASCADE-1 and CASCADE-2).
     async fn drop_all(
         &mut self,
         named: Vec<ObjectAddress>,

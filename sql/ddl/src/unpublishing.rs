@@ -1,5 +1,5 @@
 //! Keeps a transaction's writes published when a later statement takes their table out of a
-//! publication (M4 of `sql_schema::store::commit_mark`).
+//! publication (COMMIT-MARK-4).
 //!
 //! Many statements can do that, such as ALTER PUBLICATION, DETACH PARTITION and SET SCHEMA. The
 //! written tables are therefore compared before and after every schema change.

@@ -266,7 +266,7 @@ pub(crate) trait Subplan: Send + Sync {
 /// Begins to run a plan.
 pub(crate) type OpenSubplan = fn(&Node) -> Box<dyn Subplan>;
 
-/// The parts of a plan that run as programs (D6 of `direct`).
+/// The parts of a plan that run as programs (DIRECT-6).
 pub(crate) trait Subprograms: Send + Sync {
     /// True if a program computes this node.
     fn has(&self, node: &Node) -> bool;
@@ -376,11 +376,11 @@ pub(crate) struct Shared {
     pub(crate) selections: Vec<Selection>,
     /// The last unique key that a write found taken, unless the statement had written it itself.
     pub(crate) found_key: Option<bytes::Bytes>,
-    /// The tables in which a locking scan could miss a moved row (M3 of `moves`).
+    /// The tables in which a locking scan could miss a moved row (MOVES-3).
     pub(crate) watched: Vec<sql_catalog::descriptor::database::QualifiedTableId>,
     /// The timestamp at which the first of those scans began.
     pub(crate) watched_since: Option<txn::Timestamp>,
-    /// A locking read has waited (C5 of `read::recheck`).
+    /// A locking read has waited (RECHECK-5).
     pub(crate) has_waited: bool,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
@@ -392,7 +392,7 @@ pub(crate) struct Shared {
     pub(crate) unread: Option<Arc<[sql_plan::UnreadColumn]>>,
     /// The large values of all row versions that a write has read, by the start of their keys.
     pub(crate) large_values: BTreeMap<Vec<u8>, sql_rows::row::Reference>,
-    /// The tables whose updated rows are locked FOR UPDATE from the start (L3 of `write::lock`).
+    /// The tables whose updated rows are locked FOR UPDATE from the start (LOCK-3).
     pub(crate) strongly_locked: Vec<TableId>,
     /// Rows that lose a key, and removed entries, that are not yet locked FOR UPDATE.
     pub(crate) rekeyed: Vec<bytes::Bytes>,

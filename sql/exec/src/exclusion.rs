@@ -1,16 +1,18 @@
 //! Checks exclusion constraints.
 //!
-//! - C1. A check reads the entries of all rows that could conflict, and the commit validates that
-//!   read at every isolation level. Of two conflicting transactions, the later one therefore fails.
-//!   Nothing else is needed for correctness.
-//! - C2. After its check, a transaction writes its entries as intents. A conflicting check then
-//!   waits for it and reports 23P01, instead of failing at the commit with 40001.
-//! - C3. A lock on the rows' group covers the check and that write, so that two checks cannot miss
-//!   each other. A first read waits for open transactions without the lock.
-//! - C4. READ COMMITTED refreshes validated reads at every statement, which would take quadratic
-//!   time. Its checks are therefore provisional, and the caller repeats them before the commit.
-//! - C5. A transaction locks the entries whose removal it buffers, and a check waits for those locks.
-//!   Above READ COMMITTED a removal fails the waiter with 40001, so it waits only after a conflict.
+//! - EXCLUSION-1. A check reads the entries of all rows that could conflict, and the commit
+//!   validates that read at every isolation level. Of two conflicting transactions, the later one
+//!   therefore fails. Nothing else is needed for correctness.
+//! - EXCLUSION-2. After its check, a transaction writes its entries as intents. A conflicting check
+//!   then waits for it and reports 23P01, instead of failing at the commit with 40001.
+//! - EXCLUSION-3. A lock on the rows' group covers the check and that write, so that two checks
+//!   cannot miss each other. A first read waits for open transactions without the lock.
+//! - EXCLUSION-4. READ COMMITTED refreshes validated reads at every statement, which would take
+//!   quadratic time. Its checks are therefore provisional, and the caller repeats them before the
+//!   commit.
+//! - EXCLUSION-5. A transaction locks the entries whose removal it buffers, and a check waits for
+//!   those locks. Above READ COMMITTED a removal fails the waiter with 40001, so it waits only
+//!   after a conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -40,7 +42,7 @@ const PAGE: usize = 256;
 /// many. They are then compared with each row in it, which limits their number.
 const MIN_MERGED: usize = 16;
 const MAX_MERGED: usize = 128;
-/// A statement that needs more reads than this relies on C1 alone.
+/// A statement that needs more reads than this relies on EXCLUSION-1 alone.
 const MAX_LOCKED_PROBES: usize = 100;
 
 /// The key values of a checked row and of a row that it conflicts with.
@@ -74,7 +76,7 @@ pub struct ExclusionCheck<'a> {
 }
 
 impl ExclusionCheck<'_> {
-    /// True if [`Self::confirm`] must repeat the check of [`Self::written`] (C4).
+    /// True if [`Self::confirm`] must repeat the check of [`Self::written`] (EXCLUSION-4).
     pub fn is_provisional(commits_next: bool, txn: &Txn) -> bool {
         !commits_next && txn.isolation() == Isolation::ReadCommitted
     }
@@ -113,7 +115,7 @@ impl ExclusionCheck<'_> {
         Ok(found)
     }
 
-    /// Checks the key values of stored rows by C1 alone.
+    /// Checks the key values of stored rows by EXCLUSION-1 alone.
     #[txn::boxed]
     pub async fn confirm(&self, keys: &[&[Datum]], txn: &mut Txn) -> SqlResult<Option<Conflict>> {
         self.find(&self.probes(keys)?, None, true, txn).await
@@ -156,7 +158,8 @@ impl ExclusionCheck<'_> {
         Ok(probes)
     }
 
-    /// Locks the groups (C3). At READ COMMITTED, also waits for the rows of earlier holders.
+    /// Locks the groups (EXCLUSION-3). At READ COMMITTED, also waits for the rows of earlier
+    /// holders.
     async fn lock(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
         let mut names: Vec<Bytes> = probes.iter().map(|it| it.space.start.clone().into()).collect();
         names.dedup();
@@ -171,7 +174,7 @@ impl ExclusionCheck<'_> {
         Ok(())
     }
 
-    /// Waits for the intents in the probes' spans, and for the locks of C5.
+    /// Waits for the intents in the probes' spans, and for the locks of EXCLUSION-5.
     async fn wait_for_removals(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
         let share = |policy| RowLock { strength: LockStrength::Share, policy };
         let entries = self.wait_for_writers(probes, txn).await?;

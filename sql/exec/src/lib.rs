@@ -12,17 +12,17 @@
 //!
 //! Invariants:
 //!
-//! - X1. All execution paths give the same results. Values come from [`eval`] or from code that is
-//!   tested against it, and all writes go through [`mod@write`].
-//! - X2. A statement sees the transaction as of the statement's start. Its writes become visible to
-//!   later statements when it completes, and are discarded if it fails.
-//! - X3. Memory that grows with the data is charged to the statement ([`sql_values::memory`]),
+//! - EXEC-1. All execution paths give the same results. Values come from [`eval`] or from code that
+//!   is tested against it, and all writes go through [`mod@write`].
+//! - EXEC-2. A statement sees the transaction as of the statement's start. Its writes become
+//!   visible to later statements when it completes, and are discarded if it fails.
+//! - EXEC-3. Memory that grows with the data is charged to the statement ([`sql_values::memory`]),
 //!   which spills what it can ([`spill`]) and otherwise fails with 53200 at its limit. CPU work is
 //!   also metered and can be cancelled ([`sql_values::interrupt`]).
-//! - X4. Queries read on demand. Statements that write run to completion before an [`Execution`]
-//!   returns their first row.
-//! - X5. The same plan over the same data gives the same rows in the same order. The exception is
-//!   a search of a large vector index, which is approximate.
+//! - EXEC-4. Queries read on demand. Statements that write run to completion before an
+//!   [`Execution`] returns their first row.
+//! - EXEC-5. The same plan over the same data gives the same rows in the same order. The exception
+//!   is a search of a large vector index, which is approximate.
 //!
 //! Not implemented: streaming aggregation.
 

@@ -1,4 +1,4 @@
-//! The bounded row cache of a statement's Materialize nodes (K3 of `op::materialize`).
+//! The bounded row cache of a statement's Materialize nodes (MATERIALIZE-3).
 
 use std::collections::BTreeMap;
 

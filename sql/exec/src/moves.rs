@@ -3,14 +3,14 @@
 //! Such a row looks deleted under its old key, and too new under the other. The statement would
 //! skip it although both versions match, so it restarts instead.
 //!
-//! - M1. A write that moves a row deletes the *marker* of its old key. Markers never have a value,
-//!   so only a refresh sees the deletion, and garbage collection removes it like any other.
-//! - M2. A statement that locks rows at a later timestamp than it selected them checks their
+//! - MOVES-1. A write that moves a row deletes the *marker* of its old key. Markers never have a
+//!   value, so only a refresh sees the deletion, and garbage collection removes it like any other.
+//! - MOVES-2. A statement that locks rows at a later timestamp than it selected them checks their
 //!   markers in between. A true deletion therefore restarts nothing.
-//! - M3. The spans of a locking scan are in no read set. If the timestamp at which it selects rows
-//!   advances, a row may have moved into the part already scanned, so all markers of the table are
-//!   checked.
-//! - M4. Before `Gate::MovedRows`, no markers are written, and a deletion counts as a move.
+//! - MOVES-3. The spans of a locking scan are in no read set. If the timestamp at which it selects
+//!   rows advances, a row may have moved into the part already scanned, so all markers of the table
+//!   are checked.
+//! - MOVES-4. Before `Gate::MovedRows`, no markers are written, and a deletion counts as a move.
 
 use std::ops::Range;
 
@@ -28,8 +28,9 @@ use crate::context::Run;
 /// The part of a table's span that holds its markers. No index has this ID.
 const MARKERS: IndexId = IndexId(0);
 
-/// After this many attempts, a statement omits the check of M3, which steady moves of other rows
-/// would always fail. Its snapshot has stopped advancing by then, but a referential action has none.
+/// After this many attempts, a statement omits the check of MOVES-3, which steady moves of other
+/// rows would always fail. Its snapshot has stopped advancing by then, but a referential action has
+/// none.
 pub const MAX_WATCHED_ATTEMPTS: u32 = 3;
 
 /// Returns the marker of a row's key. Markers have the order of their keys.
@@ -43,7 +44,7 @@ fn has_markers(txn: &Txn) -> bool {
     txn.version().is_active(Gate::MovedRows)
 }
 
-/// Records that the statement moves the row with this key (M1).
+/// Records that the statement moves the row with this key (MOVES-1).
 pub(crate) fn record(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
     match marker(key).filter(|_| has_markers(run.txn)) {
         Some(marker) => run.shared.pending.delete_marker(&marker),
@@ -65,7 +66,7 @@ fn selects_at(txn: &Txn) -> Timestamp {
     txn.snapshot_ts().filter(|_| txn.has_snapshot()).unwrap_or(txn.read_ts())
 }
 
-/// Call before a scan that takes its own locks begins (M3).
+/// Call before a scan that takes its own locks begins (MOVES-3).
 pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
     // A foreign key check asks for exact keys, and the entries of a secondary index are plain reads.
     let is_exempt = run.txn.isolation() != Isolation::ReadCommitted
@@ -81,7 +82,7 @@ pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
     }
 }
 
-/// Enforces M3. Call before the statement returns rows or ends.
+/// Enforces MOVES-3. Call before the statement returns rows or ends.
 pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
     let Some(since) = run.shared.watched_since else { return Ok(()) };
     let now = selects_at(run.txn);
@@ -102,7 +103,7 @@ fn selected_at(lock: RowLock, run: &Run<'_>) -> Option<Timestamp> {
     ts.filter(|ts| *ts < run.txn.read_ts() && lock.policy != WaitPolicy::Skip)
 }
 
-/// Enforces M2 for keys that have just been locked, and have these values.
+/// Enforces MOVES-2 for keys that have just been locked, and have these values.
 pub(crate) async fn check_keys(
     keys: &[Bytes],
     values: &[Option<Bytes>],
@@ -122,7 +123,7 @@ pub(crate) async fn check_keys(
     run.txn.ensure_unchanged(spans, since, now).await
 }
 
-/// Enforces M2 for a span of a primary index whose rows have just been locked.
+/// Enforces MOVES-2 for a span of a primary index whose rows have just been locked.
 pub(crate) async fn check_span(
     span: Range<Bytes>,
     lock: RowLock,

@@ -65,7 +65,7 @@ impl<'a> ResultCache<'a> {
     }
 }
 
-/// Returns a subquery's cache key (Q2 of `eval::subquery`: results are keyed by address).
+/// Returns a subquery's cache key (SUBQUERY-2: results are keyed by address).
 pub(crate) fn identity(kind: &SubqueryKind, plan: &Node) -> usize {
     match kind {
         // Odd, so it cannot collide with a plan's address.

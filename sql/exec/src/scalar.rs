@@ -144,7 +144,7 @@ impl Term {
         })
     }
 
-    /// Follows V2 and V3 of `eval`.
+    /// Follows EVAL-2 and EVAL-3.
     fn value(&self, eval: &EvalContext<'_>, params: &[Datum]) -> SqlResult<Datum> {
         // A leaf is read in place, without a call and a result to unwrap.
         macro_rules! operand {
@@ -199,7 +199,7 @@ fn copy(value: &Datum) -> Datum {
 /// An evaluation that waits for calls of user-defined functions.
 #[derive(Default)]
 pub struct Evaluation {
-    /// The values of its calls so far, by their addresses (A1 of `eval::request`).
+    /// The values of its calls so far, by their addresses (REQUEST-1).
     values: BTreeMap<usize, Datum>,
     waits_for: usize,
 }

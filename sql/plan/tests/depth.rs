@@ -35,8 +35,7 @@ static SUM: Function = Function {
     kernel: None,
 };
 
-/// S3 of `sql_values::stack`: `grow_stack` provides enough stack to clone, compare and drop the
-/// deepest trees.
+/// STACK-3: `grow_stack` provides enough stack to clone, compare and drop the deepest trees.
 #[test]
 fn deepest_plans_do_not_overflow_the_stack() {
     let one = || Expr::Const(Datum::Int4(1), SqlType::Int4);

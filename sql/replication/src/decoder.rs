@@ -87,7 +87,7 @@ impl Decoder {
     }
 
     /// Returns a position from which a stream of any publications has exactly the transactions that
-    /// `publications` have not reached at the request's position (P5 of `position`).
+    /// `publications` have not reached at the request's position (POSITION-5).
     #[txn::boxed]
     pub async fn new_start(
         engine: &Arc<SqlEngine>,

@@ -7,13 +7,13 @@
 //!           catalog      source  order
 //! ```
 //!
-//! - L1. A snapshot at a slot's start, followed by the slot's stream, equals the tables.
-//! - L2. Transactions arrive whole and in commit order. Versions carry no transaction ID, so all
-//!   commits with one timestamp are one transaction, which has each row's net change.
-//! - L3. A transaction's messages depend only on the stored history and the [`Request`]'s options
-//!   and format: not on the node, the position, the batches of the feed or the available memory.
-//!   Only the omission of schema messages depends on what a stream has sent.
-//! - L4. History that has been collected is an error (72000), never a gap.
+//! - DECODING-1. A snapshot at a slot's start, followed by the slot's stream, equals the tables.
+//! - DECODING-2. Transactions arrive whole and in commit order. Versions carry no transaction ID,
+//!   so all commits with one timestamp are one transaction, which has each row's net change.
+//! - DECODING-3. A transaction's messages depend only on the stored history and the [`Request`]'s
+//!   options and format: not on the node, the position, the batches of the feed or the available
+//!   memory. Only the omission of schema messages depends on what a stream has sent.
+//! - DECODING-4. History that has been collected is an error (72000), never a gap.
 //!
 //! The modules are listed in reading order.
 

@@ -3,14 +3,14 @@
 //! Deletes precede all updates and inserts follow them, so only an update that changes a
 //! constrained value can meet a conflict, and only with another such update.
 //!
-//! - O1. An update that takes a unique value is *deeper* than the update that releases it. Updates
-//!   are sent by ascending depth.
-//! - O2. An update that is *split* into a delete and an insert releases its values first and takes
-//!   them last, so it conflicts with nothing. One update of each cycle is split. So are all but one
-//!   of the updates that change an exclusion constraint's columns, whose conflicts are not
+//! - ORDER-1. An update that takes a unique value is *deeper* than the update that releases it.
+//!   Updates are sent by ascending depth.
+//! - ORDER-2. An update that is *split* into a delete and an insert releases its values first and
+//!   takes them last, so it conflicts with nothing. One update of each cycle is split. So are all
+//!   but one of the updates that change an exclusion constraint's columns, whose conflicts are not
 //!   equalities, and those that would exceed [`MAX_WAITS`].
-//! - O3. Depths order only the updates of one table. An update that takes a value of a global key
-//!   from another partition is therefore split.
+//! - ORDER-3. Depths order only the updates of one table. An update that takes a value of a global
+//!   key from another partition is therefore split.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::source::Source;
 use crate::spill::Sorter;
 
 /// The most dependencies between updates that are kept in memory. It is a constant because the
-/// messages must not depend on the available memory (L3).
+/// messages must not depend on the available memory (DECODING-3).
 const MAX_WAITS: usize = 1 << 20;
 /// The memory for one dependency: itself, a depth and an entry of the search's stack.
 const WAIT_BYTES: usize = 20;
@@ -84,7 +84,7 @@ impl Order {
             if released == taken {
                 continue;
             }
-            // Partitions share the values of their parent's key (O3).
+            // Partitions share the values of their parent's key (ORDER-3).
             let scope = constraint.parent.map_or([0, table, number], |oid| [1, stage, oid]);
             let scope = scope.map(u32::to_be_bytes);
             for (value, role) in [(released, RELEASES), (taken, TAKES)] {

@@ -8,18 +8,19 @@
 //!     ├──── ··· ──── Begin row row commit end ──── ··· ──── Begin row commit end ── ··· ──┤
 //! ```
 //!
-//! - P1. A transaction has consecutive LSNs: Begin, each change, the commit, and its end. They lie
-//!   above the end of the previous transaction and above the boundary of its millisecond.
-//! - P2. A transaction ends at the *anchor* of its timestamp if it fits below, and otherwise as
-//!   early as P1 allows. Streams of different publications or plugins therefore agree on the end of
-//!   every transaction that fits.
-//! - P3. A transaction that does not fit in its millisecond *carries* into the next ones, by less
-//!   than [`LOOK_BACK`]. A decoder starts to count that much earlier, so a slot stores no carry.
-//! - P4. A stream from position `p` has exactly the transactions whose commit LSN is at least `p`,
-//!   each from its Begin. This is PostgreSQL's rule.
-//! - P5. The end of a transaction that does not fit depends on the publications. A slot that is read
-//!   with other ones therefore gets a new start ([`crate::Decoder::new_start`]). It has the
-//!   transactions after a timestamp, and no commit LSN lies below it.
+//! - POSITION-1. A transaction has consecutive LSNs: Begin, each change, the commit, and its end.
+//!   They lie above the end of the previous transaction and above the boundary of its millisecond.
+//! - POSITION-2. A transaction ends at the *anchor* of its timestamp if it fits below, and
+//!   otherwise as early as POSITION-1 allows. Streams of different publications or plugins
+//!   therefore agree on the end of every transaction that fits.
+//! - POSITION-3. A transaction that does not fit in its millisecond *carries* into the next ones,
+//!   by less than [`LOOK_BACK`]. A decoder starts to count that much earlier, so a slot stores no
+//!   carry.
+//! - POSITION-4. A stream from position `p` has exactly the transactions whose commit LSN is at
+//!   least `p`, each from its Begin. This is PostgreSQL's rule.
+//! - POSITION-5. The end of a transaction that does not fit depends on the publications. A slot
+//!   that is read with other ones therefore gets a new start ([`crate::Decoder::new_start`]). It
+//!   has the transactions after a timestamp, and no commit LSN lies below it.
 
 use std::fmt;
 use std::time::Duration;
@@ -36,7 +37,7 @@ const PER_MILLISECOND: u64 = 1 << 22;
 const ANCHOR_SPACING: u64 = 1 << 10;
 /// Timestamps with a higher counter share the last anchor, which leaves them a million LSNs.
 const LAST_ANCHOR: u64 = 1 << 10;
-/// Bounds the carry (P3) to about 400 million messages.
+/// Bounds the carry (POSITION-3) to about 400 million messages.
 const LOOK_BACK: Duration = Duration::from_millis(100);
 
 /// A position in the stream of changes, comparable across slots and nodes.
@@ -92,11 +93,11 @@ impl fmt::Display for Lsn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The boundary at which the slot was created, from [`Lsn::current`], or the position at which
-    /// its publications last changed (P5).
+    /// its publications last changed (POSITION-5).
     pub start: Lsn,
     /// The slot has the transactions after this timestamp.
     pub after: Timestamp,
-    /// The client has every transaction whose commit LSN is lower (P4). Any value is valid.
+    /// The client has every transaction whose commit LSN is lower (POSITION-4). Any value is valid.
     pub confirmed: Lsn,
 }
 

@@ -4,12 +4,12 @@
 //! (`sql_schema::store::commit_mark`), then rows. The reader therefore knows how to treat a row when it
 //! arrives, even if the commit comes in many batches.
 //!
-//! - R1. The feed covers the tables that were followed just before a commit. If the commit makes a
-//!   table followed, marks it or replaces its primary index, the reader ignores the feed's rows of
-//!   that table and reads the table's part of the commit separately.
-//! - R2. A feed is planned up to the present, with every span that is followed at some time until
-//!   then. The reader ignores a span's rows at other times. After a later commit that changes the
-//!   followed spans, it plans again from that commit's timestamp.
+//! - READER-1. The feed covers the tables that were followed just before a commit. If the commit
+//!   makes a table followed, marks it or replaces its primary index, the reader ignores the feed's
+//!   rows of that table and reads the table's part of the commit separately.
+//! - READER-2. A feed is planned up to the present, with every span that is followed at some time
+//!   until then. The reader ignores a span's rows at other times. After a later commit that changes
+//!   the followed spans, it plans again from that commit's timestamp.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +63,7 @@ struct Commit {
 #[derive(PartialEq, Eq)]
 enum Next {
     Continue,
-    /// The followed spans have changed (R2).
+    /// The followed spans have changed (READER-2).
     Restart,
     /// The commit is beyond the requested end.
     Stop,
@@ -129,8 +129,8 @@ impl Reader {
         self.output.end(end).await.map(|()| end)
     }
 
-    /// Returns the spans of a feed from `from` on (R2). If the followed spans change before `to` or
-    /// the present, also returns the timestamp up to which the result suffices.
+    /// Returns the spans of a feed from `from` on (READER-2). If the followed spans change before
+    /// `to` or the present, also returns the timestamp up to which the result suffices.
     async fn plan(
         &self,
         from: Timestamp,
@@ -258,7 +258,7 @@ impl Reader {
         let place = row::table_of_key(&change.key);
         let place = place.ok_or_else(|| SqlError::internal("a feed returned a key of no table"))?;
         self.apply_descriptors(commit)?;
-        // The feed may also cover the table's earlier and later primary indexes (R2).
+        // The feed may also cover the table's earlier and later primary indexes (READER-2).
         let table = self.catalog.table_before(&commit.earlier, place.id);
         let prefix = table.map(|table| row::index_prefix(place, table.primary_id()));
         let Some(prefix) = prefix.filter(|it| change.key.starts_with(it)) else { return Ok(None) };
@@ -305,7 +305,7 @@ impl Reader {
         Ok(if restarts { Next::Restart } else { Next::Continue })
     }
 
-    /// Reads a table's part of a commit without the feed (R1).
+    /// Reads a table's part of a commit without the feed (READER-1).
     async fn read_table(&mut self, commit: &mut Commit, id: TableId) -> SqlResult<()> {
         let (ts, mark) = (commit.ts, commit.marks.remove(&id));
         // Writes from before the table left a publication are sent by the catalog of their time.

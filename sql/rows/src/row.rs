@@ -10,14 +10,15 @@
 //!
 //! Invariants:
 //!
-//! - I1: keys sort like their column values under [`SqlType::compare`], with NULL last when
+//! - ROW-1: keys sort like their column values under [`SqlType::compare`], with NULL last when
 //!   ascending and first when descending.
-//! - I2: no encoded datum is a prefix of another of its type, so a suffix cannot affect the order.
-//! - I3: equal values have equal keys (1.0 and 1.00, -0 and 0). Keys are therefore lossy, and the
-//!   row value stores every column, including the key columns.
-//! - I4: keys contain no zero bytes, which kv would have to escape, except in some uuids and in
+//! - ROW-2: no encoded datum is a prefix of another of its type, so a suffix cannot affect the
+//!   order.
+//! - ROW-3: equal values have equal keys (1.0 and 1.00, -0 and 0). Keys are therefore lossy, and
+//!   the row value stores every column, including the key columns.
+//! - ROW-4: keys contain no zero bytes, which kv would have to escape, except in some uuids and in
 //!   descending byteas.
-//! - I5: decoding never panics and never allocates more than the input could fill.
+//! - ROW-5: decoding never panics and never allocates more than the input could fill.
 
 mod buckets;
 mod encoder;
@@ -335,7 +336,7 @@ pub fn primary_key_of_entry(
     PointerDecoder::new(table, index)?.primary_key(key, value)
 }
 
-/// Decodes an entry's key columns. They equal the row's values but may not be identical (I3).
+/// Decodes an entry's key columns. They equal the row's values but may not be identical (ROW-3).
 pub fn decode_key(
     table: &TableDescriptor,
     index: &IndexDescriptor,

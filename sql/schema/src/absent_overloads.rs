@@ -4,9 +4,11 @@
 //! cannot cover a missing descriptor, and reading the name for each statement would send all
 //! queries through the catalog's range.
 //!
-//! - O1. A node trusts a read that found no such function for [`LIFETIME`] from the read's start.
-//! - O2. A transaction that writes such a function waits for [`LIFETIME`] after its commit before
-//!   it reports success. Every statement that starts later therefore sees the function.
+//! - ABSENT-OVERLOADS-1. A node trusts a read that found no such function for [`LIFETIME`] from the
+//!   read's start.
+//! - ABSENT-OVERLOADS-2. A transaction that writes such a function waits for [`LIFETIME`] after its
+//!   commit before it reports success. Every statement that starts later therefore sees the
+//!   function.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -58,7 +60,7 @@ impl AbsentOverloads {
         names.insert(key, (started, false));
     }
 
-    /// Returns whether the name may be taken as absent (O1).
+    /// Returns whether the name may be taken as absent (ABSENT-OVERLOADS-1).
     pub(crate) fn contains(&self, key: &Key, now: Duration) -> bool {
         self.absent_until(key).is_some_and(|until| now < until)
     }

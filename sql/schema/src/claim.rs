@@ -3,19 +3,19 @@
 //! A *claim* is a catalog row that holds an expiry timestamp ([`Record`]). Its owner writes and
 //! renews it through a [`Claim`]. Any node may remove an expired claim, with whatever it owned.
 //!
-//! - K1. A claim is in force at the timestamps below its expiry. Others compare the expiry with
-//!   their read timestamp, never with a clock.
-//! - K2. The owner's *deadline* is the latest expiry whose write was acknowledged. A write with an
-//!   unknown outcome extends nothing.
-//! - K3. A transaction that relies on a claim commits below the deadline. It therefore precedes
-//!   every transaction that finds the claim expired.
-//! - K4. A [`Heartbeat`] names its owner. A renewal checks that name and commits below the stored
-//!   expiry, so the claim has no gaps, and an expired or replaced owner never regains it.
-//! - K5. Other records have one writer per key, or guard only idempotent work, and may be rewritten
-//!   after they have expired. A writer that relies on K3 must then check, in the same transaction,
-//!   that what the claim protects has not changed.
-//! - K6. Cleanup may fail, repeat, or run on several nodes at once. A row that its owner fails to
-//!   delete expires.
+//! - CLAIM-1. A claim is in force at the timestamps below its expiry. Others compare the expiry
+//!   with their read timestamp, never with a clock.
+//! - CLAIM-2. The owner's *deadline* is the latest expiry whose write was acknowledged. A write
+//!   with an unknown outcome extends nothing.
+//! - CLAIM-3. A transaction that relies on a claim commits below the deadline. It therefore
+//!   precedes every transaction that finds the claim expired.
+//! - CLAIM-4. A [`Heartbeat`] names its owner. A renewal checks that name and commits below the
+//!   stored expiry, so the claim has no gaps, and an expired or replaced owner never regains it.
+//! - CLAIM-5. Other records have one writer per key, or guard only idempotent work, and may be
+//!   rewritten after they have expired. A writer that relies on CLAIM-3 must then check, in the
+//!   same transaction, that what the claim protects has not changed.
+//! - CLAIM-6. Cleanup may fail, repeat, or run on several nodes at once. A row that its owner fails
+//!   to delete expires.
 //!
 //! Nodes of different releases share these rows, so keys, values and lifetimes are stored formats.
 
@@ -74,13 +74,13 @@ impl Kind {
 pub(crate) trait Record: Message + Default {
     fn expiry(&self) -> Timestamp;
 
-    /// Returns whether the claim has ended at a read timestamp (K1).
+    /// Returns whether the claim has ended at a read timestamp (CLAIM-1).
     fn has_expired(&self, read_ts: Timestamp) -> bool {
         self.expiry() <= read_ts
     }
 }
 
-/// The record of a claim that names its owner (K4).
+/// The record of a claim that names its owner (CLAIM-4).
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Heartbeat {
     #[prost(fixed64, tag = "1")]
@@ -127,12 +127,13 @@ pub struct Claim {
     kind: Kind,
     key: Bytes,
     pub(crate) owner: u64,
-    /// Bounds the commits that rely on the claim (K2, K3).
+    /// Bounds the commits that rely on the claim (CLAIM-2, CLAIM-3).
     pub(crate) deadline: CommitDeadline,
 }
 
 impl Claim {
-    /// Returns false once the deadline has passed on the local clock. Only a hint: K3 is the guard.
+    /// Returns false once the deadline has passed on the local clock. Only a hint: CLAIM-3 is the
+    /// guard.
     pub(crate) fn is_alive(&self) -> bool {
         self.node.env.clock.now() < self.deadline.get()
     }
@@ -177,7 +178,7 @@ impl Claim {
         Ok(self.node.env.clock.reach(at).await)
     }
 
-    /// Renews a heartbeat. Returns false if it has expired or has another owner (K4).
+    /// Renews a heartbeat. Returns false if it has expired or has another owner (CLAIM-4).
     async fn renew(&self) -> Result<bool, TxnError> {
         // This leaves time for a second attempt, and lets a long claim outlast a slow cluster.
         let options = self.node.with_timeout(self.kind.lifetime * 2 / 5);
@@ -217,7 +218,7 @@ impl Claim {
         self.node.env.tasks.spawn(self.kind.name, self.heartbeats());
     }
 
-    /// Runs a transaction that deletes the claim, in the background (K6).
+    /// Runs a transaction that deletes the claim, in the background (CLAIM-6).
     pub(crate) fn release(
         &self,
         options: TxnOptions,
@@ -256,7 +257,7 @@ impl Claims {
         TxnOptions { deadline: Some(self.env.clock.monotonic() + timeout), ..TxnOptions::default() }
     }
 
-    /// Runs `cleanup` in the background. A sweep finishes the work if it fails (K6).
+    /// Runs `cleanup` in the background. A sweep finishes the work if it fails (CLAIM-6).
     pub(crate) fn clean_up(&self, kind: Kind, cleanup: Cleanup) {
         let task = async move {
             if let Err(error) = cleanup.await {

@@ -296,7 +296,7 @@ struct StoredSequenceState {
     /// Changes on every update.
     #[prost(uint64, tag = "3")]
     stamp: u64,
-    /// A descriptor version whose definition is still current (S1 of `sequence`).
+    /// A descriptor version whose definition is still current (SEQUENCE-1).
     #[prost(uint64, optional, tag = "450")]
     mark: Option<u64>,
     /// The stamp of the first state with that mark.
@@ -662,7 +662,7 @@ pub(crate) fn encode_state(state: SequenceState) -> Bytes {
     encode_marked_state(state, None)
 }
 
-/// Encodes a sequence state with a mark (S1 of `sequence`).
+/// Encodes a sequence state with a mark (SEQUENCE-1).
 pub(crate) fn encode_marked_state(state: SequenceState, mark: Option<Mark>) -> Bytes {
     let SequenceState { last_value, is_called, stamp } = state;
     let (mark, marked_since) = (mark.map(|it| it.version), mark.map_or(0, |it| it.since));

@@ -1,7 +1,7 @@
 //! A node's cache of decoded descriptors.
 //!
-//! - D1. A descriptor is reused exactly if its stored bytes are unchanged. A full catalog read, as
-//!   in each of the dozen queries of `\d`, decodes only changed descriptors.
+//! - DESCRIPTOR-CACHE-1. A descriptor is reused exactly if its stored bytes are unchanged. A full
+//!   catalog read, as in each of the dozen queries of `\d`, decodes only changed descriptors.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -4,12 +4,13 @@
 //! nodes by a direct call, and works on parts itself. An invited node becomes a *helper*. Nobody
 //! polls for rounds, so an idle cluster pays nothing.
 //!
-//! - W1. A round succeeds only with exactly one result for each part.
-//! - W2. A helper stores a result only while the part's slot names it.
-//! - W3. The coordinator takes every free or expired part, so it needs no helper. A helper reports
-//!   no error: it frees its part and leaves, and the coordinator meets any lasting error itself.
-//! - W4. Work on a part may be repeated, and may go on after its round has ended. The worker must
-//!   make both harmless.
+//! - DIVISION-1. A round succeeds only with exactly one result for each part.
+//! - DIVISION-2. A helper stores a result only while the part's slot names it.
+//! - DIVISION-3. The coordinator takes every free or expired part, so it needs no helper. A helper
+//!   reports no error: it frees its part and leaves, and the coordinator meets any lasting error
+//!   itself.
+//! - DIVISION-4. Work on a part may be repeated, and may go on after its round has ended. The
+//!   worker must make both harmless.
 
 mod round;
 
@@ -59,7 +60,7 @@ const RESULT: u8 = 4;
 /// The slot of a part that has a result, or that the coordinator has taken. It never expires.
 const SETTLED: Heartbeat = Heartbeat { owner: 0, until: u64::MAX };
 
-/// Does the work of one kind of round (W4).
+/// Does the work of one kind of round (DIVISION-4).
 pub trait Worker: Send {
     /// Processes a part, and returns a message that [`codec::encode`] has encoded.
     fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>>;
@@ -164,7 +165,8 @@ impl Board {
                 if settles { term.put(txn, &SETTLED) } else { term.put_heartbeat(txn) }.map(Some)
             })
         });
-        // After an unknown outcome, a settled slot may lack a worker, so the round must end (W1).
+        // After an unknown outcome, a settled slot may lack a worker, so the round must end
+        // (DIVISION-1).
         let (written, _) = written.await.map_err(|_| lost())?;
         Ok(written.map(|()| claim))
     }
@@ -313,7 +315,7 @@ impl Team {
                 let argument = Bytes::copy_from_slice(&id.to_be_bytes());
                 calls.push(reports.ask(NodeId(node), INVITATION, argument, INVITATION_TIMEOUT));
             }
-            // Others take the parts of a node that does not come (W3).
+            // Others take the parts of a node that does not come (DIVISION-3).
             join_all(calls).await;
         };
         env.tasks.spawn(Kind::DIVISION.name, Box::pin(invite));
@@ -321,7 +323,7 @@ impl Team {
         Ok(posted)
     }
 
-    /// Runs a round, and returns the result of each part in their order (W1).
+    /// Runs a round, and returns the result of each part in their order (DIVISION-1).
     #[txn::boxed]
     pub async fn run(&self, round: &Round, worker: &mut dyn Worker) -> SqlResult<Vec<Bytes>> {
         let posted = match self.can_share(&round.parts) {
@@ -382,7 +384,7 @@ impl Helper {
         Ok(round.map(|round| Helper { board, round }))
     }
 
-    /// Claims parts and works on them, until none is free or one fails (W3).
+    /// Claims parts and works on them, until none is free or one fails (DIVISION-3).
     #[txn::boxed]
     pub async fn run(&self, worker: &mut dyn Worker) -> SqlResult<()> {
         let (board, mut pause) = (&self.board, FIRST_PAUSE);
@@ -417,7 +419,8 @@ impl Helper {
     }
 }
 
-/// Stores a helper's result and settles its part, unless the part has another owner by now (W2).
+/// Stores a helper's result and settles its part, unless the part has another owner by now
+/// (DIVISION-2).
 async fn store(claim: &Claim, key: Bytes, result: Bytes) -> Result<(), TxnError> {
     let stored = claim.write(TxnOptions::default(), move |txn, term| {
         let (key, result) = (key.clone(), result.clone());

@@ -2,10 +2,12 @@
 //!
 //! One key holds the cluster-wide counter. Each node reserves blocks in separate transactions.
 //!
-//! - I1. IDs are never reused. Unused IDs, including the rest of a stopped node's block, are lost.
-//! - I2. Most schema changes, and retries in particular, do not touch the counter.
-//! - I3. The OIDs of defaults, rules and NOT NULL constraints hold only the low bits of their owner's
-//!   ID. A database therefore skips an ID whose low bits equal those of a lower descriptor's.
+//! - IDS-1. IDs are never reused. Unused IDs, including the rest of a stopped node's block, are
+//!   lost.
+//! - IDS-2. Most schema changes, and retries in particular, do not touch the counter.
+//! - IDS-3. The OIDs of defaults, rules and NOT NULL constraints hold only the low bits of their
+//!   owner's ID. A database therefore skips an ID whose low bits equal those of a lower
+//!   descriptor's.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -66,7 +68,8 @@ impl Ids {
     }
 }
 
-/// Returns whether a database must skip one of `ids` (I3). The first two million IDs need no read.
+/// Returns whether a database must skip one of `ids` (IDS-3). The first two million IDs need no
+/// read.
 pub(crate) async fn has_twin(
     txn: &mut Txn,
     database: DatabaseId,

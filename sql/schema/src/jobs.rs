@@ -6,14 +6,16 @@
 //!     └─── CANCEL ──▶ reverting ─▶ failed, canceled
 //! ```
 //!
-//! - J1. A job is created atomically with the table version that needs it, and finished atomically
-//!   with the version that no longer does.
-//! - J2. A job's row names at most one *runner*. Every transaction in which a runner writes locks
-//!   the row and checks that name. This fences a replaced or paused runner regardless of its clock.
-//! - J3. Progress commits atomically with the work it records.
-//! - J4. The runner's separate claim (`claim`) only determines when another node may adopt the job.
-//! - J5. Whoever waits for an advisory lock of the session that awaits a job also waits for the job.
-//!   Each runner therefore reports its waits as that session's.
+//! - JOBS-1. A job is created atomically with the table version that needs it, and finished
+//!   atomically with the version that no longer does.
+//! - JOBS-2. A job's row names at most one *runner*. Every transaction in which a runner writes
+//!   locks the row and checks that name. This fences a replaced or paused runner regardless of its
+//!   clock.
+//! - JOBS-3. Progress commits atomically with the work it records.
+//! - JOBS-4. The runner's separate claim (`claim`) only determines when another node may adopt the
+//!   job.
+//! - JOBS-5. Whoever waits for an advisory lock of the session that awaits a job also waits for the
+//!   job. Each runner therefore reports its waits as that session's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -204,7 +206,7 @@ pub struct Job {
     /// The job's [`Status`].
     #[prost(enumeration = "Status", tag = "9")]
     pub status: i32,
-    /// Random ID of the only runner allowed to write (J2).
+    /// Random ID of the only runner allowed to write (JOBS-2).
     #[prost(fixed64, optional, tag = "10")]
     pub runner: Option<u64>,
     /// The latest checkpoint.
@@ -219,12 +221,13 @@ pub struct Job {
     /// The error that caused the job to revert.
     #[prost(message, optional, tag = "14")]
     pub error: Option<Failure>,
-    /// The owner of the advisory locks of the session that waits for the job, if it has any (J5).
+    /// The owner of the advisory locks of the session that waits for the job, if it has any
+    /// (JOBS-5).
     #[prost(message, optional, tag = "370")]
     pub awaited_by: Option<TxnMeta>,
 }
 
-/// A job's checkpoint, committed with its work (J3).
+/// A job's checkpoint, committed with its work (JOBS-3).
 #[derive(Clone, PartialEq, Message)]
 pub struct Progress {
     /// Start key of the next batch; `None` for the start of the table.
@@ -367,7 +370,7 @@ pub fn awaited_by(txn: &Txn, owner: Option<TxnMeta>) -> Option<TxnMeta> {
     owner.filter(|_| txn.version().is_active(Gate::ScopedLocks))
 }
 
-/// Stores a job as active or finished (J1). Deletes its heartbeat if it has no runner.
+/// Stores a job as active or finished (JOBS-1). Deletes its heartbeat if it has no runner.
 pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
     let active = keys::job(TableId(job.table), job.id);
     if job.has_ended() || job.runner.is_none() {
@@ -444,7 +447,7 @@ pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
     txn.commit().await.map(|_| ())
 }
 
-/// Returns whether this build can run the job and it has no live runner (J4).
+/// Returns whether this build can run the job and it has no live runner (JOBS-4).
 async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
     let is_due = [Status::Running, Status::Reverting].iter().any(|due| job.status == *due as i32);
     if !is_due || job.task.is_none() {

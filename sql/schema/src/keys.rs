@@ -191,7 +191,7 @@ pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     }
 }
 
-/// Returns the key of the fence that LOCK TABLE writes (B7 of `schema_lock`).
+/// Returns the key of the fence that LOCK TABLE writes (SCHEMA-LOCK-7).
 pub fn fence(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes()])
 }

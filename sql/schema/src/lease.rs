@@ -11,36 +11,38 @@
 //! Leases and changes have a level (`level`). The invariants hold per level, with its epoch as the
 //! version; a change ignores unaffected leases.
 //!
-//! - L1. A transaction uses a leased descriptor only if it reads at or after `start` (or its
-//!   snapshot is compatible, U2 of `store::acquire`) and its commit deadline is at most `end`. Read
+//! - SCHEMA-LEASE-1. A transaction uses a leased descriptor only if it reads at or after `start`
+//!   (or its snapshot is compatible, ACQUIRE-2) and its commit deadline is at most `end`. Read
 //!   timestamps only advance, so `start` is checked once.
-//! - L2. Renewal keeps the version. A new version needs a new lease.
-//! - L3. A change takes the schema lock and then shuts it in a transaction that finds no unexpired
-//!   lease, which also stops renewals. The change's own transaction reads that write, so it reads
-//!   and commits after every lease on the old version ends. This relies on timestamp order alone,
-//!   not on comparing clocks.
-//! - L4. A schema lock stays held until the change's heartbeat expires, which is also its commit
-//!   deadline (`schema_lock`). A crashed change delays others but cannot commit unexpectedly.
-//! - L5. A transaction without a lease waits for any running change (`store`) and reads the
-//!   descriptor itself, protected by serializability. Acquisition may therefore fail: a lease only
-//!   saves a read and makes changes wait instead of conflict.
-//! - L6. A node releases a lease early only when it is unused and out of the cache. A row rewritten
-//!   in the meantime is kept.
-//! - L7. A lease in use is renewed, so a change waits for it as for a lock. A renewal also extends
-//!   the deadline of commits that are under way.
-//! - L8. A transaction that needs a lease and cannot keep waiting for the schema lock gets a
-//!   private lease, unless the schema lock is shut.
-//! - L9. A lease starts no earlier than the descriptor's read timestamp, regardless of the local
-//!   clock. Below the change that created a version, its new index is empty.
-//! - L10. A released lease ends when its row is deleted, which must not precede any commit that
-//!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
-//!   and the change's scan would then miss that commit's rows.
-//! - L11. A node does not use a lease whose response arrives after it has released a later one on the
-//!   table. The two shared a row, so the release has ended both.
-//! - L12. A node counts each time that it stops sharing a lease at every level, before it releases
-//!   anything. While the count stands and a lease has not ended, its version is the committed one. A
-//!   read that finds this true after it has finished, and records its timestamp for L10 under the
-//!   same lock, is ordered like one that has used the lease throughout.
+//! - SCHEMA-LEASE-2. Renewal keeps the version. A new version needs a new lease.
+//! - SCHEMA-LEASE-3. A change takes the schema lock and then shuts it in a transaction that finds
+//!   no unexpired lease, which also stops renewals. The change's own transaction reads that write,
+//!   so it reads and commits after every lease on the old version ends. This relies on timestamp
+//!   order alone, not on comparing clocks.
+//! - SCHEMA-LEASE-4. A schema lock stays held until the change's heartbeat expires, which is also
+//!   its commit deadline (`schema_lock`). A crashed change delays others but cannot commit
+//!   unexpectedly.
+//! - SCHEMA-LEASE-5. A transaction without a lease waits for any running change (`store`) and reads
+//!   the descriptor itself, protected by serializability. Acquisition may therefore fail: a lease
+//!   only saves a read and makes changes wait instead of conflict.
+//! - SCHEMA-LEASE-6. A node releases a lease early only when it is unused and out of the cache. A
+//!   row rewritten in the meantime is kept.
+//! - SCHEMA-LEASE-7. A lease in use is renewed, so a change waits for it as for a lock. A renewal
+//!   also extends the deadline of commits that are under way.
+//! - SCHEMA-LEASE-8. A transaction that needs a lease and cannot keep waiting for the schema lock
+//!   gets a private lease, unless the schema lock is shut.
+//! - SCHEMA-LEASE-9. A lease starts no earlier than the descriptor's read timestamp, regardless of
+//!   the local clock. Below the change that created a version, its new index is empty.
+//! - SCHEMA-LEASE-10. A released lease ends when its row is deleted, which must not precede any
+//!   commit that relied on it. The local clock does not ensure this: a commit may have been pushed
+//!   ahead of it, and the change's scan would then miss that commit's rows.
+//! - SCHEMA-LEASE-11. A node does not use a lease whose response arrives after it has released a
+//!   later one on the table. The two shared a row, so the release has ended both.
+//! - SCHEMA-LEASE-12. A node counts each time that it stops sharing a lease at every level, before
+//!   it releases anything. While the count stands and a lease has not ended, its version is the
+//!   committed one. A read that finds this true after it has finished, and records its timestamp
+//!   for SCHEMA-LEASE-10 under the same lock, is ordered like one that has used the lease
+//!   throughout.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -101,11 +103,11 @@ struct State {
     busy: BTreeSet<TableId>,
     /// Tables whose lease awaits a shared renewal. No transaction waits for that.
     renewing: BTreeSet<TableId>,
-    /// The unexpired ends of the leases that the node has begun to release (L11).
+    /// The unexpired ends of the leases that the node has begun to release (SCHEMA-LEASE-11).
     released: Vec<(TableId, Timestamp)>,
     /// The `keep` task is running.
     is_polling: bool,
-    /// The latest timestamp at which a local transaction relied on a lease (L10).
+    /// The latest timestamp at which a local transaction relied on a lease (SCHEMA-LEASE-10).
     relied_until: Timestamp,
 }
 
@@ -120,7 +122,8 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    /// Removes the leases from the node's row, unless they have been renewed (L6, L10).
+    /// Removes the leases from the node's row, unless they have been renewed (SCHEMA-LEASE-6,
+    /// SCHEMA-LEASE-10).
     pub(crate) async fn write(self, txn: &mut Txn) -> Result<(), TxnError> {
         let own = keys::lease(self.table, self.holder);
         let Some(row) = codec::get::<LeaseRecord>(txn, own.clone()).await? else { return Ok(()) };
@@ -282,7 +285,7 @@ impl Leases {
         (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some((lease, has_privileges))
     }
 
-    /// Returns the count of L12.
+    /// Returns the count of SCHEMA-LEASE-12.
     pub(crate) fn withdrawals(&self) -> u64 {
         self.withdrawals.load(Ordering::SeqCst)
     }
@@ -298,7 +301,8 @@ impl Leases {
         })
     }
 
-    /// Returns the committed descriptor, if the node shares its lease at every level (L12).
+    /// Returns the committed descriptor, if the node shares its lease at every level
+    /// (SCHEMA-LEASE-12).
     pub(crate) fn shared(
         &self,
         table: QualifiedTableId,
@@ -328,7 +332,8 @@ impl Leases {
         Some((held.begin_use(shared, Level::Structure)?, wider, period))
     }
 
-    /// Returns whether a finished read at `at` may rely on the leases of a period (L12).
+    /// Returns whether a finished read at `at` may rely on the leases of a period
+    /// (SCHEMA-LEASE-12).
     pub(crate) fn confirm(&self, period: Period, at: Timestamp) -> bool {
         let mut state = self.state();
         state.relied_until = state.relied_until.max(at);
@@ -388,11 +393,11 @@ impl Leases {
             }
         };
         let _trips = self.acquisitions.wait();
-        // After a timeout the caller finds no lease and does without (L5).
+        // After a timeout the caller finds no lease and does without (SCHEMA-LEASE-5).
         let _ = self.env().clock.timeout(ACQUIRE, wait).await;
     }
 
-    /// Acquires a private lease despite a held schema lock (L8).
+    /// Acquires a private lease despite a held schema lock (SCHEMA-LEASE-8).
     pub async fn jump_queue(
         self: &Arc<Self>,
         table: QualifiedTableId,
@@ -511,13 +516,13 @@ impl Leases {
         });
         let (Some((table, level, shared, read_at)), _) = found.await? else { return Ok(None) };
         let end = claim.deadline.get();
-        // The version is current from its read timestamp until `end` (L9).
+        // The version is current from its read timestamp until `end` (SCHEMA-LEASE-9).
         let start = self.env().clock.reach(read_at).await;
         Ok(Some(Taken { table, level, start, end, shared }))
     }
 
     /// Makes a written lease available to the node's transactions, and begins to use it. Returns
-    /// `None` if it has been released meanwhile (L11).
+    /// `None` if it has been released meanwhile (SCHEMA-LEASE-11).
     pub fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
@@ -533,7 +538,7 @@ impl Leases {
         lease
     }
 
-    /// Releases revoked leases and renews those in use (L7), until none remain.
+    /// Releases revoked leases and renews those in use (SCHEMA-LEASE-7), until none remain.
     async fn keep(self: Arc<Self>) {
         let mut swept = self.env().clock.monotonic();
         // A running sweep holds a second reference.
@@ -625,7 +630,7 @@ impl Leases {
     }
 
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
-    /// (L6).
+    /// (SCHEMA-LEASE-6).
     pub async fn release_unused(&self, id: TableId, change: Level) {
         let Some(release) = self.withdraw(id, change) else { return };
         let removed = self.db().run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
@@ -663,7 +668,8 @@ impl Leases {
         state.relied_until = state.relied_until.max(at);
     }
 
-    /// Returns the earliest timestamp at which a lease or presence row may be deleted (L10).
+    /// Returns the earliest timestamp at which a lease or presence row may be deleted
+    /// (SCHEMA-LEASE-10).
     pub(crate) fn relied_until(&self) -> Timestamp {
         self.state().relied_until
     }

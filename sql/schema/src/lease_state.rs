@@ -113,7 +113,8 @@ pub struct Taken {
     pub(crate) shared: Option<Level>,
 }
 
-/// A period in which a node shares some leases at every level, and need not renew them (L12).
+/// A period in which a node shares some leases at every level, and need not renew them
+/// (SCHEMA-LEASE-12).
 #[derive(Clone, Copy)]
 pub(crate) struct Period {
     /// The value of [`Held::withdrawals`].
@@ -175,8 +176,8 @@ pub(crate) struct Held {
     pub(crate) cached: BTreeMap<TableId, Taken>,
     pub(crate) names: BTreeMap<(DatabaseId, String, String), TableId>,
     pub(crate) uses: BTreeMap<(TableId, Level, u64), Uses>,
-    /// Counts the changes other than expiry after which [`Held::shared`] may deny a lease (L12).
-    /// Readers need no lock.
+    /// Counts the changes other than expiry after which [`Held::shared`] may deny a lease
+    /// (SCHEMA-LEASE-12). Readers need no lock.
     pub(crate) withdrawals: Arc<AtomicU64>,
 }
 

@@ -2,12 +2,12 @@
 //! A forced drop of a database likewise calls all nodes, which then look for their eviction
 //! (`presence`).
 //!
-//! - N1. A waiting change repeats its notice every [`POLL_INTERVAL`]. A lost notice, or one that
-//!   overtakes its lease, therefore delays the change no longer than a poll would.
-//! - N2. A notice only makes a node read the schema locks. Safety rests on the rows alone (L3 of
-//!   `lease`), and a node that the change cannot reach reads them every [`FALLBACK`].
-//! - N3. A node polls at the full rate until `Gate::LockNotices` opens, because an earlier release
-//!   sends no notices.
+//! - LOCK-NOTICES-1. A waiting change repeats its notice every [`POLL_INTERVAL`]. A lost notice, or
+//!   one that overtakes its lease, therefore delays the change no longer than a poll would.
+//! - LOCK-NOTICES-2. A notice only makes a node read the schema locks. Safety rests on the rows
+//!   alone (SCHEMA-LEASE-3), and a node that the change cannot reach reads them every [`FALLBACK`].
+//! - LOCK-NOTICES-3. A node polls at the full rate until `Gate::LockNotices` opens, because an
+//!   earlier release sends no notices.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +24,7 @@ use crate::survey::{Survey, Work};
 
 /// How often a node reads the schema locks while a change waits for it, or if it gets no notices.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// How often a node that gets notices reads the schema locks anyway (N2).
+/// How often a node that gets notices reads the schema locks anyway (LOCK-NOTICES-2).
 const FALLBACK: Duration = Duration::from_secs(5);
 /// The longest wait for a notice, after which leases in use are renewed.
 const QUIET: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ impl LockNotices {
         self.reports.is_attached() && self.env.version.is_active(Gate::LockNotices)
     }
 
-    /// Returns the number of notices so far, or `None` if the node must poll (N3).
+    /// Returns the number of notices so far, or `None` if the node must poll (LOCK-NOTICES-3).
     pub(crate) fn count(&self) -> Option<u64> {
         self.are_used().then(|| self.received.count.load(Ordering::Relaxed))
     }
@@ -86,7 +86,7 @@ impl LockNotices {
     }
 
     /// Calls the nodes at these addresses in the background, unless the change's next notice is not
-    /// `due` yet (N1).
+    /// `due` yet (LOCK-NOTICES-1).
     pub(crate) fn send(&self, addresses: &[u64], due: &mut Duration) {
         let now = self.env.clock.monotonic();
         // A lease from before the gate names no node, but its holder may have stopped polling.

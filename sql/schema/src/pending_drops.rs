@@ -4,12 +4,13 @@
 //! deletes a few keys individually, and more by span. Any other node takes over once the row, which
 //! is a claim (`claim`), has expired.
 //!
-//! - R1. The span receives no further writes: IDs are never reused, and transactions that use the
-//!   old descriptor cannot commit.
-//! - R2. The last transaction also deletes the row and the span's zone configurations (`sql_ddl::zone`).
-//!   Deletion is idempotent.
-//! - R3. After a deletion by span, a zone configuration with its own GC age stays until that age
-//!   has passed. The row's heartbeat is set to that time, and a later sweep finishes.
+//! - PENDING-DROPS-1. The span receives no further writes: IDs are never reused, and transactions
+//!   that use the old descriptor cannot commit.
+//! - PENDING-DROPS-2. The last transaction also deletes the row and the span's zone configurations
+//!   (`sql_ddl::zone`). Deletion is idempotent.
+//! - PENDING-DROPS-3. After a deletion by span, a zone configuration with its own GC age stays
+//!   until that age has passed. The row's heartbeat is set to that time, and a later sweep
+//!   finishes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -134,7 +135,7 @@ async fn delete_few(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<boo
     txn.delete(row).map(|()| true)
 }
 
-/// Ends a deletion by span (R2), unless the span has its own GC age (R3).
+/// Ends a deletion by span (PENDING-DROPS-2), unless the span has its own GC age (PENDING-DROPS-3).
 async fn finish_or_postpone(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<(), TxnError> {
     let zones = txn.zone_configs(span.clone()).await?;
     if let Some(seconds) = zones.iter().filter_map(|(_, zone)| zone.garbage_seconds).max() {
@@ -148,7 +149,7 @@ async fn finish_or_postpone(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Re
 /// Takes over abandoned deletions.
 pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    // Rows that wait for a GC age (R3) must not hide the others.
+    // Rows that wait for a GC age (PENDING-DROPS-3) must not hide the others.
     let (span, limit) = (keys::all_pending_drops(), MAX_SWEPT + MAX_ZONE_CONFIGS);
     for (key, _) in
         claim::expired::<PendingDrop>(&mut txn, span, limit).await?.iter().take(MAX_SWEPT)

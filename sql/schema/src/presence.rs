@@ -3,17 +3,19 @@
 //! A node keeps one claim (`claim`) per database in use, which bounds its sessions' commits. The
 //! first database cannot be dropped and needs none.
 //!
-//! - P1. A transaction that writes the row verifies that the database exists, or that the row has
-//!   no gap. One that drops or renames a database verifies that no unexpired row exists.
-//! - P2. A session commits before its node's row expires and no later than the row's deletion (as
-//!   in L10 of `lease`). No write or read made after a drop can therefore commit.
-//! - P3. An *evicted* row is not renewed. Its node terminates the sessions and then deletes it.
-//! - P4. A row that expired during a partition may be rewritten. IDs are never reused, so a
+//! - PRESENCE-1. A transaction that writes the row verifies that the database exists, or that the
+//!   row has no gap. One that drops or renames a database verifies that no unexpired row exists.
+//! - PRESENCE-2. A session commits before its node's row expires and no later than the row's
+//!   deletion (as in SCHEMA-LEASE-10). No write or read made after a drop can therefore commit.
+//! - PRESENCE-3. An *evicted* row is not renewed. Its node terminates the sessions and then deletes
+//!   it.
+//! - PRESENCE-4. A row that expired during a partition may be rewritten. IDs are never reused, so a
 //!   database found twice existed in between.
-//! - P5. A node looks for its eviction after a notice (`lock_notices`), and with each renewal. A lost
-//!   notice therefore only delays the drop.
-//! - P6. In a database with regions, the row outlasts the node's last session by [`KEEP_WARM`], so
-//!   that the next login writes nothing. A drop or rename keeps asking all nodes to release such rows.
+//! - PRESENCE-5. A node looks for its eviction after a notice (`lock_notices`), and with each
+//!   renewal. A lost notice therefore only delays the drop.
+//! - PRESENCE-6. In a database with regions, the row outlasts the node's last session by
+//!   [`KEEP_WARM`], so that the next login writes nothing. A drop or rename keeps asking all nodes
+//!   to release such rows.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -47,7 +49,8 @@ const TICKS: u32 = 5;
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum rows scanned per database: one per node, plus abandoned ones.
 const MAX_ROWS: usize = 10_000;
-/// The call that asks a node to release an unused row (P6), its interval and its time limit.
+/// The call that asks a node to release an unused row (PRESENCE-6), its interval and its time
+/// limit.
 const RELEASE: &str = "sql.release-presence";
 const RELEASE_INTERVAL: Duration = Duration::from_millis(250);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,7 +76,7 @@ pub struct Presence {
     pub database: Database,
     claim: Arc<Claim>,
     is_over: AtomicBool,
-    /// The ticks since the last session left (P6).
+    /// The ticks since the last session left (PRESENCE-6).
     idle_ticks: AtomicU32,
     /// See [`Presences::wake`].
     woken: Notify,
@@ -112,14 +115,14 @@ fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Presence {
-    /// Returns the termination error if the sessions were evicted (P3).
+    /// Returns the termination error if the sessions were evicted (PRESENCE-3).
     pub fn lost(&self) -> Option<SqlError> {
         let text = "terminating connection due to administrator command";
         let is_over = self.is_over.load(Ordering::Relaxed);
         is_over.then(|| SqlError::new(SqlState::ADMIN_SHUTDOWN, text))
     }
 
-    /// Bounds a commit by the row's expiration (P2).
+    /// Bounds a commit by the row's expiration (PRESENCE-2).
     pub fn bind(&self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(error) = self.lost() {
             return Err(error);
@@ -180,7 +183,8 @@ impl Presences {
         })
     }
 
-    /// Returns a presence without a row. The session's own node has one, and bounds the commit (P2).
+    /// Returns a presence without a row. The session's own node has one, and bounds the commit
+    /// (PRESENCE-2).
     pub fn guest(&self, database: Database) -> Arc<Presence> {
         let presence = self.unwritten(database);
         presence.claim.deadline.extend(Timestamp::MAX);
@@ -218,7 +222,8 @@ impl Presences {
         }
     }
 
-    /// Wakes all nodes that may keep an unused row (P6), unless the next call is not `due` yet.
+    /// Wakes all nodes that may keep an unused row (PRESENCE-6), unless the next call is not `due`
+    /// yet.
     pub fn wake_others(&self, database: DatabaseId, due: &mut Duration) {
         let env = self.leases.env();
         let now = env.clock.monotonic();
@@ -237,7 +242,7 @@ impl Presences {
         nearby::regions_of(self.leases.db(), self.leases.env(), database).is_some()
     }
 
-    /// Counts a tick without sessions, and returns whether to keep the row (P6).
+    /// Counts a tick without sessions, and returns whether to keep the row (PRESENCE-6).
     fn lingers(&self, presence: &Presence) -> bool {
         TICK * presence.idle_ticks.fetch_add(1, Ordering::Relaxed) < KEEP_WARM
             // A new session could not commit under an expired row.
@@ -258,7 +263,7 @@ impl Presences {
             let notices = self.leases.lock_notices.count();
             let is_called = notices.is_none() || notices != notices_seen;
             notices_seen = notices;
-            // A shared renewal is refused for an evicted row (P5).
+            // A shared renewal is refused for an evicted row (PRESENCE-5).
             let must_poll = match presence.claim.is_due() {
                 true => !self.share_renewal(&presence).await,
                 false => is_called || wakeup == Wakeup::Woken,
@@ -312,7 +317,8 @@ impl Presences {
         is_renewed
     }
 
-    /// Polls the row and renews it if due (P1, P4). Returns false if the sessions must terminate.
+    /// Polls the row and renews it if due (PRESENCE-1, PRESENCE-4). Returns false if the sessions
+    /// must terminate.
     async fn poll(&self, presence: &Presence, options: TxnOptions) -> Result<bool, TxnError> {
         let Presence { claim, database, .. } = presence;
         if !claim.is_due() {
@@ -339,8 +345,8 @@ async fn is_evicted(txn: &mut Txn, key: Bytes) -> Result<bool, TxnError> {
     Ok(codec::get::<Row>(txn, key).await?.is_some_and(|row| row.evicted))
 }
 
-/// Returns whether no node has sessions in `database` (P1). Deletes expired rows and, if `evicts`,
-/// evicts the rest.
+/// Returns whether no node has sessions in `database` (PRESENCE-1). Deletes expired rows and, if
+/// `evicts`, evicts the rest.
 #[txn::boxed]
 pub async fn is_unused(
     txn: &mut Txn,
@@ -357,7 +363,7 @@ pub async fn is_unused(
     Ok(is_complete && live.is_empty())
 }
 
-/// Makes all nodes look for their eviction, unless the next notice is not `due` yet (P5).
+/// Makes all nodes look for their eviction, unless the next notice is not `due` yet (PRESENCE-5).
 pub fn announce_eviction(leases: &Leases, due: &mut Duration) {
     // The rows name no nodes.
     leases.lock_notices.send(&[0], due);

@@ -2,13 +2,13 @@
 //! cluster a delegate does that for its nodes, and otherwise each node is its own delegate. After any
 //! refusal or failure, the owner renews the claim by itself, and reads what it protects.
 //!
-//! - R1. A delegate replaces only the row that the owner has last written. A late renewal therefore
-//!   revives no released claim, and overwrites no eviction.
-//! - R2. It commits below that row's expiry. The claim has no gap, so what it protects is unchanged
-//!   and need not be read again (K5 of `claim`).
-//! - R3. The owner extends its deadline only if the answer lists the renewal (K2 of `claim`).
-//! - R4. An owner asks only if the longest wait still leaves it time for a renewal of its own. One
-//!   contended row can fail a delegate's whole transaction, but that costs no claim.
+//! - RENEWALS-1. A delegate replaces only the row that the owner has last written. A late renewal
+//!   therefore revives no released claim, and overwrites no eviction.
+//! - RENEWALS-2. It commits below that row's expiry. The claim has no gap, so what it protects is
+//!   unchanged and need not be read again (CLAIM-5).
+//! - RENEWALS-3. The owner extends its deadline only if the answer lists the renewal (CLAIM-2).
+//! - RENEWALS-4. An owner asks only if the longest wait still leaves it time for a renewal of its
+//!   own. One contended row can fail a delegate's whole transaction, but that costs no claim.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const SPACING: Duration = Duration::from_secs(1);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an owner waits for its delegate.
 const TIMEOUT: Duration = SPACING.saturating_add(COMMIT_TIMEOUT);
-/// The time that an owner keeps for its own renewal after a failure (R4).
+/// The time that an owner keeps for its own renewal after a failure (RENEWALS-4).
 const RESERVE: Duration = Duration::from_millis(1_500);
 const MIN_LEFT: Duration = TIMEOUT.saturating_add(RESERVE);
 /// The most renewals in one transaction.
@@ -92,7 +92,7 @@ impl Renewals {
     }
 
     /// Asks the delegate to replace the record `old` with `new`, unless the key `unless` has a value.
-    /// Returns whether that is known to have happened (R3).
+    /// Returns whether that is known to have happened (RENEWALS-3).
     pub(crate) async fn renew<R: Record>(
         &self,
         key: Bytes,
@@ -111,7 +111,7 @@ impl Renewals {
     }
 }
 
-/// Commits the renewals that R1 and R2 allow, and returns their IDs.
+/// Commits the renewals that RENEWALS-1 and RENEWALS-2 allow, and returns their IDs.
 async fn apply(claims: &Claims, mut renewals: Vec<Renewal>) -> Result<Vec<u64>, TxnError> {
     // A claim that is about to expire must not fail the commit for the others.
     let soon = claims.env.clock.now().saturating_add(COMMIT_TIMEOUT);

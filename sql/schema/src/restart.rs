@@ -1,9 +1,9 @@
 //! Ends the claims of a single node's earlier processes, so that no statement waits for them.
 //!
-//! - E1. In a store that has never had a peer, every claim that precedes the first session belongs
-//!   to a process that has ended. Once the node holds its range leases, its clock is above all of
-//!   that process's commits (W2 and W3 of `kv::clock::watermark`). Ending the claim now therefore
-//!   keeps K3 of `claim`.
+//! - RESTART-1. In a store that has never had a peer, every claim that precedes the first session
+//!   belongs to a process that has ended. Once the node holds its range leases, its clock is above
+//!   all of that process's commits (WATERMARK-2 and WATERMARK-3). Ending the claim now therefore
+//!   keeps CLAIM-3.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ async fn end_claims(txn: &mut Txn, clock: Clock) -> Result<(), TxnError> {
         txn.delete(row.key)?;
     }
     for row in heartbeats {
-        // A schema lock without its heartbeat would count as held (B5 of `schema_lock`).
+        // A schema lock without its heartbeat would count as held (SCHEMA-LOCK-5).
         let heartbeat: Heartbeat = codec::decode(&row.value).map_err(invalid)?;
         let now = txn.read_ts();
         if !heartbeat.has_expired(now) {

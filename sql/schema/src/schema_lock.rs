@@ -1,4 +1,5 @@
-//! Schema locks: per-table locks with which schema changes drain leases (L3 and L4 of `lease`).
+//! Schema locks: per-table locks with which schema changes drain leases (SCHEMA-LEASE-3 and
+//! SCHEMA-LEASE-4).
 //!
 //! A held schema lock is two rows. The schema lock row names its owner, a schema change, and the
 //! heartbeat row is the owner's claim (`claim`). The change deletes the
@@ -11,23 +12,25 @@
 //! | closed | waits | renews it; the change waits |
 //! | shut | waits | none remain |
 //!
-//! - B1. A schema lock is held at a timestamp if its owner's heartbeat is unexpired at that
-//!   timestamp. Otherwise it is open.
-//! - B2. A held schema lock never lapses between heartbeats (K4 of `claim`).
-//! - B3. Taking a schema lock writes both rows, so an expired owner can neither renew nor commit.
-//! - B4. The change commits before its latest acknowledged heartbeat expires.
-//! - B5. A schema lock written by an older build without heartbeats is shut until the time in its
-//!   row. Such builds treat a newer schema lock as held while the row exists. This permits rolling
-//!   upgrades.
-//! - B6. A transaction waits for one owner only, so back-to-back changes cannot starve it. The wait
-//!   is bounded ([`STANDOFF`]) if the owner may be waiting for it, directly or indirectly.
-//! - B7. A change excludes unleased writers by writing the descriptor. LOCK TABLE writes a *fence*
-//!   instead, which unleased writers include in their read set. They commit below the fence or
-//!   abort, and the lock's owner reads above it. A fence is valid while its owner holds the schema
-//!   lock, and is deleted with the schema lock.
-//! - B8. A schema lock affects only the leases that its level does (`level`). Its owner can raise
-//!   it or lower it, which rewrites the row. The owner's transaction therefore neither
-//!   locks the row nor depends on it; the commit deadline (B4) alone proves ownership.
+//! - SCHEMA-LOCK-1. A schema lock is held at a timestamp if its owner's heartbeat is unexpired at
+//!   that timestamp. Otherwise it is open.
+//! - SCHEMA-LOCK-2. A held schema lock never lapses between heartbeats (CLAIM-4).
+//! - SCHEMA-LOCK-3. Taking a schema lock writes both rows, so an expired owner can neither renew
+//!   nor commit.
+//! - SCHEMA-LOCK-4. The change commits before its latest acknowledged heartbeat expires.
+//! - SCHEMA-LOCK-5. A schema lock written by an older build without heartbeats is shut until the
+//!   time in its row. Such builds treat a newer schema lock as held while the row exists. This
+//!   permits rolling upgrades.
+//! - SCHEMA-LOCK-6. A transaction waits for one owner only, so back-to-back changes cannot starve
+//!   it. The wait is bounded ([`STANDOFF`]) if the owner may be waiting for it, directly or
+//!   indirectly.
+//! - SCHEMA-LOCK-7. A change excludes unleased writers by writing the descriptor. LOCK TABLE writes
+//!   a *fence* instead, which unleased writers include in their read set. They commit below the
+//!   fence or abort, and the lock's owner reads above it. A fence is valid while its owner holds
+//!   the schema lock, and is deleted with the schema lock.
+//! - SCHEMA-LOCK-8. A schema lock affects only the leases that its level does (`level`). Its owner
+//!   can raise it or lower it, which rewrites the row. The owner's transaction therefore neither
+//!   locks the row nor depends on it; the commit deadline (SCHEMA-LOCK-4) alone proves ownership.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -190,7 +193,7 @@ impl<'l> Wait<'l> {
     }
 }
 
-/// Waits for the current change (B6) if it affects leases at `level`. Cancellation-safe.
+/// Waits for the current change (SCHEMA-LOCK-6) if it affects leases at `level`. Cancellation-safe.
 pub async fn pass(
     leases: &Arc<Leases>,
     table: TableId,
@@ -395,7 +398,7 @@ impl SchemaLockGuard {
         }
     }
 
-    /// Shuts the schema lock for a change at this level, unless it already is (B8).
+    /// Shuts the schema lock for a change at this level, unless it already is (SCHEMA-LOCK-8).
     pub async fn raise(&mut self, level: Level, mut options: WaitOptions) -> SqlResult<()> {
         if self.level <= level {
             return Ok(());
@@ -406,7 +409,7 @@ impl SchemaLockGuard {
         Ok(())
     }
 
-    /// Opens the schema lock for the leases that a change at `level` leaves valid (B8).
+    /// Opens the schema lock for the leases that a change at `level` leaves valid (SCHEMA-LOCK-8).
     pub(crate) async fn lower(&mut self, level: Level) -> SqlResult<()> {
         // If the write is cancelled, a later `raise` must not trust the old level.
         self.level = level;
@@ -437,7 +440,7 @@ impl SchemaLockGuard {
         Ok(())
     }
 
-    /// Returns the deadline for the change's commit (B4).
+    /// Returns the deadline for the change's commit (SCHEMA-LOCK-4).
     pub(crate) fn deadline(&self) -> CommitDeadline {
         self.claim.deadline.clone()
     }
@@ -448,7 +451,8 @@ impl SchemaLockGuard {
         self.claim.deadline.extend(Timestamp::MAX);
     }
 
-    /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.
+    /// Writes the fence against unleased writers (SCHEMA-LOCK-7) and waits for the local clock to
+    /// pass it.
     pub async fn fence(&mut self) -> Result<(), TxnError> {
         self.is_fenced = true;
         let (table, owner) = (self.table, self.claim.owner);
@@ -471,7 +475,7 @@ impl SchemaLockGuard {
     }
 }
 
-/// Returns whether the table has a valid fence at the read timestamp (B7).
+/// Returns whether the table has a valid fence at the read timestamp (SCHEMA-LOCK-7).
 pub async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
     let Some(fence) = codec::get::<Fence>(txn, keys::fence(table)).await? else { return Ok(false) };
     Ok(held_lock(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
@@ -533,8 +537,8 @@ async fn blockers(txn: &mut Txn, table: TableId, level: Level) -> Result<Vec<u64
     Ok(blocking.map(|(_, lease)| lease.node).chain((!is_complete).then_some(0)).collect())
 }
 
-/// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
-/// level. Returns the [`blockers`], or `None` if the owner has lost it.
+/// Shuts the schema lock at `level` if no affected lease remains (SCHEMA-LEASE-3), or leaves it
+/// held at that level. Returns the [`blockers`], or `None` if the owner has lost it.
 async fn shut(guard: &SchemaLockGuard, level: Level) -> Result<Option<Vec<u64>>, TxnError> {
     let SchemaLockGuard { table, .. } = *guard;
     let (leases, owner) = (&guard.leases, guard.claim.owner);

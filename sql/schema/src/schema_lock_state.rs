@@ -64,7 +64,7 @@ impl HeldLock {
     }
 }
 
-/// The table's schema lock, if it is held at the transaction's time (B1 of `schema_lock`).
+/// The table's schema lock, if it is held at the transaction's time (SCHEMA-LOCK-1).
 pub(crate) async fn held_lock(txn: &mut Txn, table: TableId) -> Result<Option<HeldLock>, TxnError> {
     let Some(schema_lock) = txn.get(keys::schema_lock(table)).await? else { return Ok(None) };
     let heartbeat = txn.get(keys::heartbeat(table)).await?;
@@ -78,7 +78,7 @@ fn read(
 ) -> Result<Option<HeldLock>, TxnError> {
     let schema_lock: SchemaLock = codec::decode(schema_lock).map_err(invalid)?;
     let heartbeat = heartbeat.map(codec::decode::<Heartbeat>).transpose().map_err(invalid)?;
-    // Without an owner's heartbeat, use the schema lock's own expiration (B5 of `schema_lock`).
+    // Without an owner's heartbeat, use the schema lock's own expiration (SCHEMA-LOCK-5).
     let own = Heartbeat { owner: schema_lock.owner, until: schema_lock.until };
     let heartbeat = heartbeat.filter(|heartbeat| heartbeat.owner == own.owner).unwrap_or(own);
     let closed = HeldLock {

@@ -5,14 +5,16 @@
 //! Older sequences stay in the system range. A caller that has a sequence's descriptor need not
 //! touch the catalog in either case, so it advances the sequence with a one-phase commit.
 //!
-//! - S1. A state may carry a [`Mark`]. Only a transaction that has read the committed descriptor of
-//!   that version, or has found the mark, writes it.
-//! - S2. Every change of the definition or of the position, other than taking and returning values,
-//!   rewrites the state without a mark. Earlier binaries do not, so marks wait for the gate.
-//! - S3. A state never moves. One that lies among the data exists as long as its descriptor, unless
-//!   a recovery has left out its range.
-//! - S4. The last values of a marked state may be a *stock* at its leaseholder, which no call has
-//!   drawn yet. A writer that needs the exact position withdraws them first. Any other skips them.
+//! - SEQUENCE-1. A state may carry a [`Mark`]. Only a transaction that has read the committed
+//!   descriptor of that version, or has found the mark, writes it.
+//! - SEQUENCE-2. Every change of the definition or of the position, other than taking and returning
+//!   values, rewrites the state without a mark. Earlier binaries do not, so marks wait for the
+//!   gate.
+//! - SEQUENCE-3. A state never moves. One that lies among the data exists as long as its
+//!   descriptor, unless a recovery has left out its range.
+//! - SEQUENCE-4. The last values of a marked state may be a *stock* at its leaseholder, which no
+//!   call has drawn yet. A writer that needs the exact position withdraws them first. Any other
+//!   skips them.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
@@ -94,7 +96,7 @@ async fn lock_stored(
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let keys = [keys::state(id.database, id.id), keys::descriptor(id.database, id.id)];
     // Holding the descriptor's lock while waiting in another range could deadlock with DROP. The
-    // state's lock excludes changes of the definition by itself (S2).
+    // state's lock excludes changes of the definition by itself (SEQUENCE-2).
     if txn.version().is_active(Gate::SystemSplits)
         && let Some(bytes) = txn.get(keys[1].clone()).await?
         && let Ok(table) = codec::read_table(&bytes, txn.version())
@@ -160,7 +162,7 @@ pub async fn read_all(
     Ok(states)
 }
 
-/// Locks a sequence's state alone. Returns it if it is marked with `version` (S1).
+/// Locks a sequence's state alone. Returns it if it is marked with `version` (SEQUENCE-1).
 #[txn::boxed]
 pub async fn lock_marked(
     txn: &mut Txn,
@@ -192,7 +194,7 @@ fn marked(stored: Option<Bytes>) -> Option<(SequenceState, Mark)> {
     Some((state, mark?))
 }
 
-/// The result of a draw from a stock (S4).
+/// The result of a draw from a stock (SEQUENCE-4).
 pub struct Stocked {
     /// The values drawn. There may be fewer than requested, or none.
     pub values: Block,
@@ -278,7 +280,7 @@ pub async fn positions(
     Ok(exact.collect())
 }
 
-/// Writes a sequence's state after values were taken or returned (S1).
+/// Writes a sequence's state after values were taken or returned (SEQUENCE-1).
 pub fn put_marked(
     txn: &mut Txn,
     place: Place,
@@ -288,7 +290,7 @@ pub fn put_marked(
     txn.put(place.key(), codec::encode_marked_state(state, mark))
 }
 
-/// Writes a sequence's state without a mark (S2).
+/// Writes a sequence's state without a mark (SEQUENCE-2).
 pub fn put(txn: &mut Txn, place: Place, state: SequenceState) -> Result<(), TxnError> {
     put_marked(txn, place, state, None)
 }

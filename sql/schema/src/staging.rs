@@ -3,10 +3,11 @@
 //! A transaction *publishes* them by replacing index IDs in the table's descriptor
 //! (`store::publish`). Until then a catalog row lists them, and a claim (`claim`) keeps that row.
 //!
-//! - S1. The list is durable before anything is ingested.
-//! - S2. Publishing and discarding both read and delete the list, so only one of them commits. The
-//!   claim merely decides when another node discards: earlier releases renew it after its expiry.
-//! - S3. Staged IDs are random. A counter in the descriptor would roll back with a failed
+//! - STAGING-1. The list is durable before anything is ingested.
+//! - STAGING-2. Publishing and discarding both read and delete the list, so only one of them
+//!   commits. The claim merely decides when another node discards: earlier releases renew it after
+//!   its expiry.
+//! - STAGING-3. Staged IDs are random. A counter in the descriptor would roll back with a failed
 //!   transaction and hand out a span that still holds its data.
 
 use std::ops::Range;
@@ -59,7 +60,7 @@ pub struct Staging {
 }
 
 impl Staging {
-    /// Claims an empty replacement for each of the `replaced` indexes (S1).
+    /// Claims an empty replacement for each of the `replaced` indexes (STAGING-1).
     #[txn::boxed]
     pub async fn begin(
         leases: &Arc<Leases>,
@@ -101,7 +102,8 @@ impl Staging {
         spans.map(drop).ok_or_else(lost)
     }
 
-    /// Deletes the list in the publishing transaction (S2), and puts the staged IDs into `table`.
+    /// Deletes the list in the publishing transaction (STAGING-2), and puts the staged IDs into
+    /// `table`.
     pub(crate) async fn hand_over(
         &self,
         txn: &mut Txn,
@@ -161,7 +163,7 @@ fn replace_ids(table: &mut TableDescriptor, replaced: &[IndexId], staged: &[Inde
     }
 }
 
-/// Chooses IDs whose spans are empty and not due for deletion (S3).
+/// Chooses IDs whose spans are empty and not due for deletion (STAGING-3).
 async fn unused_ids(
     leases: &Leases,
     table: &TableDescriptor,

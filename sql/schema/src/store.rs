@@ -1,13 +1,14 @@
 //! Transactional access to the catalog.
 //!
-//! - C1. Every descriptor that a statement uses is either leased, which sets a commit deadline, or
-//!   read by the transaction itself.
-//! - C2. A transaction takes a table's schema lock before changing it, unless it created the table.
-//! - C3. Descriptor, names and schema lock change in the same transaction as the rows they
-//!   describe.
-//! - C4. A statement neither starts nor completes with a read timestamp past a lease's end, where
-//!   rows may belong to another table version. HAZARD: rows streamed before the timestamp advanced
-//!   are followed by 40001.
+//! - SCHEMA-STORE-1. Every descriptor that a statement uses is either leased, which sets a commit
+//!   deadline, or read by the transaction itself.
+//! - SCHEMA-STORE-2. A transaction takes a table's schema lock before changing it, unless it
+//!   created the table.
+//! - SCHEMA-STORE-3. Descriptor, names and schema lock change in the same transaction as the rows
+//!   they describe.
+//! - SCHEMA-STORE-4. A statement neither starts nor completes with a read timestamp past a lease's
+//!   end, where rows may belong to another table version. HAZARD: rows streamed before the
+//!   timestamp advanced are followed by 40001.
 
 mod acquire;
 mod allocate;
@@ -119,7 +120,7 @@ struct Used {
     is_in_use: bool,
     /// The transaction found no fence on the table, and its commit depends on that.
     is_unfenced: bool,
-    /// A first child of the table would have to wait for this transaction (G3 of `children`).
+    /// A first child of the table would have to wait for this transaction (CHILDREN-3).
     stays_childless: bool,
     /// While this lasts, the table has no newer version (`shared`).
     period: Option<Period>,
@@ -565,7 +566,8 @@ impl TxnCatalog {
 
     /// Returns whether a schema change must acquire this descriptor before using it. A query
     /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
-    /// Any statement must look again at an object that may have been dropped (D1, D2 of `objects`).
+    /// Any statement must look again at an object that may have been dropped (OBJECTS-1,
+    /// OBJECTS-2).
     pub fn must_acquire(&self, id: TableId) -> bool {
         self.used.get(&id).is_some_and(|used| match self.statement.changes_schema {
             true => used.is_browsed || used.admits_drop(),
@@ -775,7 +777,8 @@ impl TxnCatalog {
         })
     }
 
-    /// Extends all leases past `read_ts` (C4). Fails with 40001 if a table may have changed.
+    /// Extends all leases past `read_ts` (SCHEMA-STORE-4). Fails with 40001 if a table may have
+    /// changed.
     #[txn::boxed]
     pub async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
         for Used { table, lease, absent_at, .. } in self.used.values_mut() {

@@ -3,8 +3,8 @@
 //! Every node looks for several kinds of work every few seconds. It scans for one only if the survey
 //! has not ruled it out.
 //!
-//! - V1. A survey only delays work, by a bounded time. One that has failed, is old or was never taken
-//!   rules out nothing.
+//! - SURVEY-1. A survey only delays work, by a bounded time. One that has failed, is old or was
+//!   never taken rules out nothing.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -112,7 +112,7 @@ impl Survey {
         rows.as_ref().map(|rows| rows.to_vec().into_iter().map(|row| row.value).collect())
     }
 
-    /// Returns false if a recent survey has found no such work (V1).
+    /// Returns false if a recent survey has found no such work (SURVEY-1).
     pub fn may_have(&self, work: Work) -> bool {
         let valid = self.claims.db.reports().patrol_period(VALID);
         let (began, absent) = &*self.absent.lock().unwrap_or_else(PoisonError::into_inner);

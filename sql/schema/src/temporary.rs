@@ -4,11 +4,11 @@
 //! tables have ordinary descriptors, leases and schema locks. The session searches it first, and it
 //! is dropped when the session ends.
 //!
-//! - E1. The session's node renews a claim (`claim`) on the schema. Once that expires, any node
-//!   removes the schema (`sweep`).
-//! - E2. A transaction that creates an object there reads the schema's name and commits before the
-//!   heartbeat expires, so no object appears in a removed schema. If its snapshot predates the
-//!   schema, it reads the fence key instead, which only the removal writes.
+//! - TEMPORARY-1. The session's node renews a claim (`claim`) on the schema. Once that expires, any
+//!   node removes the schema (`sweep`).
+//! - TEMPORARY-2. A transaction that creates an object there reads the schema's name and commits
+//!   before the heartbeat expires, so no object appears in a removed schema. If its snapshot
+//!   predates the schema, it reads the fence key instead, which only the removal writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,7 +88,8 @@ impl TemporarySchema {
         self.claim.is_alive()
     }
 
-    /// Makes `txn` depend on the schema's existence before it creates an object there (E2).
+    /// Makes `txn` depend on the schema's existence before it creates an object there
+    /// (TEMPORARY-2).
     #[txn::boxed]
     pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         if txn.read_ts() < self.born {

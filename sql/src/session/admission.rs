@@ -5,7 +5,7 @@ use sql_statement::context::transaction::State;
 
 use super::Session;
 
-/// Begins a statement. Only a client's queries may queue (Q3 of `sql_statement::admission`).
+/// Begins a statement. Only a client's queries may queue (ADMISSION-3).
 pub(super) fn begin_statement(session: &Session, statement: &Statement) {
     let is_query = match statement {
         // A procedure may have committed by the time that it would be shed.

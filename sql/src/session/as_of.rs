@@ -1,9 +1,9 @@
 //! Historical reads with AS OF SYSTEM TIME.
 //!
-//! - A1. A transaction reads data and catalog at one timestamp. A statement that names a different
-//!   one than its block fails. Outside a block, it is its own transaction, even in a
+//! - AS-OF-1. A transaction reads data and catalog at one timestamp. A statement that names a
+//!   different one than its block fails. Outside a block, it is its own transaction, even in a
 //!   multi-statement query or pipeline.
-//! - A2. The transaction is read-only.
+//! - AS-OF-2. The transaction is read-only.
 
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ pub(super) async fn look_back(session: &mut Session, as_of: &Arc<AsOf>) -> SqlRe
     }
 }
 
-/// Returns whether the transaction is historical and ends with its only statement (A1).
+/// Returns whether the transaction is historical and ends with its only statement (AS-OF-1).
 pub(super) fn is_single_statement(session: &Session) -> bool {
     matches!(&session.state, State::Open(open) if !open.explicit && open.past().is_some())
 }

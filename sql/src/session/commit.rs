@@ -37,8 +37,8 @@ impl Session {
         }
     }
 
-    /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
-    /// T4 of `sql_statement::context::transaction`).
+    /// Handles an error: rolls back an implicit transaction or marks a block as failed
+    /// (TRANSACTION-2 and TRANSACTION-4).
     pub(super) fn failed(&mut self, error: SqlError) -> SqlError {
         let error = self.with_transaction_timeout(error);
         let error = self.with_conflict(redact::error(error, ""));

@@ -4,7 +4,7 @@
 //! boundaries. Errors identify the first invalid line. COPY is never retried, because its data is
 //! not retained.
 //!
-//! - C1. Every line is inserted before the client receives the row count.
+//! - COPY-IN-1. Every line is inserted before the client receives the row count.
 
 mod decode;
 mod diagnosis;
@@ -307,7 +307,8 @@ impl Session {
     }
 
     async fn take_data(&mut self, data: &[u8], end: bool) -> SqlResult<()> {
-        // If this future is dropped, the COPY ends and cancellation fails the transaction (S1).
+        // If this future is dropped, the COPY ends and cancellation fails the transaction
+        // (SQL-SESSION-1).
         let Some(mut copy) = self.copy.take() else {
             let text = "no COPY is under way";
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, text));

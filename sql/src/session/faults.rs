@@ -2,12 +2,12 @@
 //!
 //! Each commit of a client's writes draws the next element of a sequence that the seed determines.
 //!
-//! - F1. An injected 40001 follows a rollback, and the session does not retry it.
-//! - F2. The draw after a fault continues the sequence, even in a new session. A client that
+//! - FAULTS-1. An injected 40001 follows a rollback, and the session does not retry it.
+//! - FAULTS-2. The draw after a fault continues the sequence, even in a new session. A client that
 //!   reconnects would otherwise meet the same fault for ever.
-//! - F3. The retry of a commit that failed by itself keeps its draw, so that real conflicts do not
-//!   shift the sequence.
-//! - F4. Reads, settings and DDL draw nothing, so a user can always turn the faults off.
+//! - FAULTS-3. The retry of a commit that failed by itself keeps its draw, so that real conflicts
+//!   do not shift the sequence.
+//! - FAULTS-4. Reads, settings and DDL draw nothing, so a user can always turn the faults off.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -74,7 +74,7 @@ struct Positions {
     draws: u64,
 }
 
-/// A node's positions in the sequences of faults. They outlive the sessions (F2).
+/// A node's positions in the sequences of faults. They outlive the sessions (FAULTS-2).
 #[derive(Clone, Default)]
 pub struct FaultSequences(Arc<Mutex<Positions>>);
 
@@ -101,9 +101,9 @@ pub(super) struct SessionFaults {
     /// The setting at the session's last draw.
     rates: Option<FaultRates>,
     /// A draw, and the session's count of commits before it. The draw stands until that count
-    /// changes or its fault strikes (F3).
+    /// changes or its fault strikes (FAULTS-3).
     pending: Option<(Option<Fault>, u64)>,
-    /// The open transaction has run DDL (F4).
+    /// The open transaction has run DDL (FAULTS-4).
     pub(super) has_run_ddl: bool,
     drops_connection: bool,
 }

@@ -1,8 +1,8 @@
 //! Decides when a session polls for the commit horizon, and whether in its region or the cluster.
 //!
-//! A poll of the region leaves some versions uncertain (U3 of `coordinator::certainty`), so a later
-//! statement of the block can fail with 40001. A transaction that cannot fail so in PostgreSQL
-//! therefore polls the cluster. So does a session that has seen the error, or its retries could starve.
+//! A poll of the region leaves some versions uncertain (CERTAINTY-3), so a later statement of the
+//! block can fail with 40001. A transaction that cannot fail so in PostgreSQL therefore polls the
+//! cluster. So does a session that has seen the error, or its retries could starve.
 //!
 //! A block that may write must poll before its first plain read, or it could fail although it only
 //! reads. But a poll involves every node, and short writers should involve only the nodes of their

@@ -3,13 +3,12 @@
 //! The statement that creates a job runs it, or waits for it if another runner takes over. Every
 //! node periodically adopts jobs whose runners died and resumes from their checkpoints.
 //!
-//! - R1. A step is retried with fewer rows after a transient error (conflict, lock, unavailable
+//! - JOB-1. A step is retried with fewer rows after a transient error (conflict, lock, unavailable
 //!   node). Any other error fails the job.
-//! - R2. Cancelling the statement or disconnecting cancels the job. If the node cannot record that,
-//!   the job continues.
-//! - R3. A step that keeps losing deadlocks while a session with advisory locks awaits the job makes
-//!   the other party lose. Retrying cannot break a cycle through those locks (J5 of
-//!   `sql_schema::jobs`).
+//! - JOB-2. Cancelling the statement or disconnecting cancels the job. If the node cannot record
+//!   that, the job continues.
+//! - JOB-3. A step that keeps losing deadlocks while a session with advisory locks awaits the job
+//!   makes the other party lose. Retrying cannot break a cycle through those locks (JOBS-5).
 
 mod help;
 pub(super) mod scheduled;
@@ -41,7 +40,7 @@ const BATCH_ROWS: usize = 500;
 const AGAIN: Duration = Duration::from_millis(100);
 /// Consecutive failures after which a runner abandons the job to another.
 const MAX_FAILURES: u32 = 1_000;
-/// Deadlocks after which a step prevails (R3).
+/// Deadlocks after which a step prevails (JOB-3).
 const MAX_DEADLOCKS: u32 = 2;
 /// Maximum attempts to record a cancellation.
 const MAX_TRIES: u32 = 100;
@@ -106,7 +105,7 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
 pub(super) struct PendingJob {
     engine: Arc<SqlEngine>,
     key: JobKey,
-    /// A statement waits for the job, so dropping this cancels it (R2).
+    /// A statement waits for the job, so dropping this cancels it (JOB-2).
     is_awaited: bool,
 }
 
@@ -207,7 +206,7 @@ fn log_event(engine: &SqlEngine, job: &Job) {
     engine.events.record("job", &job.user, &message);
 }
 
-/// Stores the job if its runner still owns it (J2 of `sql_schema::jobs`).
+/// Stores the job if its runner still owns it (JOBS-2).
 async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
     if jobs::lock(txn, job.key()).await.or_sql()?.is_none_or(|found| found.runner != job.runner) {
         return Err(SqlError::new(
@@ -222,7 +221,8 @@ async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
 async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     let mut txn = engine.db.begin(TxnOptions::default());
     if job.awaited_by.is_some() {
-        // It holds no lock while it waits, so any cycle passes through the awaiting session (R3).
+        // It holds no lock while it waits, so any cycle passes through the awaiting session
+        // (JOB-3).
         txn.belongs_to(job.awaited_by.clone());
         txn.prevail_in_deadlocks();
     }
@@ -230,8 +230,8 @@ async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     txn.commit().await.map(|_| ()).or_sql()
 }
 
-/// Returns the job's fixed validation timestamp (U4 of `sql_ddl::jobs::backfill`) once the local
-/// clock reaches it. The statement's commit or another runner's choice may be ahead of that clock.
+/// Returns the job's fixed validation timestamp (BACKFILL-4) once the local clock reaches it. The
+/// statement's commit or another runner's choice may be ahead of that clock.
 async fn time_of_validation(engine: &SqlEngine, job: &Job) -> SqlResult<Timestamp> {
     let as_of = match job.progress.as_of {
         Some(chosen) => Timestamp::from_raw(chosen),
@@ -321,7 +321,7 @@ impl Runner {
         }
     }
 
-    /// Runs a step and records the consequence of a non-transient error (R1).
+    /// Runs a step and records the consequence of a non-transient error (JOB-1).
     async fn step_or_fail(&mut self, mut job: Job) -> SqlResult<()> {
         let error = match self.step(job.clone()).await {
             Ok(()) => return Ok(()),

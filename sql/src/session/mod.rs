@@ -6,17 +6,17 @@
 //!  execute ──────┘                     └─ sql-ddl, copy
 //! ```
 //!
-//! In addition to the transaction rules (T1 to T4 of `sql_statement::context::transaction`):
+//! In addition to the transaction rules (TRANSACTION-1 to TRANSACTION-4):
 //!
-//! - S1. A session's future may be dropped at any await, on cancellation or disconnect. The session
-//!   is then either unchanged or its transaction has failed. The transaction is therefore never
-//!   moved out of the session across an await.
-//! - S2. Settings, prepared statements and cursors survive an error. Settings roll back with their
-//!   transaction.
-//! - S3. All client-created state is bounded: statements, portals, buffered rows, savepoints,
-//!   settings and plans.
-//! - S4. A portal returns the rows as of its creation. They are read ahead before its transaction
-//!   writes (`cursor`).
+//! - SQL-SESSION-1. A session's future may be dropped at any await, on cancellation or disconnect.
+//!   The session is then either unchanged or its transaction has failed. The transaction is
+//!   therefore never moved out of the session across an await.
+//! - SQL-SESSION-2. Settings, prepared statements and cursors survive an error. Settings roll back
+//!   with their transaction.
+//! - SQL-SESSION-3. All client-created state is bounded: statements, portals, buffered rows,
+//!   savepoints, settings and plans.
+//! - SQL-SESSION-4. A portal returns the rows as of its creation. They are read ahead before its
+//!   transaction writes (`cursor`).
 
 mod admission;
 pub mod as_of;
@@ -195,7 +195,7 @@ pub struct Session {
     copy: Option<CopyIn>,
     /// Stops the running statement.
     interrupt: Interrupt,
-    /// The memory of the state that outlives a statement (M8 of `sql_values::memory`).
+    /// The memory of the state that outlives a statement (MEMORY-8).
     memory: Pool,
     /// Owns the types that the transaction and the cursors use.
     types: Holder,

@@ -431,7 +431,7 @@ impl Portals {
         }
     }
 
-    /// Takes a portal to work with. If it is not put back it is broken (S1).
+    /// Takes a portal to work with. If it is not put back it is broken (SQL-SESSION-1).
     pub(super) fn take(&mut self, name: &str) -> SqlResult<Box<Portal>> {
         let portal = self.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
         if portal.broken {
@@ -702,7 +702,7 @@ impl Session {
     /// Runs a portal to completion, the common case. Returns the rows returned or written.
     async fn run_at_once(&mut self, name: &str, sink: &mut dyn ResultSink) -> SqlResult<u64> {
         let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
-        // The portal stays broken if this future is dropped (S1).
+        // The portal stays broken if this future is dropped (SQL-SESSION-1).
         portal.broken = true;
         let (prepared, params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
         let count = self.run_with(name, &prepared, &params, sink).await;

@@ -14,13 +14,13 @@
 //! `BEGIN; UPDATE …; UPDATE …; COMMIT` in one query or a driver's pipeline. Until output is sent,
 //! the whole sequence can be rolled back and retried.
 //!
-//! - R1. A retry scope (`RetryScope`) begins when no transaction is open. It is retried only if
-//!   none of its transactions can have committed, so each COMMIT starts a new scope.
-//! - R2. Non-transactional effects are never repeated: prepared statements, COPY data, movement of
-//!   held cursors, session advisory locks and changes of replication slots.
-//! - R3. A retry has priority over transactions with fewer retries.
-//! - R4. A statement is retried with the role and settings that it had. A failed commit undoes the
-//!   transaction's SET statements, so only the whole scope can be retried after one.
+//! - RETRY-1. A retry scope (`RetryScope`) begins when no transaction is open. It is retried only
+//!   if none of its transactions can have committed, so each COMMIT starts a new scope.
+//! - RETRY-2. Non-transactional effects are never repeated: prepared statements, COPY data,
+//!   movement of held cursors, session advisory locks and changes of replication slots.
+//! - RETRY-3. A retry has priority over transactions with fewer retries.
+//! - RETRY-4. A statement is retried with the role and settings that it had. A failed commit undoes
+//!   the transaction's SET statements, so only the whole scope can be retried after one.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub(super) struct RetryState {
     pub(super) portal_params: Option<Vec<Datum>>,
     /// The open transaction has run SET.
     has_set: bool,
-    /// A SET preceded the running statement in its transaction (R4).
+    /// A SET preceded the running statement in its transaction (RETRY-4).
     pub(super) follows_set: bool,
 }
 
@@ -122,7 +122,7 @@ impl Attempts {
 
     /// Counts a failure, and returns true after restarting the statement if it may run again. That
     /// requires its input (`has_input`) and that no output was sent
-    /// (T3 of `sql_statement::context::transaction`).
+    /// (TRANSACTION-3).
     pub(super) async fn restart_statement(
         &mut self,
         session: &mut Session,

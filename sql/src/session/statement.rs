@@ -66,7 +66,7 @@ impl Session {
     }
 
     /// Runs a statement, retrying serialization failures until output is sent
-    /// (T3 of `sql_statement::context::transaction`).
+    /// (TRANSACTION-3).
     async fn run_attempts(
         &mut self,
         parsed: &Parsed,
@@ -166,7 +166,7 @@ impl Session {
     }
 
     /// In a failed block, fails with 25P02 unless the statement ends or rewinds it
-    /// (T2 of `sql_statement::context::transaction`).
+    /// (TRANSACTION-2).
     pub(super) fn check_not_failed(&self, statement: &Statement) -> SqlResult<()> {
         let cures =
             matches!(statement, Statement::Control(control) if control::ends_failed_block(control));

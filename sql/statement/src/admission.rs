@@ -4,14 +4,16 @@
 //! treats it as background work. A long query also needs a slot, and queues for one while it still
 //! holds little memory.
 //!
-//! - Q1. A slot expires after [`SLOT_TIME`]. Its query continues, but no longer keeps others out.
-//!   A query that sleeps, or waits for a lock or its client, therefore cannot block the queue.
-//! - Q2. While memory is short, a query that keeps computing keeps its slot.
-//! - Q3. A session that holds locks or has written never queues.
-//! - Q4. A query leaves the queue at its deadline. It is shed only if the queue is too long.
-//! - Q5. While many executions of one query have yielded, further ones queue at their first yield.
-//!   A query that needed several slices last time yields before it reads anything. Such a crowd
-//!   then costs no memory, and shedding it wastes no work.
+//! - ADMISSION-1. A slot expires after [`SLOT_TIME`]. Its query continues, but no longer keeps
+//!   others out. A query that sleeps, or waits for a lock or its client, therefore cannot block the
+//!   queue.
+//! - ADMISSION-2. While memory is short, a query that keeps computing keeps its slot.
+//! - ADMISSION-3. A session that holds locks or has written never queues.
+//! - ADMISSION-4. A query leaves the queue at its deadline. It is shed only if the queue is too
+//!   long.
+//! - ADMISSION-5. While many executions of one query have yielded, further ones queue at their
+//!   first yield. A query that needed several slices last time yields before it reads anything.
+//!   Such a crowd then costs no memory, and shedding it wastes no work.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,7 +34,7 @@ const FREE_YIELDS: u32 = 2;
 const UNKNOWN_QUERY: i64 = 0;
 const SLOT_TIME: Duration = Duration::from_secs(1);
 const SLOTS_PER_CORE: usize = 4;
-/// Executions per slot from which a query is a crowd (Q5).
+/// Executions per slot from which a query is a crowd (ADMISSION-5).
 const CROWD_PER_SLOT: usize = 2;
 const QUEUE_LENGTH: usize = 64;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -124,7 +126,7 @@ impl Admission {
         &self.costly[query as usize % self.costly.len()]
     }
 
-    /// Counts an execution that has yielded. Returns true if it belongs to a crowd (Q5).
+    /// Counts an execution that has yielded. Returns true if it belongs to a crowd (ADMISSION-5).
     fn begin_execution(&self, query: i64) -> bool {
         self.costly_entry(query).store(query, Relaxed);
         let mut queue = self.queue();
@@ -185,7 +187,7 @@ impl Admission {
         Ok(None)
     }
 
-    /// Renews a slot if memory is short (Q2). Operators start to spill at a third.
+    /// Renews a slot if memory is short (ADMISSION-2). Operators start to spill at a third.
     fn renew(&self, ticket: u64) {
         if self.memory.used() > self.memory.limit() / 4 {
             self.queue().running.insert(ticket, self.env.clock.monotonic() + SLOT_TIME);
@@ -225,7 +227,7 @@ struct SessionState {
     admission: Arc<Admission>,
     is_running: AtomicBool,
     query: AtomicI64,
-    /// The statement yields at its first step (Q5).
+    /// The statement yields at its first step (ADMISSION-5).
     yields_early: AtomicBool,
     /// Earlier statements used most of the current slice, so its end does not count.
     has_used_slice: AtomicBool,

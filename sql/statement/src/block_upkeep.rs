@@ -1,7 +1,7 @@
 //! Maintains a node's blocks of sequence values in the background, in a database with regions.
 //!
 //! The sequence's state may be in another region. One task therefore reads its mark often enough to
-//! keep the block trusted (C1 of `node_blocks`), and another reserves the next block when half of the
+//! keep the block trusted (NODE-BLOCKS-1), and another reserves the next block when half of the
 //! current one is used. If either fails, a statement makes the request itself.
 
 use std::sync::Arc;

@@ -88,7 +88,7 @@ impl CallState {
     }
 
     /// Charges deferred work until the transaction ends, if its statement was too small to charge
-    /// the node (M3 of `sql_values::memory`).
+    /// the node (MEMORY-3).
     pub(crate) fn hold_deferred(&self, memory: &Memory, uncharged: usize) -> SqlResult<()> {
         /// The queue's entry and the statement's pool.
         const ENTRY_BYTES: usize = 192;

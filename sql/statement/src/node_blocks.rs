@@ -1,13 +1,15 @@
 //! The blocks of sequence values that a node's sessions share under `sequence_node_cache`.
 //!
 //! Other nodes' reservations do not void a block. `setval` and ALTER SEQUENCE do, which shows as a
-//! different mark of the stored state (S2 of `sql_schema::sequence`).
+//! different mark of the stored state (SEQUENCE-2).
 //!
-//! - C1. A value is issued only within [`TRUSTED`] of the start of a request that found the block's
-//!   mark, or to the caller who made that request.
-//! - C2. That trust ends at once with a `setval` on this node, or with a new descriptor version.
-//! - C3. A block that is reserved ahead (`block_upkeep`) follows only the reservation for which it was
-//!   requested. It has the same mark, so C1 covers it, and the node's values stay in order.
+//! - NODE-BLOCKS-1. A value is issued only within [`TRUSTED`] of the start of a request that found
+//!   the block's mark, or to the caller who made that request.
+//! - NODE-BLOCKS-2. That trust ends at once with a `setval` on this node, or with a new descriptor
+//!   version.
+//! - NODE-BLOCKS-3. A block that is reserved ahead (`block_upkeep`) follows only the reservation
+//!   for which it was requested. It has the same mark, so NODE-BLOCKS-1 covers it, and the node's
+//!   values stay in order.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -59,7 +61,7 @@ struct NodeBlock {
     checked: Check,
     /// The sequence's stamp after the last reservation that a statement made.
     stamp: u64,
-    /// The values that follow `values` (C3).
+    /// The values that follow `values` (NODE-BLOCKS-3).
     ahead: Block,
     /// They have been requested. If that fails, a statement makes the next reservation.
     has_asked: bool,
@@ -101,7 +103,7 @@ impl NodeBlocks {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Issues a value without a request, if the block is trusted (C1, C2).
+    /// Issues a value without a request, if the block is trusted (NODE-BLOCKS-1, NODE-BLOCKS-2).
     pub(crate) fn issue(&self, id: TableId, version: u64, now: Duration) -> Option<i64> {
         let State { blocks, resets, .. } = &mut *self.state();
         let block = blocks.get_mut(&id)?;
@@ -165,7 +167,7 @@ impl NodeBlocks {
         self.state().blocks.get(&id).is_some_and(|it| (it.mark, it.stamp) == block)
     }
 
-    /// Adds values that were reserved ahead, unless the block has been replaced (C3).
+    /// Adds values that were reserved ahead, unless the block has been replaced (NODE-BLOCKS-3).
     pub(crate) fn extend(&self, id: TableId, after: (Mark, u64), values: Block) {
         let mut state = self.state();
         if let Some(block) = state.blocks.get_mut(&id).filter(|it| (it.mark, it.stamp) == after) {
@@ -184,7 +186,7 @@ impl NodeBlocks {
         Some(Check { at: now, resets: *resets, version: block.checked.version })
     }
 
-    /// Applies the mark that a background read after `check` has found (C1).
+    /// Applies the mark that a background read after `check` has found (NODE-BLOCKS-1).
     pub(crate) fn finish_check(&self, id: TableId, check: Check, stored: Option<Mark>) {
         let mut state = self.state();
         // A statement may have checked or replaced the block meanwhile.
@@ -197,7 +199,8 @@ impl NodeBlocks {
         }
     }
 
-    /// Ends the trust in all blocks after a `setval`, including checks that are under way (C2).
+    /// Ends the trust in all blocks after a `setval`, including checks that are under way
+    /// (NODE-BLOCKS-2).
     pub(crate) fn note_reset(&self) {
         self.state().resets += 1;
     }

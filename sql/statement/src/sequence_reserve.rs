@@ -1,4 +1,4 @@
-//! Decides when a busy sequence gets a stock of values at its leaseholder (S4 of `sql_schema::sequence`).
+//! Decides when a busy sequence gets a stock of values at its leaseholder (SEQUENCE-4).
 //!
 //! All nodes draw from that stock, so values rise in real time across nodes without a commit for each.
 //! The node that filled it last returns it when the sequence goes idle, before a schema change or a

@@ -191,7 +191,7 @@ fn reserve(
     Ok((ReservedBlock { block, revision, mark, is_cached, stock: StockUse::None }, state))
 }
 
-/// Starting again would repeat values that rows elsewhere still have (S3 of `sql_schema::sequence`).
+/// Starting again would repeat values that rows elsewhere still have (SEQUENCE-3).
 fn lost(name: &str) -> SqlError {
     let text = format!("the position of sequence \"{name}\" was lost in a recovery");
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)

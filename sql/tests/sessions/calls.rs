@@ -463,7 +463,7 @@ async fn a_lost_message_changes_the_row_once() {
         assert_eq!(first(&mut client, "select sum(v) from t").await, "5");
     }
     let (nodes, mut client, _) = Nodes::start(Some(Mutant::CallSentAgain)).await;
-    fail(&nodes.cluster, "call", SendFault::Unanswered);
+    fail(&nodes.cluster, "call", Unanswered);
     assert_eq!(first(&mut client, INCREMENT).await, "2");
 }
 

@@ -58,9 +58,8 @@ async fn a_constraint_is_validated_by_a_node_whose_clock_is_behind_its_commit() 
     assert_eq!(youngest(&mut behind).await.1, "succeeded");
 }
 
-/// A lease must not start before its descriptor's read timestamp (L9 of `sql_schema::lease`).
-/// Otherwise an old transaction could use a new index whose entries lie beyond its uncertainty
-/// interval.
+/// A lease must not start before its descriptor's read timestamp (SCHEMA-LEASE-9). Otherwise an old
+/// transaction could use a new index whose entries lie beyond its uncertainty interval.
 #[tokio::test(start_paused = true)]
 async fn an_index_is_not_used_below_its_entries() {
     let cluster = LocalCluster::new();
@@ -200,14 +199,14 @@ async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'
 }
 
 /// A job must scan above its statement's commit, or it misses rows in between
-/// (U6 of `sql_ddl::jobs::backfill`).
+/// (BACKFILL-6).
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_change_has_been() {
     change_beside(async |cluster, change| commit_late(cluster, change).await).await;
 }
 
-/// The scan timestamp rule (U6 of `jobs::backfill`) also holds without a lease to wait for.
-/// The test loses each of the node's commits in turn.
+/// The scan timestamp rule (BACKFILL-6) also holds without a lease to wait for. The test loses each
+/// of the node's commits in turn.
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
     for spared in 1..16 {
@@ -227,7 +226,7 @@ async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
 }
 
 /// A lease released at the local time would let the change run below the commit
-/// (L10 of `sql_schema::lease`).
+/// (SCHEMA-LEASE-10).
 #[tokio::test(start_paused = true)]
 async fn a_change_sees_the_row_of_a_commit_that_it_has_waited_for() {
     change_beside(async |cluster, change| commit_pushed(cluster, change).await).await;

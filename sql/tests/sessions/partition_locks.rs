@@ -174,7 +174,7 @@ async fn a_change_of_a_partitioned_partition_and_the_users_of_the_others_do_not_
     }
 }
 
-/// The query scans nothing below `a`, and so holds no lease on it (G6 of `store::children`).
+/// The query scans nothing below `a`, and so holds no lease on it (CHILDREN-6).
 #[tokio::test(start_paused = true)]
 async fn a_new_partition_below_an_unused_one_is_no_phantom() {
     let count = "select count(*) from t where id = 1 and k = 7";

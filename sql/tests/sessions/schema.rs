@@ -68,7 +68,7 @@ async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
 }
 
 /// A node whose lease expired must not read newer rows with a stale descriptor
-/// (C4 of `sql_schema::store`).
+/// (SCHEMA-STORE-4).
 #[tokio::test(start_paused = true)]
 async fn a_reader_outlives_its_lease_only_if_the_table_is_unchanged() {
     let cluster = LocalCluster::new();

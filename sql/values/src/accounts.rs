@@ -2,12 +2,12 @@
 //!
 //! Three rules keep the memory small and fairly shared:
 //!
-//! - I1. Equal definitions are stored once. The table holds a fingerprint instead of a key, and a
-//!   definition refers to the ones that it contains.
-//! - I2. A new definition is charged to the role whose statement needs it ([`Payer`]). A role that
-//!   has used its share fails alone.
-//! - I3. Decoding a stored definition is never refused ([`stored`]), because its creator has paid
-//!   for it, possibly on another node.
+//! - ACCOUNTS-1. Equal definitions are stored once. The table holds a fingerprint instead of a key,
+//!   and a definition refers to the ones that it contains.
+//! - ACCOUNTS-2. A new definition is charged to the role whose statement needs it ([`Payer`]). A
+//!   role that has used its share fails alone.
+//! - ACCOUNTS-3. Decoding a stored definition is never refused ([`stored`]), because its creator
+//!   has paid for it, possibly on another node.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub enum Payer {
     Node,
     /// Any other role, by OID.
     Role(u32),
-    /// Stored definitions, which have no limit (I3).
+    /// Stored definitions, which have no limit (ACCOUNTS-3).
     Catalog,
 }
 
@@ -63,7 +63,7 @@ impl Payer {
     }
 }
 
-/// Runs `decode` without charging the current role (I3).
+/// Runs `decode` without charging the current role (ACCOUNTS-3).
 pub fn stored<T>(decode: impl FnOnce() -> T) -> T {
     Payer::Catalog.within(decode)
 }

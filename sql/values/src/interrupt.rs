@@ -4,16 +4,16 @@
 //! messages and the thread runs nothing else. Long-running code therefore reports work units
 //! ([`Interrupt::spend`]), which drive cancellation and yielding.
 //!
-//! - F1. An interrupted statement (cancel request, timeout or shutdown) fails the next time it
-//!   reports work. Another task can raise the interrupt without waiting for this one.
-//! - F2. Operators are asynchronous and yield after [`SLICE`] work units.
-//! - F3. A function call cannot yield, so after [`HAND_OVER`] work units it moves its thread's
-//!   other tasks to another thread and continues.
-//! - F4. A client disconnect does not abandon a commit in progress. The session marks the commit
-//!   ([`Interrupt::commits`]), and its future is dropped only after the commit ends.
-//! - F5. Work counts depend only on the statement and its data, so simulations yield at the same
-//!   points in every run. Only the timeout depends on the clock. Work that a cache may save is
-//!   counted apart ([`Interrupt::spend_on_cache`]).
+//! - INTERRUPT-1. An interrupted statement (cancel request, timeout or shutdown) fails the next
+//!   time it reports work. Another task can raise the interrupt without waiting for this one.
+//! - INTERRUPT-2. Operators are asynchronous and yield after [`SLICE`] work units.
+//! - INTERRUPT-3. A function call cannot yield, so after [`HAND_OVER`] work units it moves its
+//!   thread's other tasks to another thread and continues.
+//! - INTERRUPT-4. A client disconnect does not abandon a commit in progress. The session marks the
+//!   commit ([`Interrupt::commits`]), and its future is dropped only after the commit ends.
+//! - INTERRUPT-5. Work counts depend only on the statement and its data, so simulations yield at
+//!   the same points in every run. Only the timeout depends on the clock. Work that a cache may
+//!   save is counted apart ([`Interrupt::spend_on_cache`]).
 //!
 //! HAZARD: a loop that reports no work is bounded only by the size of its input, and so by the
 //! statement's memory limit. Superlinear loops must report work.
@@ -189,7 +189,8 @@ impl Interrupt {
     }
 
     /// Like [`Interrupt::spend`], for work that fills a cache of the process. It can be cancelled
-    /// and handed over, but it does not move the points at which the statement yields (F5).
+    /// and handed over, but it does not move the points at which the statement yields
+    /// (INTERRUPT-5).
     pub fn spend_on_cache(&self, units: u32) -> SqlResult<()> {
         let inner = &*self.0;
         let Some(world) = &inner.world else { return self.spend(units) };

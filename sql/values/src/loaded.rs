@@ -11,12 +11,12 @@
 //! | A value of an enum | Its type |
 //! | A call of a user-defined function, in a [`Loaded`] | Its signature |
 //!
-//! - H1. A handle contains the fingerprint of its definition. It never leads to another one, and is
-//!   valid again when an equal definition is loaded. Function signatures rely on that: they own
-//!   no types, and are used only beside a descriptor that does.
-//! - H2. Using a handle without an owner is a bug. It unwinds to [`Scope::charge`], which fails the
-//!   statement. No code continues with a substitute.
-//! - H3. No definition is dropped under the table's lock.
+//! - LOADED-1. A handle contains the fingerprint of its definition. It never leads to another one,
+//!   and is valid again when an equal definition is loaded. Function signatures rely on that: they
+//!   own no types, and are used only beside a descriptor that does.
+//! - LOADED-2. Using a handle without an owner is a bug. It unwinds to [`Scope::charge`], which
+//!   fails the statement. No code continues with a substitute.
+//! - LOADED-3. No definition is dropped under the table's lock.
 
 use std::any::{Any, TypeId};
 use std::cell::RefCell;
@@ -184,7 +184,7 @@ fn list(key: Key, new: Arc<Erased>) -> Arc<Erased> {
     if known.is_none() {
         table.insert(key, Arc::downgrade(&new));
     }
-    // H3.
+    // LOADED-3.
     drop(table);
     known.unwrap_or(new)
 }
@@ -197,7 +197,7 @@ pub struct Handle<T> {
     kind: PhantomData<fn() -> T>,
 }
 
-/// The payload with which H2 unwinds.
+/// The payload with which LOADED-2 unwinds.
 struct Unloaded(u32);
 
 impl<T> Handle<T> {
@@ -232,7 +232,7 @@ impl<T> Handle<T> {
 }
 
 impl<T: Definition> Handle<T> {
-    /// Returns the definition (H2).
+    /// Returns the definition (LOADED-2).
     pub fn get(self) -> Loaded<T> {
         self.try_get().unwrap_or_else(|| resume_unwind(Box::new(Unloaded(self.oid))))
     }
@@ -450,7 +450,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Runs `future` in this scope. Fails with XX000 if it uses a freed definition (H2).
+    /// Runs `future` in this scope. Fails with XX000 if it uses a freed definition (LOADED-2).
     pub fn charge<T, F: Future<Output = SqlResult<T>> + ?Sized>(
         self,
         mut future: Pin<&mut F>,
@@ -466,7 +466,7 @@ impl Scope {
     }
 }
 
-/// Converts the payload of H2 to an error, and lets any other panic continue.
+/// Converts the payload of LOADED-2 to an error, and lets any other panic continue.
 fn unloaded(payload: Box<dyn Any + Send>) -> SqlError {
     match payload.downcast::<Unloaded>() {
         Ok(ty) => SqlError::internal(format!("the definition of type {} is not loaded", ty.0)),

@@ -5,24 +5,26 @@
 //!                                    └▶ scratch: values of the current row
 //! ```
 //!
-//! - M1. Everything that grows with data or arguments is accounted for: retained rows and computed
-//!   values. Exceeding a limit fails with 53200 and a hint.
-//! - M2. A function charges a value as *scratch* before creating it. An operator that retains the
-//!   value reserves memory for it. After each row, scratch returns to its previous level (see
+//! - MEMORY-1. Everything that grows with data or arguments is accounted for: retained rows and
+//!   computed values. Exceeding a limit fails with 53200 and a hint.
+//! - MEMORY-2. A function charges a value as *scratch* before creating it. An operator that retains
+//!   the value reserves memory for it. After each row, scratch returns to its previous level (see
 //!   [`Pool::scratch`]).
-//! - M3. A statement takes node memory in multiples of [`GRANT_BYTES`], and none while it stays
-//!   within [`FREE_BYTES`], so point reads never touch the shared counter.
-//! - M4. Syntax trees are charged by token count (`parse`) to the node only, not to `work_mem`.
-//! - M5. An operator spills to temporary files above `work_mem`, and earlier if the statement has
-//!   used half of its share or the node a third. The rest is for memory that cannot spill, and for
-//!   the copies that briefly double a growing table or buffer.
-//! - M6. The column cache may use a quarter of the node's budget. It shrinks when statements need
-//!   that memory, so it never makes one spill or fail.
-//! - M7. Rows that cannot spill may use the node's whole budget. A value is copied twice on its way
-//!   to a batch, so it may use a third, or the statement's share if that is more.
-//! - M8. What outlives a statement is charged to its session's pool ([`Memory::session`]): prepared
-//!   statements, cursors, settings, channels and unsent notices. They share one [`FREE_BYTES`], so
-//!   many small ones add up, and together they may use half of the node's budget.
+//! - MEMORY-3. A statement takes node memory in multiples of [`GRANT_BYTES`], and none while it
+//!   stays within [`FREE_BYTES`], so point reads never touch the shared counter.
+//! - MEMORY-4. Syntax trees are charged by token count (`parse`) to the node only, not to
+//!   `work_mem`.
+//! - MEMORY-5. An operator spills to temporary files above `work_mem`, and earlier if the statement
+//!   has used half of its share or the node a third. The rest is for memory that cannot spill, and
+//!   for the copies that briefly double a growing table or buffer.
+//! - MEMORY-6. The column cache may use a quarter of the node's budget. It shrinks when statements
+//!   need that memory, so it never makes one spill or fail.
+//! - MEMORY-7. Rows that cannot spill may use the node's whole budget. A value is copied twice on
+//!   its way to a batch, so it may use a third, or the statement's share if that is more.
+//! - MEMORY-8. What outlives a statement is charged to its session's pool ([`Memory::session`]):
+//!   prepared statements, cursors, settings, channels and unsent notices. They share one
+//!   [`FREE_BYTES`], so many small ones add up, and together they may use half of the node's
+//!   budget.
 //!
 //! Not counted: allocator overhead, cached plans and regular expressions (which have their own
 //! limits), connection buffers and transaction buffers.
@@ -44,11 +46,11 @@ pub const DEFAULT_NODE_BYTES: usize = 1 << 30;
 /// The column cache may use the node's budget divided by this number.
 pub const CACHE_PART: usize = 4;
 
-/// One value may use the node's budget divided by this number (M7).
+/// One value may use the node's budget divided by this number (MEMORY-7).
 const VALUE_PART: usize = 3;
 /// A statement's share is `work_mem` plus the node's budget divided by this number.
 const STATEMENT_PART: usize = 4;
-/// A session may keep the node's budget divided by this number (M8).
+/// A session may keep the node's budget divided by this number (MEMORY-8).
 const SESSION_PART: usize = 2;
 /// The least memory for a statement's values and caches, however small `work_mem` is.
 const LEAST_STATEMENT_BYTES: usize = 16 << 20;
@@ -86,7 +88,8 @@ impl Memory {
         Memory(Arc::new(Node { used, limit, temp, resize_cache: Mutex::new(Box::new(|_| {})) }))
     }
 
-    /// Calls `resize` with the bytes that the cache may use, now and whenever that changes (M6).
+    /// Calls `resize` with the bytes that the cache may use, now and whenever that changes
+    /// (MEMORY-6).
     pub fn share_with_cache(&self, resize: impl Fn(usize) + Send + 'static) {
         *self.0.resize_cache.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(resize);
         self.adjust_cache(usize::MAX);
@@ -129,7 +132,7 @@ impl Memory {
         Pool::make(work_mem, work_mem.saturating_add(share), Some(self.clone()))
     }
 
-    /// Creates a pool for the state that a session keeps between statements (M8).
+    /// Creates a pool for the state that a session keeps between statements (MEMORY-8).
     pub fn session(&self) -> Pool {
         let limit = (self.limit() / SESSION_PART).max(LEAST_STATEMENT_BYTES);
         let statement = Statement::new(limit, limit, Some(self.clone()));
@@ -215,7 +218,7 @@ impl Pool {
         Pool(Arc::new(Statement::new(work_mem, share, node)))
     }
 
-    /// Returns the bytes that the pool holds without having charged the node (M3).
+    /// Returns the bytes that the pool holds without having charged the node (MEMORY-3).
     pub fn uncharged(&self) -> usize {
         let held = self.0.held.load(Ordering::Relaxed);
         held.saturating_sub(self.0.granted.load(Ordering::Relaxed))
@@ -231,7 +234,7 @@ impl Pool {
         self.0.work_mem.max(LEAST_STATEMENT_BYTES).min(self.0.share)
     }
 
-    /// True if an operator that holds `bytes` should move them to a temporary file (M5).
+    /// True if an operator that holds `bytes` should move them to a temporary file (MEMORY-5).
     pub fn should_spill(&self, bytes: usize) -> bool {
         self.0.node.is_some() && bytes > self.0.work_mem || self.must_spill(bytes)
     }
@@ -285,7 +288,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Fails if a value of this size is too large to be returned (M7).
+    /// Fails if a value of this size is too large to be returned (MEMORY-7).
     pub fn check_value(&self, bytes: usize) -> SqlResult<()> {
         if bytes > self.0.value_limit { Err(exceeded(self.0.value_limit)) } else { Ok(()) }
     }

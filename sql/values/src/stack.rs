@@ -1,18 +1,18 @@
 //! Stack overflow protection. Client input determines recursion depth, and an overflow kills the
 //! process with all its sessions, so recursion must not rely on the thread's stack size.
 //!
-//! - S1. Depth is limited before a tree is built: the parser counts nesting and operator chains in
-//!   the tokens, and the binder counts levels. Exceeding a limit fails with 54001, as with
-//!   PostgreSQL's `max_stack_depth`.
-//! - S2. Each level of a recursion goes through [`grow_stack`], which switches to a new stack
+//! - STACK-1. Depth is limited before a tree is built: the parser counts nesting and operator
+//!   chains in the tokens, and the binder counts levels. Exceeding a limit fails with 54001, as
+//!   with PostgreSQL's `max_stack_depth`.
+//! - STACK-2. Each level of a recursion goes through [`grow_stack`], which switches to a new stack
 //!   segment when less than [`RED`] remains. Recursive futures use [`GrowStack`].
-//! - S3. Derived and library code (clones, comparisons and drops of trees, and sqlparser's spans)
-//!   cannot grow the stack, so it gets all it needs up front: [`RED`] covers the deepest tree that
-//!   S1 allows. Trees are therefore owned by [`Tree`] or `Plan`, which drop them through
-//!   [`grow_stack`].
+//! - STACK-3. Derived and library code (clones, comparisons and drops of trees, and sqlparser's
+//!   spans) cannot grow the stack, so it gets all it needs up front: [`RED`] covers the deepest
+//!   tree that STACK-1 allows. Trees are therefore owned by [`Tree`] or `Plan`, which drop them
+//!   through [`grow_stack`].
 //!
-//! HAZARD: changing a limit in S1, or greatly enlarging `Expr` or `Node`, changes the space that S3
-//! needs. Parser and plan tests run those operations on the deepest trees.
+//! HAZARD: changing a limit in STACK-1, or greatly enlarging `Expr` or `Node`, changes the space
+//! that STACK-3 needs. Parser and plan tests run those operations on the deepest trees.
 //!
 //! Segments reserve only address space. Only touched pages use memory, and a segment is freed when
 //! its call returns.

@@ -4,10 +4,13 @@
 //! then over the engine's tombstones until compaction. A scan that meets a long run of deleted keys
 //! records it here, so that later scans skip it.
 //!
-//! - D1. A dead span contains no intents, and all its keys are deleted as of its timestamp.
-//! - D2. A scan records a span under its latch, and a writer removes its key before releasing its
-//!   latch. The cache is thus accurate for the snapshot of any request that has latched the span.
-//! - D3. A lease starts without dead spans, because writes under other leases are not tracked.
+//! - DEAD-SPANS-1. A dead span contains no intents, and all its keys are deleted as of its
+//!   timestamp.
+//! - DEAD-SPANS-2. A scan records a span under its latch, and a writer removes its key before
+//!   releasing its latch. The cache is thus accurate for the snapshot of any request that has
+//!   latched the span.
+//! - DEAD-SPANS-3. A lease starts without dead spans, because writes under other leases are not
+//!   tracked.
 //!
 //! A read at an older timestamp still sees rows deleted since. Adjacent spans are therefore merged
 //! only when their deletions are older than the time between them. A reader one second behind

@@ -5,16 +5,16 @@
 //! its latches at once and waits for all earlier conflicting requests, which rules out starvation
 //! and deadlock.
 //!
-//! - I1. Dropping the guard or the acquiring future releases the latches: a request may be
+//! - LATCHES-1. Dropping the guard or the acquiring future releases the latches: a request may be
 //!   cancelled at any await.
-//! - I2. A request enters all its shards while holding all their locks, so two requests have the
-//!   same order in every shard. The later one counts the earlier one once, in their first common
-//!   shard.
-//! - I3. A request that has [published](LatchGuard::publish) its commit no longer blocks the
+//! - LATCHES-2. A request enters all its shards while holding all their locks, so two requests have
+//!   the same order in every shard. The later one counts the earlier one once, in their first
+//!   common shard.
+//! - LATCHES-3. A request that has [published](LatchGuard::publish) its commit no longer blocks the
 //!   requests that [pass](Passes) it. It changes under the locks of all its shards, so each of them
 //!   stops counting it exactly once.
-//! - I4. A request that meets another has the store apply commits at once, because a deferred one
-//!   keeps its latches (S1 of `kv::apply_signal`).
+//! - LATCHES-4. A request that meets another has the store apply commits at once, because a
+//!   deferred one keeps its latches (APPLY-SIGNAL-1).
 //!
 //! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
 //! lists instead of comparing all pairs.
@@ -72,12 +72,13 @@ struct Request {
 }
 
 impl Request {
-    /// Returns whether the requests conflict and this is their first common shard (I2).
+    /// Returns whether the requests conflict and this is their first common shard (LATCHES-2).
     fn conflicts_in(&self, other: &Request, shard: usize) -> bool {
         self.shards.meets_first_in(other.shards, shard) && self.spans.conflicts(&other.spans)
     }
 
-    /// Returns whether this request need not wait for an `earlier` one that it conflicts with (I3).
+    /// Returns whether this request need not wait for an `earlier` one that it conflicts with
+    /// (LATCHES-3).
     fn may_pass(&self, earlier: &Request) -> bool {
         earlier.proposed.get().is_some_and(|commit| self.passes.includes(commit))
     }
@@ -103,7 +104,7 @@ pub struct LatchGuard {
     request: Arc<Request>,
     /// The request met others that it may have passed.
     may_have_passed: bool,
-    /// Set if the request met another (I4).
+    /// Set if the request met another (LATCHES-4).
     _demand: Option<ApplyDemand>,
 }
 
@@ -181,7 +182,7 @@ impl Latches {
             proposed: OnceLock::new(),
         });
         // Hold all shard locks until the request has entered every shard. Otherwise two requests
-        // could each be first in one shard, and wait for each other (I2).
+        // could each be first in one shard, and wait for each other (LATCHES-2).
         let mut held = [const { None }; SHARDS];
         let (mut blockers, mut has_met) = (0, false);
         for shard in request.shards.numbers() {
@@ -214,7 +215,8 @@ impl LatchGuard {
         LatchGuard { latches, request, may_have_passed: self.may_have_passed, _demand: None }
     }
 
-    /// Attaches the holder's commit to the latches, and admits the requests that pass it (I3).
+    /// Attaches the holder's commit to the latches, and admits the requests that pass it
+    /// (LATCHES-3).
     ///
     /// # Panics
     /// When called twice.

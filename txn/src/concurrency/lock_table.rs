@@ -9,22 +9,25 @@
 //! a [`QueueGuard`] in the key's queue until it finishes, and is admitted only if no earlier entry
 //! conflicts.
 //!
-//! - I1. Holders are added and resolved under the key's latch, so an intent is never added after
-//!   its resolution.
-//! - I2. A request has one queue position at a time, so requests cannot deadlock. (Transactions
-//!   can, through their locks; see [`super::Waits`].)
-//! - I3. Every change to a key wakes the waiters that can proceed.
-//! - I4. A request resent with its ticket number regains its position, ahead of later arrivals.
-//! - I5. A lock carries the numbers of the savepoints under which it was taken, and a rollback
-//!   releases it when none remains. A reacquired lock has a new number, so a late release cannot
-//!   affect it.
-//! - I6. While this node holds the lease, two transactions never hold conflicting locks on a key.
-//! - I7. A granted lock stays in the table until its release, unless its range has it: in an intent,
-//!   or as a replicated lock in a span that is marked as [`spilled`].
-//! - I8. Queue positions have one order across all keys. The earliest request thus waits only for
-//!   holders, and requests for several free keys cannot livelock.
-//! - I9. As in PostgreSQL, a request for a row passes the waiters that a holder blocks, if it is
-//!   compatible with all holders. Locks on system keys, such as advisory locks, keep their order.
+//! - LOCK-TABLE-1. Holders are added and resolved under the key's latch, so an intent is never
+//!   added after its resolution.
+//! - LOCK-TABLE-2. A request has one queue position at a time, so requests cannot deadlock.
+//!   (Transactions can, through their locks; see [`super::Waits`].)
+//! - LOCK-TABLE-3. Every change to a key wakes the waiters that can proceed.
+//! - LOCK-TABLE-4. A request resent with its ticket number regains its position, ahead of later
+//!   arrivals.
+//! - LOCK-TABLE-5. A lock carries the numbers of the savepoints under which it was taken, and a
+//!   rollback releases it when none remains. A reacquired lock has a new number, so a late release
+//!   cannot affect it.
+//! - LOCK-TABLE-6. While this node holds the lease, two transactions never hold conflicting locks
+//!   on a key.
+//! - LOCK-TABLE-7. A granted lock stays in the table until its release, unless its range has it: in
+//!   an intent, or as a replicated lock in a span that is marked as [`spilled`].
+//! - LOCK-TABLE-8. Queue positions have one order across all keys. The earliest request thus waits
+//!   only for holders, and requests for several free keys cannot livelock.
+//! - LOCK-TABLE-9. As in PostgreSQL, a request for a row passes the waiters that a holder blocks,
+//!   if it is compatible with all holders. Locks on system keys, such as advisory locks, keep their
+//!   order.
 //!
 //! The number of keys is bounded. A full table evicts what the ranges have, and then admits only
 //! replicated locks, which leave it once they are stored. Each request adds at most one waiter, and
@@ -79,7 +82,7 @@ pub struct Holder {
     replicated: Option<Vec<(u32, LockStrength)>>,
     /// If set, every version above this timestamp was written while they were held.
     held_since: Option<Timestamp>,
-    /// Requests would find one of its locks nowhere else, so it must not be evicted (I7).
+    /// Requests would find one of its locks nowhere else, so it must not be evicted (LOCK-TABLE-7).
     is_pinned: bool,
 }
 
@@ -112,7 +115,7 @@ impl Default for LockTable {
 
 #[derive(Debug, Default)]
 struct Table {
-    /// Counter for queue positions, which have one order across shards (I8).
+    /// Counter for queue positions, which have one order across shards (LOCK-TABLE-8).
     places: AtomicU64,
     shards: Shards<State>,
     /// The capacity of each shard.
@@ -147,12 +150,13 @@ struct Waiter {
     txn: TxnMeta,
     strength: LockStrength,
     wake: Option<oneshot::Sender<()>>,
-    /// I9 applies.
+    /// LOCK-TABLE-9 applies.
     may_be_passed: bool,
 }
 
 impl Waiter {
-    /// Returns whether later requests must wait behind this one if they conflict with it (I9).
+    /// Returns whether later requests must wait behind this one if they conflict with it
+    /// (LOCK-TABLE-9).
     fn goes_first(&self, holders: &[Holder]) -> bool {
         let blocks =
             |holder: &Holder| holder.txn.id != self.txn.id && holder.conflicts(self.strength);
@@ -183,7 +187,7 @@ impl QueueGuard {
         self.strength
     }
 
-    /// Returns a locking request's position, which counts at every key (I8).
+    /// Returns a locking request's position, which counts at every key (LOCK-TABLE-8).
     fn position(&self) -> Option<(u64, u64)> {
         self.strength.map(|_| self.number)
     }
@@ -238,7 +242,7 @@ impl LockTable {
     }
 
     /// Returns whether `txn_id` may lock the key now. `place` is the request's queue position,
-    /// which counts at any key (I8).
+    /// which counts at any key (LOCK-TABLE-8).
     pub fn admits(
         &self,
         key: &[u8],
@@ -275,7 +279,8 @@ impl LockTable {
                 .all(|state| state.keys.range::<Bytes, _>(start..end).next().is_none())
     }
 
-    /// Joins a key's queue or its readers, at the end or at the request's earlier position (I4).
+    /// Joins a key's queue or its readers, at the end or at the request's earlier position
+    /// (LOCK-TABLE-4).
     pub fn enqueue(
         &self,
         key: &Bytes,
@@ -441,7 +446,7 @@ impl LockTable {
         });
     }
 
-    /// Releases the locks taken since a savepoint (I5).
+    /// Releases the locks taken since a savepoint (LOCK-TABLE-5).
     pub fn roll_back(&self, key: &Bytes, txn_id: &[u8], numbers: LockNumbers) {
         self.with(key, |state| {
             if let Some(entry) = state.keys.get_mut(key) {
@@ -540,7 +545,7 @@ impl KeyState {
     }
 
     fn release(&mut self, txn_id: &[u8]) {
-        // A replicated lock stays until the command that removes it takes effect (I7).
+        // A replicated lock stays until the command that removes it takes effect (LOCK-TABLE-7).
         self.holders.retain(|holder| holder.txn.id != txn_id || holder.replicated.is_some());
     }
 

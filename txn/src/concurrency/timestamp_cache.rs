@@ -2,10 +2,10 @@
 //!
 //! A write above its key's [`TimestampCache::max`] invalidates no read.
 //!
-//! - I1. A key's `max` never decreases.
-//! - I2. An entry has an owner only if no other transaction read the key at that timestamp. The
-//!   owner may then write *at* it.
-//! - I3. Low-water marks cover evicted entries: one per shard and one for spans.
+//! - TIMESTAMP-CACHE-1. A key's `max` never decreases.
+//! - TIMESTAMP-CACHE-2. An entry has an owner only if no other transaction read the key at that
+//!   timestamp. The owner may then write *at* it.
+//! - TIMESTAMP-CACHE-3. Low-water marks cover evicted entries: one per shard and one for spans.
 //!
 //! Point reads, the majority, are kept in sharded hash tables. Span reads are kept in an interval
 //! map that writers query under a shared lock. A key lookup returns the later of the two. A span
@@ -44,7 +44,7 @@ const MARKED_BYTES: usize = 48;
 #[derive(Debug)]
 pub struct TimestampCache {
     capacity: usize,
-    /// Breaks I3: a deliberate bug.
+    /// Breaks TIMESTAMP-CACHE-3: a deliberate bug.
     is_silent: bool,
     /// Never held together with a shard.
     spans: RwLock<Spans>,
@@ -178,7 +178,7 @@ impl TimestampCache {
         }
     }
 
-    /// Raises the low-water mark to cover evicted reads (I3).
+    /// Raises the low-water mark to cover evicted reads (TIMESTAMP-CACHE-3).
     fn cover(&self, low_water: &mut Timestamp, forgotten: Timestamp) {
         if !self.is_silent {
             *low_water = forgotten.max(*low_water);
@@ -189,7 +189,7 @@ impl TimestampCache {
     pub fn max(&self, bytes: &[u8]) -> Mark {
         let key = Key::new(bytes);
         let points = self.points.of(bytes);
-        // Evicted reads have lost their owners, so the low-water mark has none (I2).
+        // Evicted reads have lost their owners, so the low-water mark has none (TIMESTAMP-CACHE-2).
         let mut max = Read::new(points.low_water, None);
         if let Some(point) = points.keys.find(key.hash(), |point| point.key == key) {
             max.merge(&point.read);
@@ -322,7 +322,8 @@ impl Spans {
                 if merged == old.read {
                     continue;
                 }
-                // Two readers have one timestamp, so their common part loses its owner (I2).
+                // Two readers have one timestamp, so their common part loses its owner
+                // (TIMESTAMP-CACHE-2).
                 let common = Interval { end: (&old.end).min(&end).clone(), read: merged };
                 added.push((until.clone(), common));
             }

@@ -6,14 +6,14 @@
 //! A local edge exists while its request waits ([`Waits::enter`]). Remote edges arrive as reports
 //! and expire ([`Waits::report`]).
 //!
-//! - W1. Every new edge is checked immediately, so the edge that closes a cycle detects it.
-//! - W2. A victim leaves the graph, so a cycle has only one victim.
-//! - W3. Reports may be stale. The victim's wait is verified on its own node. The other waits may
-//!   have ended, which costs only an unnecessary restart.
-//! - W4. A session holds locks separately from its transaction. A dependency between the two is
-//!   reported as an edge without a key, which can close a cycle but is never the one broken.
-//! - W5. Waiters that stay queued are not woken when a lock changes hands, to avoid a thundering
-//!   herd. Their edges to the new holder are added when a cycle could pass through them
+//! - WAITS-1. Every new edge is checked immediately, so the edge that closes a cycle detects it.
+//! - WAITS-2. A victim leaves the graph, so a cycle has only one victim.
+//! - WAITS-3. Reports may be stale. The victim's wait is verified on its own node. The other waits
+//!   may have ended, which costs only an unnecessary restart.
+//! - WAITS-4. A session holds locks separately from its transaction. A dependency between the two
+//!   is reported as an edge without a key, which can close a cycle but is never the one broken.
+//! - WAITS-5. Waiters that stay queued are not woken when a lock changes hands, to avoid a
+//!   thundering herd. Their edges to the new holder are added when a cycle could pass through them
 //!   ([`Waits::update`]).
 //!
 //! Local waits are bounded by the number of requests, and reports by `MAX_REPORTS`.
@@ -161,7 +161,7 @@ impl Waits {
         current.flat_map(each).collect()
     }
 
-    /// Transitively adds edges from these local waiters to the current holders (W5). `holders`
+    /// Transitively adds edges from these local waiters to the current holders (WAITS-5). `holders`
     /// returns a transaction's blockers at a key, and runs under the graph's lock.
     pub fn update(&self, ids: &[Bytes], holders: impl Fn(&[u8], &[u8]) -> Vec<TxnMeta>) {
         let mut state = self.state();
@@ -194,7 +194,7 @@ impl Waits {
             return Search::NoCycle;
         };
         let detail = describe(&cycle);
-        // Remove the victim's edge now, so that a second search finds no cycle (W2).
+        // Remove the victim's edge now, so that a second search finds no cycle (WAITS-2).
         let Some(entry) = state.take(&last.waiter.id, last.number) else {
             return Search::NoCycle;
         };
@@ -204,7 +204,8 @@ impl Waits {
                 let _ = sender.send(detail);
                 Search::Broken
             }
-            // The report may be stale. Only the node where the victim waits can confirm it (W3).
+            // The report may be stale. Only the node where the victim waits can confirm it
+            // (WAITS-3).
             Source::Reported(_) => Search::Elsewhere(BreakWait {
                 waiter: last.waiter.id.clone(),
                 holder: last.holder.clone(),
@@ -218,7 +219,7 @@ impl Waits {
     pub fn break_wait(&self, wait: &BreakWait) {
         let mut state = self.state();
         let Some(waiter) = state.waiters.get(&wait.waiter) else { return };
-        // If the victim now waits for another key or holder, the cycle is already gone (W3).
+        // If the victim now waits for another key or holder, the cycle is already gone (WAITS-3).
         let found = waiter.waits.iter().find(|entry| {
             matches!(entry.source, Source::Here(_))
                 && entry.key == wait.key
@@ -257,7 +258,7 @@ struct Link {
     waiter: TxnMeta,
     number: u64,
     holder: Bytes,
-    /// Both are of one session (W4).
+    /// Both are of one session (WAITS-4).
     within_session: bool,
 }
 

@@ -10,26 +10,29 @@
 //! Only its failure loses the lock. To *take a lock again* is to check that its row has not changed
 //! since the grant, and that no other transaction has held it (`command::refresh`).
 //!
-//! - A1. A write of a row carries the row's pending lock, and fails if the row has changed or had
-//!   another holder since the grant. It needs no other check.
-//! - A2. A transaction commits only at a timestamp at which it has taken its other pending locks
-//!   again. They include FOR KEY SHARE on a written row, for the time before its stronger lock.
-//! - A3. A lock stops being pending only when its replication is acknowledged, its row's write is
-//!   an intent, or a savepoint rollback releases it.
-//! - A4. The record is confirmed before any lock is replicated. Otherwise the failure of the
-//!   anchor's leaseholder would abort the transaction, and its locks with it.
-//! - A5. A transaction that is aborted before then continues under a new ID, if it has no intents
-//!   and only asynchronous locks. All of them are still pending (A4), so A1 and A2 cover them.
-//! - A6. A statement takes earlier locks again only after such an abort, or after a background round
-//!   was refused.
-//! - A7. The anchor's leaseholder grants no lock to a transaction that it counts as aborted, such as
-//!   one that began on a slow clock just after a failover. The read continues under a new ID (A5).
+//! - ASYNC-LOCKS-1. A write of a row carries the row's pending lock, and fails if the row has
+//!   changed or had another holder since the grant. It needs no other check.
+//! - ASYNC-LOCKS-2. A transaction commits only at a timestamp at which it has taken its other
+//!   pending locks again. They include FOR KEY SHARE on a written row, for the time before its
+//!   stronger lock.
+//! - ASYNC-LOCKS-3. A lock stops being pending only when its replication is acknowledged, its row's
+//!   write is an intent, or a savepoint rollback releases it.
+//! - ASYNC-LOCKS-4. The record is confirmed before any lock is replicated. Otherwise the failure of
+//!   the anchor's leaseholder would abort the transaction, and its locks with it.
+//! - ASYNC-LOCKS-5. A transaction that is aborted before then continues under a new ID, if it has
+//!   no intents and only asynchronous locks. All of them are still pending (ASYNC-LOCKS-4), so
+//!   ASYNC-LOCKS-1 and ASYNC-LOCKS-2 cover them.
+//! - ASYNC-LOCKS-6. A statement takes earlier locks again only after such an abort, or after a
+//!   background round was refused.
+//! - ASYNC-LOCKS-7. The anchor's leaseholder grants no lock to a transaction that it counts as
+//!   aborted, such as one that began on a slow clock just after a failover. The read continues
+//!   under a new ID (ASYNC-LOCKS-5).
 //!
 //! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
 //!
-//! Above READ COMMITTED, protected locks are pending too, so that A1 and A2 detect a second holder.
-//! They are never replicated. A2 skips the anchor's lock if the commit must still create the record,
-//! which the failure that loses this lock prevents.
+//! Above READ COMMITTED, protected locks are pending too, so that ASYNC-LOCKS-1 and ASYNC-LOCKS-2
+//! detect a second holder. They are never replicated. ASYNC-LOCKS-2 skips the anchor's lock if the
+//! commit must still create the record, which the failure that loses this lock prevents.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -111,7 +114,7 @@ struct Pending {
     tasks_started: u64,
     /// Closes when the round in flight ends.
     round: Option<oneshot::Receiver<()>>,
-    /// The next statement must take the locks again (A6).
+    /// The next statement must take the locks again (ASYNC-LOCKS-6).
     is_doubted: bool,
     /// The node was found to be alone, which is not checked again before this read timestamp.
     is_single_node_until: Timestamp,
@@ -134,11 +137,12 @@ fn state_of(pending: &Mutex<Pending>) -> MutexGuard<'_, Pending> {
 pub(super) struct AsyncLocks {
     /// Created with the first lock.
     pending: Option<Arc<Mutex<Pending>>>,
-    /// During the commit: the pending locks that no write checks (A2).
+    /// During the commit: the pending locks that no write checks (ASYNC-LOCKS-2).
     unwritten: Vec<Grant>,
     /// The timestamp at which the commit last took them again.
     verified_at: Timestamp,
-    /// The transaction also depends on locks of another kind, which a new ID would lose (A5).
+    /// The transaction also depends on locks of another kind, which a new ID would lose
+    /// (ASYNC-LOCKS-5).
     pub(super) has_others: bool,
     /// A request has found the transaction aborted, and it has no new ID yet.
     is_aborted: bool,
@@ -149,7 +153,7 @@ impl AsyncLocks {
         self.pending.as_deref().map(state_of)
     }
 
-    /// Adds their rows' pending locks to writes (A1).
+    /// Adds their rows' pending locks to writes (ASYNC-LOCKS-1).
     pub(super) fn attach(&self, puts: &mut [Put]) {
         let Some(state) = self.state() else { return };
         for put in puts {
@@ -218,12 +222,12 @@ impl AsyncLocks {
         round
     }
 
-    /// Returns the requests that enforce A2.
+    /// Returns the requests that enforce ASYNC-LOCKS-2.
     pub(super) fn checks(&self) -> impl ExactSizeIterator<Item = Refresh> {
         self.unwritten.iter().map(|grant| grant.check(false))
     }
 
-    /// True if the commit may not choose another timestamp without the gateway (A2).
+    /// True if the commit may not choose another timestamp without the gateway (ASYNC-LOCKS-2).
     pub(super) fn has_unwritten(&self) -> bool {
         !self.unwritten.is_empty()
     }
@@ -322,7 +326,7 @@ impl Replicator {
     }
 }
 
-/// Writes the record and then ascending locks (A4).
+/// Writes the record and then ascending locks (ASYNC-LOCKS-4).
 pub(super) async fn replicate(
     sender: &Sender,
     meta: &TxnMeta,
@@ -380,7 +384,7 @@ impl Txn {
         let is_new = !has_row && strength == LockStrength::NoKeyUpdate;
         self.locks.note_granted(key, if is_new { LockStrength::Update } else { strength });
         self.note_locked_row(key, lock.filter(|_| has_row));
-        // The refresh checks FOR KEY SHARE (V5 of `isolation`), and a single node loses no lock.
+        // The refresh checks FOR KEY SHARE (ISOLATION-5), and a single node loses no lock.
         if has_row
             && replication == Replication::Never
             && self.protects_locks()
@@ -434,7 +438,7 @@ impl Txn {
         self.unless_aborted(taken).await?
     }
 
-    /// True if [`Txn::recover_locks`] must precede the next statement (A6).
+    /// True if [`Txn::recover_locks`] must precede the next statement (ASYNC-LOCKS-6).
     pub(super) fn may_have_lost_locks(&self) -> bool {
         self.is_aborted() || self.locks.asynchronous.state().is_some_and(|state| state.is_doubted)
     }
@@ -465,7 +469,7 @@ impl Txn {
             || self.heartbeater.as_ref().is_some_and(Heartbeater::is_aborted)
     }
 
-    /// True if all locks that the transaction depends on are pending (A5).
+    /// True if all locks that the transaction depends on are pending (ASYNC-LOCKS-5).
     fn has_only_pending_locks(&self) -> bool {
         let has_no_record = |beats: &Heartbeater| beats.lasts().get() == Timestamp::ZERO;
         self.replication() == Replication::Async
@@ -474,7 +478,7 @@ impl Txn {
             && self.heartbeater.as_ref().is_some_and(has_no_record)
     }
 
-    /// True if an abort would fail only the current statement (A5).
+    /// True if an abort would fail only the current statement (ASYNC-LOCKS-5).
     pub(super) fn outlives_aborts(&self) -> bool {
         !self.flushed && self.phase.is_open() && self.has_only_pending_locks()
     }
@@ -486,8 +490,8 @@ impl Txn {
         outlives
     }
 
-    /// Continues under a new ID if `error` is an abort and A5 allows it. The buffer must still have
-    /// all writes.
+    /// Continues under a new ID if `error` is an abort and ASYNC-LOCKS-5 allows it. The buffer must
+    /// still have all writes.
     pub(super) fn renew_after(&mut self, error: &TxnError) -> bool {
         // Stop first, so that no lock stops being pending after the check.
         self.locks.asynchronous.stop();
@@ -502,7 +506,7 @@ impl Txn {
         true
     }
 
-    /// Ends the replication before a commit, and finds the locks that A2 applies to.
+    /// Ends the replication before a commit, and finds the locks that ASYNC-LOCKS-2 applies to.
     pub(super) async fn finish_lock_replication(&mut self) {
         // A lock that was replicated after the commit had released it would stay behind.
         while let Some(round) = self.locks.asynchronous.take_round_or_stop() {
@@ -518,7 +522,7 @@ impl Txn {
         locks.unwritten = state.grants.values().filter(is_unwritten).cloned().collect();
         let has_no_record =
             |it: &Heartbeater| it.lasts().get() == Timestamp::ZERO && it.is_first_beat_queued();
-        // At READ COMMITTED, a transaction outlives the refusal of its record (A5).
+        // At READ COMMITTED, a transaction outlives the refusal of its record (ASYNC-LOCKS-5).
         if self.isolation != Isolation::ReadCommitted
             && !(locks.unwritten.is_empty() || self.flushed || self.buffer.is_empty())
             && self.heartbeater.as_ref().is_some_and(has_no_record)
@@ -528,7 +532,7 @@ impl Txn {
         locks.verified_at = Timestamp::ZERO;
     }
 
-    /// Prepares for a commit at `ts` (A2). Does nothing before the commit.
+    /// Prepares for a commit at `ts` (ASYNC-LOCKS-2). Does nothing before the commit.
     pub(super) async fn verify_unwritten_locks(&mut self, ts: Timestamp) -> Result<(), TxnError> {
         let locks = &self.locks.asynchronous;
         if locks.has_unwritten()

@@ -1,15 +1,16 @@
 //! Buffers a transaction's writes at the gateway.
 //!
-//! - B1. The last write of a key wins. Each write has a sequence number that is never reused, even
-//!   after a savepoint rollback.
-//! - B2. A savepoint only records a position. While it is live, overwritten entries go to an undo
-//!   log, once per key and savepoint. Rollback replays that log backwards.
-//! - B3. Sent writes leave the buffer with their undo entries, and the intents keep them while a
-//!   savepoint may need them. Rolling back sent writes marks their sequence numbers as ignored
-//!   everywhere, since the writes may also arrive late.
-//! - B4. Writes of a withheld key stay in the buffer, with their undo entries, until the commit.
-//! - B5. A view keeps overwritten entries as a savepoint does, but outside their stack. It lasts
-//!   until it is dropped.
+//! - BUFFER-1. The last write of a key wins. Each write has a sequence number that is never reused,
+//!   even after a savepoint rollback.
+//! - BUFFER-2. A savepoint only records a position. While it is live, overwritten entries go to an
+//!   undo log, once per key and savepoint. Rollback replays that log backwards.
+//! - BUFFER-3. Sent writes leave the buffer with their undo entries, and the intents keep them
+//!   while a savepoint may need them. Rolling back sent writes marks their sequence numbers as
+//!   ignored everywhere, since the writes may also arrive late.
+//! - BUFFER-4. Writes of a withheld key stay in the buffer, with their undo entries, until the
+//!   commit.
+//! - BUFFER-5. A view keeps overwritten entries as a savepoint does, but outside their stack. It
+//!   lasts until it is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -23,7 +24,7 @@ use crate::api::{Put, SequenceRange};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Savepoint(u32);
 
-/// A state of a transaction's writes that stays readable while a clone of this exists (B5).
+/// A state of a transaction's writes that stays readable while a clone of this exists (BUFFER-5).
 #[derive(Clone, Debug)]
 pub struct WriteView(Arc<u32>);
 
@@ -63,9 +64,9 @@ pub(crate) struct WriteBuffer {
     marks: Vec<Mark>,
     /// The sequence numbers of the views, ascending.
     views: Vec<Weak<u32>>,
-    /// The few keys that a flush skips (B4).
+    /// The few keys that a flush skips (BUFFER-4).
     withheld: Vec<Bytes>,
-    /// The keys whose values no read may return yet (B2 of `coordinator::provisional`).
+    /// The keys whose values no read may return yet (TXN-PROVISIONAL-2).
     pub(super) sealed: Vec<Bytes>,
     next_mark: u32,
     sequence: u32,
@@ -208,7 +209,7 @@ impl WriteBuffer {
         WriteView(view)
     }
 
-    /// Excludes a key from [`WriteBuffer::send`] and [`WriteBuffer::forget`] (B4).
+    /// Excludes a key from [`WriteBuffer::send`] and [`WriteBuffer::forget`] (BUFFER-4).
     pub(crate) fn withhold(&mut self, key: &Bytes) {
         if !self.is_withheld(key) {
             self.withheld.push(key.clone());

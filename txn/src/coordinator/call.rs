@@ -1,8 +1,9 @@
 //! Statement calls: a leaseholder runs a statement in a `loan` of the gateway's transaction.
 //!
-//! - K1. A call is sent once, and waits for no lease. Without a reply, the gateway runs the statement.
-//! - K2. A call that commits stores its result in a `receipt`. Without a reply, the gateway runs the
-//!   statement only once that has proved to be missing.
+//! - CALL-1. A call is sent once, and waits for no lease. Without a reply, the gateway runs the
+//!   statement.
+//! - CALL-2. A call that commits stores its result in a `receipt`. Without a reply, the gateway
+//!   runs the statement only once that has proved to be missing.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ use crate::api::{
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a cancelled statement tries to learn its outcome.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The lock numbers that are set aside for one call (L3 of `loan`).
+/// The lock numbers that are set aside for one call (LOAN-3).
 const LOCK_NUMBERS: u32 = 1 << 20;
 
 /// What became of a statement call.
@@ -121,7 +122,7 @@ impl Txn {
             (txn.meta.anchor, txn.meta.min_ts) = (home.start, sender.env.clock.now().raw());
             sender.new_receipt(&range)
         });
-        // Until the reply arrives, the state must be right for its loss (L3 of `loan`).
+        // Until the reply arrives, the state must be right for its loss (LOAN-3).
         txn.lock_number += 1;
         let numbers = LockNumbers { first: txn.lock_number, last: txn.lock_number + LOCK_NUMBERS };
         self.locks.numbers.continue_at(numbers.last + 1);
@@ -152,7 +153,7 @@ impl Txn {
         Ok(self.end_call(reply))
     }
 
-    /// Takes over the locks of a reply, so that the transaction's end releases them (G2).
+    /// Takes over the locks of a reply, so that the transaction's end releases them (TXN-2).
     fn end_call(&mut self, reply: CallReply) -> (CallOutcome, Bytes) {
         if let Some(ticket) = reply.ticket {
             let waited = Duration::from_millis(reply.waited_ms.into());
@@ -178,7 +179,7 @@ impl Txn {
     }
 }
 
-/// Finds out whether a call has committed, and returns a reply that says so (K2).
+/// Finds out whether a call has committed, and returns a reply that says so (CALL-2).
 async fn settle(
     sender: &Sender,
     lent: &TxnMeta,

@@ -5,21 +5,22 @@
 //! transaction that moves to the commit horizon (`kv::store::horizon`) has no uncertain versions
 //! left. If the horizon is unknown, it waits for the end of its uncertainty interval instead.
 //!
-//! - U1. The interval shrinks only to a timestamp that covers every commit acknowledged before the
-//!   interval began.
-//! - U2. The move refreshes earlier reads and can fail. It is therefore made before the first read,
-//!   or while the caller can still restart the statement. Elsewhere it is only attempted
-//!   ([`EarlyMove`]), and a failure leaves the transaction at its timestamp.
+//! - CERTAINTY-1. The interval shrinks only to a timestamp that covers every commit acknowledged
+//!   before the interval began.
+//! - CERTAINTY-2. The move refreshes earlier reads and can fail. It is therefore made before the
+//!   first read, or while the caller can still restart the statement. Elsewhere it is only
+//!   attempted ([`EarlyMove`]), and a failure leaves the transaction at its timestamp.
 //!
 //! Short statements do not pay for the round trip unless their first attempt fails.
 //!
 //! With several regions, that round trip leads to the farthest one. A transaction may therefore poll
 //! only the gateway's region, and move above the clocks and writes of its nodes.
 //!
-//! - U3. Such a poll never shrinks the interval. It only supplies observed timestamps (T3 of
-//!   `coordinator::state`), which rule out what those nodes write later. A version is still uncertain
-//!   on any other node, below the start of a newer lease, or if an earlier intent commits later.
-//! - U4. After [`REGIONAL_ATTEMPTS`] failures, a transaction moves to the cluster's horizon.
+//! - CERTAINTY-3. Such a poll never shrinks the interval. It only supplies observed timestamps
+//!   (STATE-3), which rule out what those nodes write later. A version is still uncertain on any
+//!   other node, below the start of a newer lease, or if an earlier intent commits later.
+//! - CERTAINTY-4. After [`REGIONAL_ATTEMPTS`] failures, a transaction moves to the cluster's
+//!   horizon.
 
 use std::time::Duration;
 
@@ -163,8 +164,8 @@ impl Txn {
         self.state.is_uncertain() && self.has_only_read()
     }
 
-    /// Sets whether read-only work may poll only the gateway's region (U3). Its reads are as current
-    /// as otherwise, but those of a stable snapshot can then ask for a retry.
+    /// Sets whether read-only work may poll only the gateway's region (CERTAINTY-3). Its reads are
+    /// as current as otherwise, but those of a stable snapshot can then ask for a retry.
     pub fn prefer_region(&mut self, is_preferred: bool) {
         self.certainty.prefers_region = is_preferred;
     }
@@ -246,7 +247,7 @@ impl Txn {
         }
     }
 
-    /// Moves above everything that the nodes of the gateway's region have written (U3).
+    /// Moves above everything that the nodes of the gateway's region have written (CERTAINTY-3).
     async fn observe_region(&mut self) -> Result<(), TxnError> {
         if self.state.has_observed_region() || !self.state.is_uncertain() {
             return Ok(());
@@ -291,7 +292,7 @@ impl Txn {
             && self.has_only_read()
     }
 
-    /// A timestamp that satisfies U1 for an interval that ends at `limit`.
+    /// A timestamp that satisfies CERTAINTY-1 for an interval that ends at `limit`.
     async fn horizon(&self, limit: Timestamp) -> Timestamp {
         let clock = &self.sender.env.clock;
         let left = Duration::from_millis(limit.wall_ms().saturating_sub(clock.now().wall_ms()));

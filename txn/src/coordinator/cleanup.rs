@@ -1,15 +1,15 @@
 //! Background cleanup of a finished transaction. It is best effort, because other transactions
 //! resolve any leftovers that they meet.
 //!
-//! - C1. Intents are removed as aborted only if no commit was sent or the record is known to be
-//!   aborted.
-//! - C2. A record is collected only after all its intents are resolved. Resolutions are
+//! - CLEANUP-1. Intents are removed as aborted only if no commit was sent or the record is known to
+//!   be aborted.
+//! - CLEANUP-2. A record is collected only after all its intents are resolved. Resolutions are
 //!   acknowledged after they apply.
-//! - C3. An interrupted commit (a cancelled statement, for example) is decided immediately at its
-//!   record: it aborts unless the commit arrived first, and cleanup follows the record. Other
-//!   transactions need not wait for it to expire.
-//! - C4. The command that commits the record also resolves keys on the anchor's range. Cleanup
-//!   skips only the keys that its response counts.
+//! - CLEANUP-3. An interrupted commit (a cancelled statement, for example) is decided immediately
+//!   at its record: it aborts unless the commit arrived first, and cleanup follows the record.
+//!   Other transactions need not wait for it to expire.
+//! - CLEANUP-4. The command that commits the record also resolves keys on the anchor's range.
+//!   Cleanup skips only the keys that its response counts.
 //!
 //! After a parallel commit, a leaseholder may delay each step until it can share a Raft entry
 //! (`server::deferred`).
@@ -55,7 +55,7 @@ pub(crate) enum Outcome {
     },
     /// Nothing was or will be committed.
     Aborted,
-    /// A commit was sent, or the record may be staged. The record decides (C3).
+    /// A commit was sent, or the record may be staged. The record decides (CLEANUP-3).
     InDoubt,
 }
 
@@ -119,12 +119,13 @@ impl Unresolved {
             }
             Outcome::Aborted => match self.abort(sender, deadline).await {
                 Some(Outcome::Committed(_)) => {
-                    // Impossible by C1 (no commit was sent). If it happens, trust the record.
+                    // Impossible by CLEANUP-1 (no commit was sent). If it happens, trust the
+                    // record.
                     tracing::error!("an abandoned transaction turned out to be committed");
                     return;
                 }
                 // No commit was sent, so the intents can be removed even if the anchor did not
-                // answer (C1).
+                // answer (CLEANUP-1).
                 recorded => (None, recorded.is_some()),
             },
             Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return,
@@ -139,7 +140,7 @@ impl Unresolved {
         };
         let is_early = sender.env.mutation(Mutant::RecordGoneBeforeIntents);
         // Pushers take a missing record for an abort. Collecting it before the last intent is
-        // resolved would lose a committed write (C2).
+        // resolved would lose a committed write (CLEANUP-2).
         if (is_early || self.resolve(sender, commit_ts).await) && is_recorded {
             let deadline = sender.deadline_in(limit);
             let collect =
@@ -161,7 +162,7 @@ impl Unresolved {
             && sender.env.version.is_active(Gate::DeferredCleanup)
     }
 
-    /// Makes an implicit commit explicit (G3 of `parallel_commit`). Returns whether the record is
+    /// Makes an implicit commit explicit (PARALLEL-COMMIT-3). Returns whether the record is
     /// committed.
     async fn confirm(
         &mut self,
@@ -253,7 +254,7 @@ pub(super) fn hand_off(sender: &Sender, (id, ts): (&Bytes, Timestamp), mut keys:
 }
 
 /// Sends a batch that commits the record and resolves those of the ascending `keys` that are on its
-/// range. Removes the resolved ones from `keys` (C4).
+/// range. Removes the resolved ones from `keys` (CLEANUP-4).
 pub(super) async fn commit_resolving(
     sender: &Sender,
     (anchor, keys): (&Bytes, &mut Vec<Bytes>),

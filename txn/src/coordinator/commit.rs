@@ -3,16 +3,16 @@
 //! `Txn::choose_protocol` picks one of the four in `Protocol`. Span deletions have no intents and
 //! require a one-phase commit.
 //!
-//! - M1. `phase` is `InDoubt` from before a commit is sent until its outcome is known. Even if
-//!   this future is dropped, the gateway therefore lets the record decide (C3 of `cleanup`) and
-//!   never assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all
-//!   responses arrive, the client has no acknowledgement and the record may still be aborted.
-//! - M2. A commit is sent with `read_ts == write_ts` and all reads valid at that timestamp. For a
-//!   one-phase commit without reads, or with its checks, the server chooses the timestamp.
-//! - M3. After an unknown outcome, only the record proves failure. A refused retry does not: the
-//!   first request may have committed and been cleaned up.
-//! - M4. A one-phase commit deletes any record that a heartbeat created. A record that remains
-//!   after an unknown outcome shows that the commit did not happen.
+//! - COMMIT-1. `phase` is `InDoubt` from before a commit is sent until its outcome is known. Even
+//!   if this future is dropped, the gateway therefore lets the record decide (CLEANUP-3) and never
+//!   assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all responses
+//!   arrive, the client has no acknowledgement and the record may still be aborted.
+//! - COMMIT-2. A commit is sent with `read_ts == write_ts` and all reads valid at that timestamp.
+//!   For a one-phase commit without reads, or with its checks, the server chooses the timestamp.
+//! - COMMIT-3. After an unknown outcome, only the record proves failure. A refused retry does not:
+//!   the first request may have committed and been cleaned up.
+//! - COMMIT-4. A one-phase commit deletes any record that a heartbeat created. A record that
+//!   remains after an unknown outcome shows that the commit did not happen.
 //!
 //! Only the server knows whether a commit fits in one command, because that includes the versions
 //! that move to the history. If it answers `TooLarge`, the coordinator falls back to intents.
@@ -161,10 +161,10 @@ impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
         self.keep_validated_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
-        // (P1 of `pipeline`).
+        // (TXN-PIPELINE-1).
         self.await_pipelined_writes().await?;
         self.confirm_before_commit(true).await?;
-        // While the buffer has all writes, an abort need not be final (A5 of `async_locks`).
+        // While the buffer has all writes, an abort need not be final (ASYNC-LOCKS-5).
         let mut may_renew = !self.flushed;
         loop {
             let result = self.commit_once().await;
@@ -221,7 +221,7 @@ impl Txn {
         Ok(if may_stage { Protocol::Parallel } else { Protocol::TwoPhase })
     }
 
-    /// Fixes the writes (G6). Returns the keys to commit or unlock, or none without writes.
+    /// Fixes the writes (TXN-6). Returns the keys to commit or unlock, or none without writes.
     async fn prepare_keys(&mut self) -> Result<BTreeSet<Bytes>, TxnError> {
         if !self.has_writes() {
             return Ok(BTreeSet::new());
@@ -341,7 +341,7 @@ impl Txn {
         let batch = wait.complete(batch, self.wait_budget(wait)?);
         self.phase.enter(Phase::InDoubt);
         // Not repeatable: after a lease change, a second delivery could be refused although the
-        // first committed (M3).
+        // first committed (COMMIT-3).
         let attempt = match self.sender.send(range, Arc::new(batch), false, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
@@ -401,8 +401,8 @@ impl Txn {
         }
         match found {
             Some(TxnStatus::Committed) => Ok(Attempt::Committed(self.recorded_ts(&asked))),
-            // The commit did not happen (M4), and a late delivery will fail. A batch error would
-            // not prove this.
+            // The commit did not happen (COMMIT-4), and a late delivery will fail. A batch error
+            // would not prove this.
             Some(TxnStatus::Aborted) if asked.response.error.is_none() => Err(match timed_out {
                 true => TxnError::retry("the transaction's deadline passed during its commit"),
                 false => aborted_error(),
@@ -434,7 +434,7 @@ impl Txn {
             match self.stage(&keys).await {
                 Ok(ts) => staged = ts,
                 // The record may be staged, and recovery may commit it. Only the record can confirm
-                // the failure (G2 of `parallel_commit`).
+                // the failure (PARALLEL-COMMIT-2).
                 Err(error) => return self.unstage(&keys, error).await,
             }
         } else {
@@ -476,7 +476,7 @@ impl Txn {
                 Attempt::MoveTo(ts) => {
                     self.state.forward_writes(ts);
                     // A reader has pushed the record. Make readers wait, or they could push it
-                    // again during every refresh (P3 of `server::pass`).
+                    // again during every refresh (PASS-3).
                     self.stop_pushes(deadline).await?;
                 }
                 Attempt::Moved | Attempt::Waiting | Attempt::Unknown => {}
@@ -600,7 +600,8 @@ impl Txn {
         };
         self.phase.enter(Phase::InDoubt);
         let anchor = self.state.meta.anchor.clone();
-        // Not repeatable: a refusal of a hidden retry would look like a definite failure (M3).
+        // Not repeatable: a refusal of a hidden retry would look like a definite failure
+        // (COMMIT-3).
         let sent = commit_resolving(&self.sender, (&anchor, keys), batch, false, deadline).await;
         let attempt = match sent {
             Ok(answer) => {
@@ -641,14 +642,14 @@ impl Txn {
                     Some(TxnStatus::Committed) => {
                         return Ok(Attempt::Committed(self.recorded_ts(&asked)));
                     }
-                    // No delivery of this commit can succeed any more (P1 of `server::pass`).
+                    // No delivery of this commit can succeed any more (PASS-1).
                     Some(TxnStatus::Pending) if pushed_above(&asked) >= self.state.write_ts() => {
                         return Ok(Attempt::MoveTo(pushed_above(&asked).next()));
                     }
                     Some(TxnStatus::Aborted) => {
                         return Err(aborted_error());
                     }
-                    // No record exists or can be created, which does not prove failure (M3).
+                    // No record exists or can be created, which does not prove failure (COMMIT-3).
                     _ if refused => return Err(TxnError::Ambiguous),
                     _ => {}
                 }
@@ -657,7 +658,7 @@ impl Txn {
             {
                 match (&ended.response.error, status(&ended.response)) {
                     // The next query decides: this answer alone does not prove that the first
-                    // delivery failed (M3).
+                    // delivery failed (COMMIT-3).
                     (None, Some(TxnStatus::Aborted)) => {}
                     (None, _) => return Ok(Attempt::Committed(self.recorded_ts(&ended))),
                     (Some(error), _) => refused |= error.kind == ErrorKind::Aborted as i32,
@@ -676,7 +677,7 @@ impl Txn {
         }
     }
 
-    /// Ends the doubt about a commit request that has had no effect (M1).
+    /// Ends the doubt about a commit request that has had no effect (COMMIT-1).
     fn conclude(&mut self, attempt: Result<Attempt, TxnError>) -> Result<Attempt, TxnError> {
         if !matches!(attempt, Ok(Attempt::Committed(_)) | Err(TxnError::Ambiguous)) {
             self.phase.enter(Phase::Preparing);

@@ -5,11 +5,11 @@
 //! may see only the second (a *causal reverse*). This is serializable, and linearizable per key,
 //! but violates real-time order.
 //!
-//! - O1. A commit is acknowledged only after all clocks have passed its timestamp, so transactions
-//!   that begin afterwards commit above it.
-//! - O2. A read-only transaction also waits, unless none of the data it read was written within the
-//!   last maximum offset. In that case all clocks have already passed the newest version that it
-//!   saw, and its reads have not changed since.
+//! - COMMIT-WAIT-1. A commit is acknowledged only after all clocks have passed its timestamp, so
+//!   transactions that begin afterwards commit above it.
+//! - COMMIT-WAIT-2. A read-only transaction also waits, unless none of the data it read was written
+//!   within the last maximum offset. In that case all clocks have already passed the newest version
+//!   that it saw, and its reads have not changed since.
 //!
 //! Locks are released before the wait.
 //!
@@ -41,7 +41,8 @@ impl Txn {
             return None;
         }
         let deadline = self.op_deadline();
-        // If no read has changed since `passed`, every clock is beyond all that was seen (O2).
+        // If no read has changed since `passed`, every clock is beyond all that was seen
+        // (COMMIT-WAIT-2).
         let is_old = Box::pin(self.refresh(passed, ts, deadline)).await.is_ok();
         (!is_old).then_some(ts)
     }

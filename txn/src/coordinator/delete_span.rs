@@ -4,7 +4,7 @@
 //! phase. If that is impossible (several ranges, conflicts or a server refusal), nothing is deleted
 //! and the caller must retry the transaction key by key.
 //!
-//! - E1. No read or write may follow the deletion, because reads would not see it.
+//! - TXN-DELETE-SPAN-1. No read or write may follow the deletion, because reads would not see it.
 
 use bytes::Bytes;
 
@@ -50,7 +50,7 @@ impl Txn {
         rows.min(self.sender.config.max_page_rows)
     }
 
-    /// Rejects operations after a span deletion (E1).
+    /// Rejects operations after a span deletion (TXN-DELETE-SPAN-1).
     pub(super) fn ensure_no_span_deletion(&self) -> Result<(), TxnError> {
         match self.erased.is_empty() {
             true => Ok(()),

@@ -35,7 +35,7 @@ impl Txn {
         let observed = self.state.observed(self.sender.env.node_id);
         let read = server.fast_scan(&self.state.meta, observed, scan)?;
         // The transaction may have been aborted and lost its intents. A request can find that out
-        // (R3 of `read`).
+        // (TXN-READ-3).
         if !self.has_its_intents() {
             return None;
         }

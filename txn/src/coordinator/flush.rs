@@ -1,9 +1,9 @@
 //! Sends writes before the commit when a transaction outgrows its buffer.
 //!
-//! - F1. A write leaves the buffer only as an intent or in flight ([`super::pipeline`]). If a batch
-//!   fails, its writes are kept and resent.
-//! - F2. Savepoints survive a flush: reads, resolution and commit all ignore rolled-back sequence
-//!   numbers.
+//! - FLUSH-1. A write leaves the buffer only as an intent or in flight ([`super::pipeline`]). If a
+//!   batch fails, its writes are kept and resent.
+//! - FLUSH-2. Savepoints survive a flush: reads, resolution and commit all ignore rolled-back
+//!   sequence numbers.
 
 use std::collections::BTreeSet;
 
@@ -204,8 +204,7 @@ impl Txn {
         own.into_iter().filter(|(_, sequence)| is_later(*sequence)).map(|(key, _)| key).collect()
     }
 
-    /// Marks the buffered keys as held before they are sent (G2 of `coordinator`), and returns
-    /// them.
+    /// Marks the buffered keys as held before they are sent (TXN-2), and returns them.
     pub(super) fn cover_buffered(&mut self) -> Vec<Bytes> {
         let Some(first) = self.buffer.first_written().cloned() else { return Vec::new() };
         self.hold(&first);

@@ -11,28 +11,28 @@
 //! set is refreshed first (`refresh`). No update is lost as long as locked rows are unchanged at
 //! commit.
 //!
-//! - V1. The reads that the commit depends on are called *validated*. They are refreshed to the commit
-//!   timestamp, like all reads at SERIALIZABLE.
-//! - V2. A replicated lock gives the same guarantee without a refresh, since it blocks writers
-//!   until released. So does an asynchronous one, which is checked on its own (`async_locks`).
-//!   Transactions that must not fail at commit use them ([`Txn::protect_locks`]). So does READ
-//!   COMMITTED beyond [`MAX_VALIDATED`] keys, because merged refresh spans would cover keys that others
-//!   change.
-//! - V3. At READ COMMITTED, only the current statement's plain reads tie it to a timestamp, and
-//!   those of its tables have their own (`snapshot`). If a timestamp must advance past a change to
-//!   them, the statement restarts in the same transaction and keeps its locks, so each attempt
-//!   makes progress. Rows inserted into a span whose rows were locked are ignored, because the
-//!   statement began before them.
-//! - V4. A statement must see the commits acknowledged before its first attempt. Retries do not
-//!   extend its uncertainty interval.
-//! - V5. A key locked FOR KEY SHARE is *kept*. A READ COMMITTED transaction that removes the key
-//!   writes an intent and checks for references once, above that intent. Committing at a lower
-//!   timestamp than the remover is therefore not enough: if the lock was lost, a refresh fails on
-//!   any other transaction's write to the key. A reference written too late for the check lands
-//!   above it and forces that refresh.
-//! - V6. A write that may remove a key waits for FOR KEY SHARE, even if its own lock was lost or
-//!   is weaker. The holder would otherwise commit a reference without any check. A deletion always
-//!   waits, and an update does if it names its FOR UPDATE lock.
+//! - ISOLATION-1. The reads that the commit depends on are called *validated*. They are refreshed
+//!   to the commit timestamp, like all reads at SERIALIZABLE.
+//! - ISOLATION-2. A replicated lock gives the same guarantee without a refresh, since it blocks
+//!   writers until released. So does an asynchronous one, which is checked on its own
+//!   (`async_locks`). Transactions that must not fail at commit use them ([`Txn::protect_locks`]).
+//!   So does READ COMMITTED beyond [`MAX_VALIDATED`] keys, because merged refresh spans would cover
+//!   keys that others change.
+//! - ISOLATION-3. At READ COMMITTED, only the current statement's plain reads tie it to a
+//!   timestamp, and those of its tables have their own (`snapshot`). If a timestamp must advance
+//!   past a change to them, the statement restarts in the same transaction and keeps its locks, so
+//!   each attempt makes progress. Rows inserted into a span whose rows were locked are ignored,
+//!   because the statement began before them.
+//! - ISOLATION-4. A statement must see the commits acknowledged before its first attempt. Retries
+//!   do not extend its uncertainty interval.
+//! - ISOLATION-5. A key locked FOR KEY SHARE is *kept*. A READ COMMITTED transaction that removes
+//!   the key writes an intent and checks for references once, above that intent. Committing at a
+//!   lower timestamp than the remover is therefore not enough: if the lock was lost, a refresh
+//!   fails on any other transaction's write to the key. A reference written too late for the check
+//!   lands above it and forces that refresh.
+//! - ISOLATION-6. A write that may remove a key waits for FOR KEY SHARE, even if its own lock was
+//!   lost or is weaker. The holder would otherwise commit a reference without any check. A deletion
+//!   always waits, and an update does if it names its FOR UPDATE lock.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
 //! empty), the reader must declare it validated with [`Txn::rely`].
@@ -96,7 +96,7 @@ impl Txn {
     }
 
     /// Protects new locks if that takes no round of consensus. Each later statement would otherwise
-    /// refresh their rows (V2).
+    /// refresh their rows (ISOLATION-2).
     pub fn expect_more_statements(&mut self) {
         if !self.locks.are_synchronous && self.version().is_active(Gate::AsyncLocks) {
             self.locks.protection = self.locks.protection.max(Protection::UntilCommit);
@@ -115,7 +115,8 @@ impl Txn {
         self.locks.are_optional = true;
     }
 
-    /// Treats a key from [`Txn::get_unlocked`] as kept, with a lock that is already lost (V5).
+    /// Treats a key from [`Txn::get_unlocked`] as kept, with a lock that is already lost
+    /// (ISOLATION-5).
     pub fn keep_unlocked(&mut self, key: Bytes) {
         self.locks.kept.insert(key);
     }
@@ -171,13 +172,13 @@ impl Txn {
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }
-        // The locks stay, so the next attempt cannot lose the same rows again (V3).
+        // The locks stay, so the next attempt cannot lose the same rows again (ISOLATION-3).
         self.locks.numbers.keep_since(savepoint);
         self.repeats += 1;
         self.statement = StatementMode::default();
         // Nothing depends on the failed attempt's reads any more.
         self.validated_reads = self.validated_before.clone();
-        // Keep the uncertainty interval and observed timestamps (V4).
+        // Keep the uncertainty interval and observed timestamps (ISOLATION-4).
         self.restart_reads().await.map(drop)
     }
 
@@ -211,7 +212,7 @@ impl Txn {
         }
     }
 
-    /// Takes pending locks again if they may have been lost (A6 of `async_locks`).
+    /// Takes pending locks again if they may have been lost (ASYNC-LOCKS-6).
     async fn check_locks(&mut self) -> Result<(), TxnError> {
         if self.may_have_lost_locks() {
             let recovered = Box::pin(self.recover_locks()).await;
@@ -226,14 +227,14 @@ impl Txn {
         self.sender.is_single_node.get().is_some_and(|test| test())
     }
 
-    /// Records that a read has found a row, which it may have locked (V6).
+    /// Records that a read has found a row, which it may have locked (ISOLATION-6).
     pub(super) fn note_locked_row(&mut self, key: &[u8], lock: Option<(RowLock, Replication)>) {
         if let Some((lock, Replication::Never)) = lock {
             self.lock_at_write(key, lock);
         }
     }
 
-    /// If `lock` is FOR UPDATE, makes the row's write wait with that strength (V6).
+    /// If `lock` is FOR UPDATE, makes the row's write wait with that strength (ISOLATION-6).
     pub(super) fn lock_at_write(&mut self, key: &[u8], lock: RowLock) {
         if lock.strength == LockStrength::Update && self.version().is_active(Gate::AsyncLocks) {
             self.locks.exclusive.insert(Bytes::copy_from_slice(key));
@@ -250,7 +251,7 @@ impl Txn {
         if let Some(lock) = lock.filter(|_| self.operation == Operation::Tentative) {
             return self.note_tentative(start, lock);
         }
-        // An asynchronous lock replaces the refresh of its row (V2).
+        // An asynchronous lock replaces the refresh of its row (ISOLATION-2).
         if let Some((lock, Replication::Async)) = lock {
             return self.note_grants(lock.strength, found);
         }
@@ -260,12 +261,12 @@ impl Txn {
         // Skipped rows do not count as read.
         let skips = lock.is_some_and(|(lock, _)| lock.policy == WaitPolicy::Skip);
         let is_replicated = lock.is_some_and(|(_, replication)| replication == Replication::Sync);
-        // READ COMMITTED ignores rows inserted into a span that it has locked (V3).
+        // READ COMMITTED ignores rows inserted into a span that it has locked (ISOLATION-3).
         let by_rows = skips || (level == Isolation::ReadCommitted && lock.is_some());
-        // An unreplicated lock can be lost, so the commit must validate its row (V1, V2).
-        // SERIALIZABLE validates all reads anyway.
+        // An unreplicated lock can be lost, so the commit must validate its row (ISOLATION-1,
+        // ISOLATION-2). SERIALIZABLE validates all reads anyway.
         let is_validated = level != Isolation::Serializable && lock.is_some() && !is_replicated;
-        // The loss of such a lock needs the stricter refresh (V5).
+        // The loss of such a lock needs the stricter refresh (ISOLATION-5).
         let keeps =
             lock.is_some_and(|(lock, _)| lock.strength == LockStrength::KeyShare) && !is_replicated;
         if by_rows || is_validated || keeps {
@@ -274,7 +275,8 @@ impl Txn {
                     self.locks.kept.insert(key.clone());
                 }
                 let next = successor(&key);
-                // At READ COMMITTED, a replicated lock replaces the refresh of its row (V2).
+                // At READ COMMITTED, a replicated lock replaces the refresh of its row
+                // (ISOLATION-2).
                 if by_rows && !(is_replicated && level == Isolation::ReadCommitted) {
                     self.state.reads.insert(key.clone(), next.clone());
                 }

@@ -3,12 +3,13 @@
 //! The leaseholder works on a copy, the *borrowed* transaction, and returns its new state. The gateway
 //! keeps the savepoints and the heartbeats, so a block survives the leaseholder's failure.
 //!
-//! - L1. A borrowed transaction leaves only unreplicated locks behind, or commits in one phase with a
-//!   receipt. The gateway can therefore discard a statement and run it again.
-//! - L2. The copy has all that a statement depends on. Its reads, writes and pending locks come back
-//!   together or not at all.
-//! - L3. The statement's locks have numbers of their own, and a first lock has an ID of its own. A
-//!   late statement or release then cannot disturb a gateway that has gone on without its reply.
+//! - LOAN-1. A borrowed transaction leaves only unreplicated locks behind, or commits in one phase
+//!   with a receipt. The gateway can therefore discard a statement and run it again.
+//! - LOAN-2. The copy has all that a statement depends on. Its reads, writes and pending locks come
+//!   back together or not at all.
+//! - LOAN-3. The statement's locks have numbers of their own, and a first lock has an ID of its
+//!   own. A late statement or release then cannot disturb a gateway that has gone on without its
+//!   reply.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -100,7 +101,7 @@ impl Txn {
         loan
     }
 
-    /// Takes over the state after a statement that has run on another node (L2).
+    /// Takes over the state after a statement that has run on another node (LOAN-2).
     pub fn accept(&mut self, mut loan: Loan) -> Result<(), TxnError> {
         if self.mutation(Mutant::CallReadsForgotten) {
             loan.reads.clear();
@@ -223,7 +224,7 @@ impl Txn {
             // A statement that waits keeps its earlier locks, as it would on the gateway.
             if terms.may_end() || terms.is_sole_holder && reason != Decline::LockWait {
                 terms.is_ending.store(true, Ordering::Relaxed);
-                // No intent was sent, whatever the statement has tried (L1).
+                // No intent was sent, whatever the statement has tried (LOAN-1).
                 self.flushed = false;
                 self.rollback();
                 self.released().await;

@@ -1,4 +1,4 @@
-//! Keeps a borrowed transaction to L1 of `loan`, by watching all its batches.
+//! Keeps a borrowed transaction to LOAN-1, by watching all its batches.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +46,7 @@ impl LoanTerms {
     pub(super) fn check_request(&self, batch: &BatchRequest) -> Result<(), SendError> {
         let mut kinds = batch.requests.iter().filter_map(|request| request.kind.as_ref());
         let is_allowed = match kinds.clone().next_back() {
-            // The gateway could not find out about any other commit (K2 of `call`).
+            // The gateway could not find out about any other commit (CALL-2).
             Some(RequestKind::EndTxn(end)) if end.commit => {
                 let has_id = batch.txn.as_ref().is_some_and(|txn| txn.id == self.id);
                 has_id && end.one_phase && end.receipt.is_some() && !batch.is_joint

@@ -1,9 +1,9 @@
 //! Requests a statement's locks on several ranges in one round trip, before it reads their keys.
 //!
-//! - H1. A response is only kept for the locking read that follows, which records it as usual. It
-//!   serves that read only under the same timestamp and transaction ID.
-//! - H2. The requests never wait. Unless all locks are granted, all are released, so that the
-//!   statement waits in its usual order and meets no new deadlock.
+//! - LOCK-AHEAD-1. A response is only kept for the locking read that follows, which records it as
+//!   usual. It serves that read only under the same timestamp and transaction ID.
+//! - LOCK-AHEAD-2. The requests never wait. Unless all locks are granted, all are released, so that
+//!   the statement waits in its usual order and meets no new deadlock.
 
 use std::time::Duration;
 
@@ -71,7 +71,8 @@ impl Txn {
     }
 
     /// Keeps a row that a request has locked FOR UPDATE, because the same statement often goes on to
-    /// write it (H1). Only at READ COMMITTED does the next statement have another timestamp.
+    /// write it (LOCK-AHEAD-1). Only at READ COMMITTED does the next statement have another
+    /// timestamp.
     pub(super) fn keep_locked_row(
         &mut self,
         key: &[u8],

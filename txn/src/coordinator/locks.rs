@@ -47,7 +47,7 @@ impl KeyNumbers {
     }
 }
 
-/// The responses that await their locking reads (H1 of `lock_ahead`).
+/// The responses that await their locking reads (LOCK-AHEAD-1).
 #[derive(Default)]
 pub(super) struct EarlyReads {
     pub(super) ts: Timestamp,
@@ -63,9 +63,9 @@ pub(super) struct HeldLocks {
     /// A lock table was full since the last flush.
     pub(super) was_refused: bool,
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
-    /// (V5 of `isolation`).
+    /// (ISOLATION-5).
     pub(super) kept: BTreeSet<Bytes>,
-    /// Rows whose FOR UPDATE locks the leaseholder may not have (V6 of `isolation`).
+    /// Rows whose FOR UPDATE locks the leaseholder may not have (ISOLATION-6).
     pub(super) exclusive: BTreeSet<Bytes>,
     pub(super) asynchronous: AsyncLocks,
     pub(super) early: Option<Box<EarlyReads>>,

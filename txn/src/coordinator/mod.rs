@@ -29,18 +29,18 @@
 //!
 //! Invariants across modules:
 //!
-//! - G1. The anchor never changes once a request has carried it.
-//! - G2. A key enters `locks` before a request that may lock it is sent or, for scans, when the
+//! - TXN-1. The anchor never changes once a request has carried it.
+//! - TXN-2. A key enters `locks` before a request that may lock it is sent or, for scans, when the
 //!   response or error arrives. All buffered keys count as held from the first intent on. Locks of
 //!   an unanswered scan are not tracked. They guard no write, and waiters detect them as orphaned,
 //!   because a transaction that may hold locks always reports its end to the anchor.
-//! - G3. Every read is recorded before the next request is sent, except a `tentative` one.
-//! - G4. After [`TxnError::Retry`] the transaction has failed and its locks are being released.
-//! - G5. Heartbeats begin before the first lock or intent can exist, and end with the `Txn`.
-//! - G6. The writes do not change once a commit has begun.
-//! - G7. Every write is buffered, in flight, a confirmed intent, or rolled back with its sequence
-//!   number ignored everywhere (`TxnMeta::ignored`, the record, resolutions). Every key with an
-//!   intent is in the buffer or in `sent_spans`.
+//! - TXN-3. Every read is recorded before the next request is sent, except a `tentative` one.
+//! - TXN-4. After [`TxnError::Retry`] the transaction has failed and its locks are being released.
+//! - TXN-5. Heartbeats begin before the first lock or intent can exist, and end with the `Txn`.
+//! - TXN-6. The writes do not change once a commit has begun.
+//! - TXN-7. Every write is buffered, in flight, a confirmed intent, or rolled back with its
+//!   sequence number ignored everywhere (`TxnMeta::ignored`, the record, resolutions). Every key
+//!   with an intent is in the buffer or in `sent_spans`.
 //!
 //! Hazards: a dropped `Txn` rolls back in the background, unless an in-flight commit arrives first.
 //! Dropping one of its futures may leave locks, which the rollback releases.
@@ -328,7 +328,7 @@ impl Txn {
 
     /// Like [`Txn::catch_up`], and advances at least to the write timestamp. If that is impossible,
     /// returns false and leaves the transaction usable. A READ COMMITTED statement, which may
-    /// already have sent rows, keeps its uncertainty interval (V4 of `isolation`).
+    /// already have sent rows, keeps its uncertainty interval (ISOLATION-4).
     #[kv::boxed]
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
@@ -396,7 +396,7 @@ impl Txn {
             return Ok(None);
         }
         self.set_visible_sequence(self.statement.pinned);
-        // The commit validates the read in place of a lock, at every level (V1 of `isolation`).
+        // The commit validates the read in place of a lock, at every level (ISOLATION-1).
         let relied = self.rely(true);
         let read = self.fast_read(key, true);
         self.rely(relied);
@@ -759,7 +759,7 @@ impl Txn {
         }
     }
 
-    /// Fails the transaction if `result` requires a restart (G4).
+    /// Fails the transaction if `result` requires a restart (TXN-4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         self.deselect_snapshot();
         let operation = std::mem::take(&mut self.operation);
@@ -794,9 +794,9 @@ impl Txn {
     }
 
     /// Releases the locks and intents of an unfinished transaction. If a commit was sent, the
-    /// record decides (C3 of `cleanup`).
+    /// record decides (CLEANUP-3).
     fn abandon(&mut self) {
-        // The gateway's transaction goes on (L1 of `loan`).
+        // The gateway's transaction goes on (LOAN-1).
         if self.sender.loan.as_ref().is_some_and(|terms| !terms.may_end()) {
             return;
         }
@@ -804,7 +804,7 @@ impl Txn {
         self.flight = None;
         self.locks.early = None;
         self.locks.asynchronous.stop();
-        // Without heartbeats, nothing was locked or written (G5), or cleanup has begun.
+        // Without heartbeats, nothing was locked or written (TXN-5), or cleanup has begun.
         if self.heartbeater.take().is_none() {
             return;
         }

@@ -10,14 +10,14 @@
 //! All reads are refreshed to T first. If a write lands above T, the transaction continues as a
 //! two-phase commit: its intents exist, and it rewrites the record.
 //!
-//! - G1. The client is acknowledged once the record is staged at T and every write is a confirmed
-//!   intent at or below T. The commit is then final: the intents stay until the record is
-//!   finalized, so `server::recovery` reaches the same result.
-//! - G2. Until then the record may be overwritten or aborted, but recovery may also have committed
-//!   it. A staged commit therefore reports failure only after the record is aborted. (A request
-//!   that definitely never reached the anchor does not count as staged.)
-//! - G3. No intent is resolved as committed before the record is, because recovery would find it
-//!   missing. Intents on the anchor's range are resolved in the same command.
+//! - PARALLEL-COMMIT-1. The client is acknowledged once the record is staged at T and every write
+//!   is a confirmed intent at or below T. The commit is then final: the intents stay until the
+//!   record is finalized, so `server::recovery` reaches the same result.
+//! - PARALLEL-COMMIT-2. Until then the record may be overwritten or aborted, but recovery may also
+//!   have committed it. A staged commit therefore reports failure only after the record is aborted.
+//!   (A request that definitely never reached the anchor does not count as staged.)
+//! - PARALLEL-COMMIT-3. No intent is resolved as committed before the record is, because recovery
+//!   would find it missing. Intents on the anchor's range are resolved in the same command.
 //!
 //! HAZARD: if the gateway dies between the implicit and the explicit commit, its intents block
 //! other transactions until it expires.
@@ -54,7 +54,7 @@ impl Txn {
         self.refresh_reads(ts, deadline).await?;
         self.commit.check_deadline(ts)?;
         // A record is staged only at the timestamp at which all reads are valid
-        // (G1 of `command::stage`). Otherwise commit in two phases.
+        // (STAGE-1). Otherwise commit in two phases.
         if self.state.read_ts() != self.state.write_ts() {
             self.write_intents().await?;
             return Ok(None);
@@ -86,7 +86,8 @@ impl Txn {
         self.commit.staged = Some(sender.env.clock.monotonic());
         let staging = send_stage(&sender, &anchor, (batch, &near), deadline);
         let (written, sent) = future::join(self.put_intents(puts), staging).await;
-        // The request never reached the anchor, so recovery cannot commit the transaction (G2).
+        // The request never reached the anchor, so recovery cannot commit the transaction
+        // (PARALLEL-COMMIT-2).
         if !sent.may_have_arrived {
             self.commit.staged = None;
         }
@@ -121,7 +122,7 @@ impl Txn {
             self.put_intents(near).await?;
         }
         // An intent above the staged timestamp counts as missing in recovery, so acknowledging now
-        // could lose the commit (G1).
+        // could lose the commit (PARALLEL-COMMIT-1).
         let is_in_time =
             self.state.write_ts() == ts || self.sender.env.mutation(Mutant::AcknowledgeLateWrites);
         Ok(match status(&answer.response) {
@@ -131,8 +132,8 @@ impl Txn {
         })
     }
 
-    /// Handles a commit error. A staged commit fails only once its record is aborted (G2), and may
-    /// turn out to have committed.
+    /// Handles a commit error. A staged commit fails only once its record is aborted
+    /// (PARALLEL-COMMIT-2), and may turn out to have committed.
     pub(super) async fn unstage(
         &mut self,
         keys: &[Bytes],

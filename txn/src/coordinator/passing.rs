@@ -27,7 +27,7 @@ impl Txn {
             && self.version().is_active(Gate::ReaderPush)
     }
 
-    /// Stops further pushes, and moves the commit above the last one (P3 of `server::pass`).
+    /// Stops further pushes, and moves the commit above the last one (PASS-3).
     pub(super) async fn stop_pushes(&mut self, deadline: Duration) -> Result<(), TxnError> {
         let beat = Heartbeat { now: self.sender.env.clock.now().raw(), is_committing: true };
         let batch = Arc::new(self.state.fixed_batch(vec![request(RequestKind::Heartbeat(beat))]));

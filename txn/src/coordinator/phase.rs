@@ -58,9 +58,9 @@ pub(super) struct StatementMode {
 pub(super) enum Operation {
     #[default]
     Ordinary,
-    /// A read that is not recorded (T1 of `tentative`).
+    /// A read that is not recorded (TENTATIVE-1).
     Tentative,
-    /// A read that may return a provisional version (B1 of `provisional`).
+    /// A read that may return a provisional version (TXN-PROVISIONAL-1).
     Blind,
     /// It has met an error that fails only the current statement.
     FailedStatement,

@@ -10,18 +10,17 @@
 //! replicating and the commit verifies the writes. Here there is one response, which the gateway
 //! awaits later.
 //!
-//! - P1. At most one buffer of writes is in flight. It lands before further writes or the commit
-//!   are sent.
-//! - P2. It lands before any of its keys is read, because they have left the buffer and may not
-//!   have reached the servers.
-//! - P3. The background attempt never waits for locks, reports errors or refreshes reads. The
-//!   operation that calls `await_pipelined_writes` does that. If it fails or is dropped, the writes
-//!   remain in flight.
-//! - P4. Writes undone by a savepoint rollback are not resent.
+//! - TXN-PIPELINE-1. At most one buffer of writes is in flight. It lands before further writes or
+//!   the commit are sent.
+//! - TXN-PIPELINE-2. It lands before any of its keys is read, because they have left the buffer and
+//!   may not have reached the servers.
+//! - TXN-PIPELINE-3. The background attempt never waits for locks, reports errors or refreshes
+//!   reads. The operation that calls `await_pipelined_writes` does that. If it fails or is dropped,
+//!   the writes remain in flight.
+//! - TXN-PIPELINE-4. Writes undone by a savepoint rollback are not resent.
 //!
 //! HAZARD: responses may predate the current statement, so their clock readings would wrongly
-//! shrink its uncertainty interval (T3 of `coordinator::state`). Only their write timestamps are
-//! used.
+//! shrink its uncertainty interval (STATE-3). Only their write timestamps are used.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,7 +50,7 @@ pub(super) struct InFlightWrites {
     is_insert: bool,
 }
 
-/// Writes that are valid only for keys without a value (S2 of `sorted`).
+/// Writes that are valid only for keys without a value (SORTED-2).
 #[derive(Clone)]
 pub(super) struct Inserts {
     /// Ascending by key. They share a sequence number.
@@ -101,9 +100,9 @@ impl Txn {
         Ok(())
     }
 
-    /// Puts ascending writes in flight. No others may be (P1).
+    /// Puts ascending writes in flight. No others may be (TXN-PIPELINE-1).
     pub(super) fn send_in_background(&mut self, puts: Arc<[Put]>, is_insert: bool) {
-        // The background attempt must not wait for locks (P3).
+        // The background attempt must not wait for locks (TXN-PIPELINE-3).
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
         let (sender, bound) = (self.sender.clone(), self.fan_out_deadline());
@@ -127,7 +126,7 @@ impl Txn {
         self.flight = Some(InFlightWrites { puts, report: Some(report), is_insert });
     }
 
-    /// Fails if sorted inserts are neither confirmed nor rolled back (S2 of `sorted`).
+    /// Fails if sorted inserts are neither confirmed nor rolled back (SORTED-2).
     pub(super) fn ensure_inserts_confirmed(&self) -> Result<(), TxnError> {
         let first = self.inserts.as_ref().and_then(|inserts| inserts.puts.first());
         match first.is_some_and(|put| !self.state.is_undone(put.sequence)) {
@@ -136,7 +135,7 @@ impl Txn {
         }
     }
 
-    /// Returns whether a read of the key must wait for an in-flight write (P2).
+    /// Returns whether a read of the key must wait for an in-flight write (TXN-PIPELINE-2).
     pub(super) fn is_in_flight(&self, key: &Bytes) -> bool {
         self.first_in_flight(key) == Some(key)
     }
@@ -166,7 +165,7 @@ impl Txn {
         flight.report = None;
         let (puts, is_insert) = (flight.puts.clone(), flight.is_insert);
         // Without a report, any write may be missing, so resend all of them. Duplicates have no
-        // effect (I2 of `command::put`).
+        // effect (PUT-2).
         let Report { mut refused, write_ts } =
             report.unwrap_or_else(|| Report { refused: puts.to_vec(), ..Report::default() });
         self.state.forward_writes(write_ts);
@@ -180,7 +179,7 @@ impl Txn {
             return Ok(());
         }
         if !refused.is_empty() {
-            // Writes never use a statement's snapshot (N1 of `snapshot`).
+            // Writes never use a statement's snapshot (TXN-SNAPSHOT-1).
             let was_selected = self.snapshots.is_selected;
             self.deselect_snapshot();
             Box::pin(self.put_intents(refused)).await?;
@@ -194,7 +193,7 @@ impl Txn {
             }
         }
         // Clear this last, so that the writes stay in flight if this future fails or is dropped
-        // (P3).
+        // (TXN-PIPELINE-3).
         self.flight = None;
         Ok(())
     }

@@ -1,14 +1,14 @@
 //! Updates that build on a version which is not durable yet (`server::provisional`).
 //!
-//! - B1. A provisional value is returned only to a *blind* update: one that writes only that key,
-//!   and reports the same result as it would for the key's durable value.
-//! - B2. A later read of the key first *confirms* the version: it waits until that is durable.
-//!   Until then the key's write stays in the buffer, which refuses to return it.
-//! - B3. The transaction commits only if the version does. A one-phase commit that writes the key
-//!   carries the check. Any other commit confirms the version first.
-//! - B4. A lost version fails the whole transaction, at every isolation level.
-//! - B5. The absence of a generated key can be unconfirmed too. Only a one-phase commit that writes the
-//!   key can check that, so a confirmation fails the transaction.
+//! - TXN-PROVISIONAL-1. A provisional value is returned only to a *blind* update: one that writes
+//!   only that key, and reports the same result as it would for the key's durable value.
+//! - TXN-PROVISIONAL-2. A later read of the key first *confirms* the version: it waits until that
+//!   is durable. Until then the key's write stays in the buffer, which refuses to return it.
+//! - TXN-PROVISIONAL-3. The transaction commits only if the version does. A one-phase commit that
+//!   writes the key carries the check. Any other commit confirms the version first.
+//! - TXN-PROVISIONAL-4. A lost version fails the whole transaction, at every isolation level.
+//! - TXN-PROVISIONAL-5. The absence of a generated key can be unconfirmed too. Only a one-phase
+//!   commit that writes the key can check that, so a confirmation fails the transaction.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(super) struct ProvisionalReads {
 }
 
 impl ProvisionalReads {
-    /// Returns the requests that a one-phase commit adds after its writes (B3).
+    /// Returns the requests that a one-phase commit adds after its writes (TXN-PROVISIONAL-3).
     pub(super) fn checks(&self) -> impl Iterator<Item = Request> {
         self.unconfirmed.iter().map(|check| request(RequestKind::CheckVersion(check.clone())))
     }
@@ -47,7 +47,7 @@ impl Txn {
     ///
     /// `is_blind` is called only then, with that value and the durable one. It must return true
     /// only if the caller would do nothing with either but compute the key's next value, without
-    /// an error (B1).
+    /// an error (TXN-PROVISIONAL-1).
     #[kv::boxed]
     pub async fn get_for_blind_update(
         &mut self,
@@ -86,7 +86,8 @@ impl Txn {
         self.provisional.expects_new_key = true;
     }
 
-    /// Returns whether the caller may write `key` as a new one, without reading it (B5).
+    /// Returns whether the caller may write `key` as a new one, without reading it
+    /// (TXN-PROVISIONAL-5).
     pub fn assume_absent(&mut self, key: &Bytes) -> bool {
         let is_assumed =
             std::mem::take(&mut self.provisional.expects_new_key) && self.has_only_read();
@@ -96,12 +97,12 @@ impl Txn {
         is_assumed
     }
 
-    /// True if a read of some keys must first confirm a version (B2).
+    /// True if a read of some keys must first confirm a version (TXN-PROVISIONAL-2).
     pub(super) fn is_unconfirmed(&self, is_read: impl Fn(&Bytes) -> bool) -> bool {
         self.provisional.unconfirmed.iter().any(|it| is_read(&it.key))
     }
 
-    /// Confirms the versions of the keys that a read is about to return (B2).
+    /// Confirms the versions of the keys that a read is about to return (TXN-PROVISIONAL-2).
     pub(super) async fn confirm_before_read(
         &mut self,
         is_read: impl Fn(&Bytes) -> bool,
@@ -116,7 +117,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Confirms the versions whose check the commit cannot carry (B3).
+    /// Confirms the versions whose check the commit cannot carry (TXN-PROVISIONAL-3).
     pub(super) async fn confirm_before_commit(&mut self, one_phase: bool) -> Result<(), TxnError> {
         if !one_phase || self.buffer.len() + MAX_UNCONFIRMED > MAX_ONE_PHASE_WRITES {
             return self.confirm_all().await;
@@ -130,7 +131,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Confirms every version, so that the buffered writes may become intents (B2, B3).
+    /// Confirms every version, so that the buffered writes may become intents (TXN-PROVISIONAL-2,
+    /// TXN-PROVISIONAL-3).
     pub(super) async fn confirm_all(&mut self) -> Result<(), TxnError> {
         while !self.provisional.unconfirmed.is_empty() {
             Box::pin(self.confirm(0)).await?;
@@ -147,7 +149,7 @@ impl Txn {
         let batch = self.state.fixed_batch(vec![request(RequestKind::CheckVersion(check))]);
         let sent = self.sender.send_to_key(&key, Arc::new(batch), true, self.op_deadline());
         let answer = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
-        // Unlike `Txn::refusal`, this does not let the statement be repeated (B4).
+        // Unlike `Txn::refusal`, this does not let the statement be repeated (TXN-PROVISIONAL-4).
         if let Some(error) = &answer.response.error {
             return Err(TxnError::from_server(error));
         }

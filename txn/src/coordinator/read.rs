@@ -1,11 +1,11 @@
 //! Reads from leaseholders, overlaid with the write buffer.
 //!
-//! - R1. A transaction sees its own writes, also in scans.
-//! - R2. A scan proceeds by range and page, each starting where the previous one ended, with no
-//!   gaps.
-//! - R3. An aborted transaction may lose its intents before it learns of the abort. A transaction
-//!   with intents therefore trusts a response only if its last heartbeat, or an extra one, proves
-//!   that it was still live afterwards.
+//! - TXN-READ-1. A transaction sees its own writes, also in scans.
+//! - TXN-READ-2. A scan proceeds by range and page, each starting where the previous one ended,
+//!   with no gaps.
+//! - TXN-READ-3. An aborted transaction may lose its intents before it learns of the abort. A
+//!   transaction with intents therefore trusts a response only if its last heartbeat, or an extra
+//!   one, proves that it was still live afterwards.
 //!
 //! A peek sees what a plain read sees, including the transaction's own writes, but is not added to
 //! the read set. A later change of those keys therefore fails no refresh, and the read timestamp
@@ -92,7 +92,7 @@ impl Txn {
             lock.into_iter().for_each(|lock| self.lock_at_write(&key, lock));
             return Ok(value.clone());
         }
-        // The write has left the buffer, but may not have reached the server (P2 of `pipeline`).
+        // The write has left the buffer, but may not have reached the server (TXN-PIPELINE-2).
         if self.is_in_flight(&key) {
             self.await_pipelined_writes().await?;
         }
@@ -133,7 +133,7 @@ impl Txn {
         let here = self.sender.here()?;
         let read = here.fast_read(&self.state.meta, observed, key, to_write)?;
         // The transaction may have been aborted and lost its intents. A request can find that out
-        // (R3).
+        // (TXN-READ-3).
         if !self.has_its_intents() {
             return None;
         }
@@ -171,7 +171,7 @@ impl Txn {
     }
 
     /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
-    /// request is needed, as it always is once the transaction has intents (R3).
+    /// request is needed, as it always is once the transaction has intents (TXN-READ-3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
         let replication = self.lock_replication();
         if self.flushed || replication == Replication::Sync {
@@ -305,7 +305,7 @@ impl Txn {
         Ok(KeysRead { values: keys.iter().zip(positions).map(value).collect(), own })
     }
 
-    /// Returns whether the transaction's intents cannot have been removed yet (R3).
+    /// Returns whether the transaction's intents cannot have been removed yet (TXN-READ-3).
     pub(super) fn has_its_intents(&self) -> bool {
         let lasts =
             |heartbeater: &Heartbeater| self.sender.env.clock.now() < heartbeater.lasts().get();
@@ -691,7 +691,7 @@ impl Txn {
                     heartbeater.learn(&record, &self.sender.env);
                 }
                 // The response may lack the transaction's own writes, if it was aborted meanwhile
-                // (R3).
+                // (TXN-READ-3).
                 if !self.has_its_intents() {
                     Box::pin(self.confirm_liveness(deadline)).await?;
                 }
@@ -700,7 +700,7 @@ impl Txn {
                 }
                 return Ok((responses, range));
             };
-            // The lock was refused because of the transaction's ID (A7 of `async_locks`).
+            // The lock was refused because of the transaction's ID (ASYNC-LOCKS-7).
             if lock.is_some()
                 && error.kind() == ErrorKind::Aborted
                 && moves < self.sender.config.max_refreshes

@@ -1,8 +1,9 @@
 //! Receipts: durable proof of a one-phase commit on another node, which leaves no record.
 //!
-//! - E1. The commit stores its receipt in the same command. Without a response, the gateway first
-//!   rules out a later commit, and then reads the receipt. Even a new leaseholder can answer.
-//! - E2. A receipt stays for `RECEIPT_AGE`, or until its gateway knows the outcome and reuses the slot.
+//! - RECEIPT-1. The commit stores its receipt in the same command. Without a response, the gateway
+//!   first rules out a later commit, and then reads the receipt. Even a new leaseholder can answer.
+//! - RECEIPT-2. A receipt stays for `RECEIPT_AGE`, or until its gateway knows the outcome and
+//!   reuses the slot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ impl Sender {
         }
     }
 
-    /// Frees the slot of a commit whose outcome is known (E2).
+    /// Frees the slot of a commit whose outcome is known (RECEIPT-2).
     pub(super) fn free_receipt(&self, receipt: Option<Receipt>) {
         if let Some(receipt) = receipt {
             self.free_slots.lock().expect("lock poisoned").push(receipt.slot);
@@ -37,7 +38,7 @@ impl Sender {
     }
 
     /// Returns the commit timestamp and the output, or `None` if the transaction has not committed.
-    /// A settling query must have been answered (E1).
+    /// A settling query must have been answered (RECEIPT-1).
     pub(super) async fn read_receipt(
         &self,
         receipt: &Receipt,

@@ -21,7 +21,7 @@ const MAX_CARRIED: usize = 256;
 #[derive(Default)]
 pub(super) struct Reads {
     pub(super) spans: Vec<Span>,
-    /// The keys that are locked FOR KEY SHARE (V5 of `isolation`).
+    /// The keys that are locked FOR KEY SHARE (ISOLATION-5).
     pub(super) kept: Vec<Span>,
 }
 
@@ -97,7 +97,7 @@ impl Txn {
             .locks
             .kept
             .iter()
-            // Locks belong to the transaction's own timestamp (N1 of `snapshot`).
+            // Locks belong to the transaction's own timestamp (TXN-SNAPSHOT-1).
             .filter(|_| !self.snapshots.is_selected)
             .map(|key| Span { start: key.clone(), end: successor(key) })
             .collect();

@@ -1,7 +1,7 @@
 //! Sends many writes as sorted runs (`command::put_run`).
 //!
-//! - R1. A write counts as an intent only if a leaseholder has answered its run without returning
-//!   its key. Every other write is reported as refused, and is then sent on its own.
+//! - RUNS-1. A write counts as an intent only if a leaseholder has answered its run without
+//!   returning its key. Every other write is reported as refused, and is then sent on its own.
 //!
 //! A batch has as many writes as fit in a command, so that its range can ingest them. It has several
 //! runs, cut at the widest gaps between keys, so that it does not latch the indexes in between.

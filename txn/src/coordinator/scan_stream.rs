@@ -3,12 +3,12 @@
 //! The first requests are small and sequential. A long scan then reads several ranges or segments at
 //! once, each in a task that pauses while its results wait for the consumer.
 //!
-//! - S1. Pieces are returned in key order without gaps. Each enters the read set when it is
-//!   returned, so reading ahead adds nothing to the read set.
-//! - S2. A piece is returned only if it was read at the transaction's current snapshot, and the
-//!   transaction has no visible write in its span. Otherwise it is discarded.
-//! - S3. The stream stops at anything unusual, and the caller continues with an ordinary scan. That
-//!   scan waits for locks, refreshes and merges buffered writes.
+//! - SCAN-STREAM-1. Pieces are returned in key order without gaps. Each enters the read set when it
+//!   is returned, so reading ahead adds nothing to the read set.
+//! - SCAN-STREAM-2. A piece is returned only if it was read at the transaction's current snapshot,
+//!   and the transaction has no visible write in its span. Otherwise it is discarded.
+//! - SCAN-STREAM-3. The stream stops at anything unusual, and the caller continues with an ordinary
+//!   scan. That scan waits for locks, refreshes and merges buffered writes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -134,8 +134,8 @@ impl ScanStream {
         Some(&self.scan.span.start).filter(|start| **start < self.scan.span.end)
     }
 
-    /// Returns the next output, or `None` if the stream has stopped (S3). `limit` is the number of
-    /// matching rows that the caller still wants. The output may have more.
+    /// Returns the next output, or `None` if the stream has stopped (SCAN-STREAM-3). `limit` is the
+    /// number of matching rows that the caller still wants. The output may have more.
     #[kv::boxed]
     pub async fn next(
         &mut self,
@@ -145,7 +145,7 @@ impl ScanStream {
         txn.ensure_open()?;
         txn.ensure_no_span_deletion()?;
         txn.set_visible_sequence(txn.statement.pinned);
-        // A transaction with intents would have to prove that it still has them (R3 of `read`).
+        // A transaction with intents would have to prove that it still has them (TXN-READ-3).
         if txn.flushed || txn.flight.is_some() || !txn.version().is_active(Gate::ScanPushdown) {
             return Ok(None);
         }
@@ -267,7 +267,7 @@ impl Reading {
         };
         if self.segment_ends.iter().any(|cut| position < cut && *cut < end) {
             self.ranges.clear();
-            // The dropped tasks have not returned their keys yet (S1).
+            // The dropped tasks have not returned their keys yet (SCAN-STREAM-1).
             let skips = sender.env.mutation(Mutant::SegmentsSkipRows);
             let wrong = self.segment_ends.iter().find(|cut| skips && *cut > position);
             self.requester.scan.span.start = wrong.unwrap_or(position).clone();

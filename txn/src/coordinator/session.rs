@@ -8,14 +8,15 @@
 //! They queue, take part in deadlock detection and expire like other locks. Each has a unique
 //! number by which it is released.
 //!
-//! - S1. The record is written in the same command as the first lock. The session then keeps its
-//!   locks until it is aborted, at the earliest `TXN_EXPIRY` after its last heartbeat.
-//! - S2. [`SessionLocks::lasts`] precedes that expiry by the maximum offset. Session transactions
-//!   that commit before it ([`super::Txn::commit_before`]) precede all that begin after another
-//!   session acquires the lock.
-//! - S3. A requested lock is released if the request is cancelled.
-//! - S4. A cluster's only node loses its sessions together with its locks. It therefore grants a
-//!   lock from memory, and writes the record and the lock only if that lasts, in case a node joins.
+//! - TXN-SESSION-1. The record is written in the same command as the first lock. The session then
+//!   keeps its locks until it is aborted, at the earliest `TXN_EXPIRY` after its last heartbeat.
+//! - TXN-SESSION-2. [`SessionLocks::lasts`] precedes that expiry by the maximum offset. Session
+//!   transactions that commit before it ([`super::Txn::commit_before`]) precede all that begin
+//!   after another session acquires the lock.
+//! - TXN-SESSION-3. A requested lock is released if the request is cancelled.
+//! - TXN-SESSION-4. A cluster's only node loses its sessions together with its locks. It therefore
+//!   grants a lock from memory, and writes the record and the lock only if that lasts, in case a
+//!   node joins.
 //!
 //! A session waits for one lock at a time, but that lock's holder may be waiting for the session's
 //! transaction. After a long wait, [`report_wait`] therefore links the session and its transaction
@@ -64,13 +65,13 @@ struct State {
     locks: BTreeMap<u32, Bytes>,
     /// Something was locked, or may have been.
     has_locked: bool,
-    /// The locks that are only in memory, by number (S4).
+    /// The locks that are only in memory, by number (TXN-SESSION-4).
     pending: BTreeMap<u32, Grant>,
     /// A task is running [`replicate_pending`].
     is_replicating: bool,
 }
 
-/// Replicates the locks that have lasted for a whole pause, until none is pending (S4).
+/// Replicates the locks that have lasted for a whole pause, until none is pending (TXN-SESSION-4).
 async fn replicate_pending(sender: Sender, shared: Weak<Mutex<State>>, mut due: u32) {
     loop {
         sender.env.clock.sleep(ROUND_DELAY).await;
@@ -98,7 +99,7 @@ async fn replicate_pending(sender: Sender, shared: Weak<Mutex<State>>, mut due: 
             Err(TxnError::Retry { .. })
                 if grants.iter().all(|it| state.pending.contains_key(&it.number)) =>
             {
-                // Without heartbeats, the session's deadline stops too (S2).
+                // Without heartbeats, the session's deadline stops too (TXN-SESSION-2).
                 heartbeats.set(&heartbeats.ended);
                 return heartbeats.set(&heartbeats.aborted);
             }
@@ -107,7 +108,7 @@ async fn replicate_pending(sender: Sender, shared: Weak<Mutex<State>>, mut due: 
     }
 }
 
-/// Releases a requested lock if the request is cancelled (S3).
+/// Releases a requested lock if the request is cancelled (TXN-SESSION-3).
 struct LockRequestGuard<'l> {
     locks: &'l SessionLocks,
     number: u32,
@@ -228,7 +229,7 @@ impl SessionLocks {
         }
     }
 
-    /// Schedules the replication of a lock that was granted from memory (S4).
+    /// Schedules the replication of a lock that was granted from memory (TXN-SESSION-4).
     fn note_pending(&self, grant: Grant) {
         let mut state = self.state();
         if let Some(heartbeater) = &state.heartbeater {
@@ -273,7 +274,8 @@ impl SessionLocks {
         true
     }
 
-    /// Builds a lock request. Returns true if it also writes the still unconfirmed record (S1).
+    /// Builds a lock request. Returns true if it also writes the still unconfirmed record
+    /// (TXN-SESSION-1).
     fn batch(
         &self,
         range: &RangeDescriptor,

@@ -5,14 +5,17 @@
 //! timestamp of its own, with its own uncertainty interval and read set. A lock wait, a function's
 //! statements or the statements that run while a cursor is paused therefore do not change its rows.
 //!
-//! - N1. The commit depends on no read of a statement snapshot. A read that is validated or waits for
-//!   writers uses the transaction's timestamp, and so does every lock and write.
-//! - N2. A snapshot advances only by a refresh of its own reads. These include the transaction's
-//!   reads that are not validated, such as unleased descriptors, by which it decodes rows.
-//! - N3. While [`Txn::is_snapshot_behind`], a locking read may return a version that the snapshot
-//!   does not see. The caller must test that row again, or call [`Txn::advance_snapshot`].
-//! - N4. A snapshot is swapped into `TxnState` only for one read. `Txn::settle`, which every
-//!   operation calls first and last, swaps it out, even after a read was dropped.
+//! - TXN-SNAPSHOT-1. The commit depends on no read of a statement snapshot. A read that is
+//!   validated or waits for writers uses the transaction's timestamp, and so does every lock and
+//!   write.
+//! - TXN-SNAPSHOT-2. A snapshot advances only by a refresh of its own reads. These include the
+//!   transaction's reads that are not validated, such as unleased descriptors, by which it decodes
+//!   rows.
+//! - TXN-SNAPSHOT-3. While [`Txn::is_snapshot_behind`], a locking read may return a version that
+//!   the snapshot does not see. The caller must test that row again, or call
+//!   [`Txn::advance_snapshot`].
+//! - TXN-SNAPSHOT-4. A snapshot is swapped into `TxnState` only for one read. `Txn::settle`, which
+//!   every operation calls first and last, swaps it out, even after a read was dropped.
 
 use kv::clock::Timestamp;
 
@@ -34,7 +37,7 @@ pub(super) struct Snapshots {
     current: Option<StatementSnapshot>,
     /// See [`Txn::use_snapshot`].
     pub(super) is_used: bool,
-    /// The snapshot and the transaction's own read state have changed places (N4).
+    /// The snapshot and the transaction's own read state have changed places (TXN-SNAPSHOT-4).
     pub(super) is_selected: bool,
     /// The reads that are neither validated nor those of a running plan, since the statement began.
     pub(super) unprotected: SpanSet,
@@ -70,7 +73,7 @@ impl Drop for SnapshotScope<'_> {
 
 impl Txn {
     /// Returns a snapshot at the transaction's read timestamp. Returns `None` if the transaction
-    /// has one snapshot for all its statements, or validates their reads (N1).
+    /// has one snapshot for all its statements, or validates their reads (TXN-SNAPSHOT-1).
     pub fn take_snapshot(&mut self) -> Option<StatementSnapshot> {
         self.deselect_snapshot();
         self.allows_snapshots().then(|| {
@@ -91,7 +94,8 @@ impl Txn {
             txn.select_snapshot();
             match txn.refresh_reads(now, deadline).await {
                 Ok(()) => txn.state.renew_uncertainty(&txn.sender.env, now),
-                // A descriptor has changed, so the snapshot stays where it is valid (N2).
+                // A descriptor has changed, so the snapshot stays where it is valid
+                // (TXN-SNAPSHOT-2).
                 Err(_) if txn.operation == Operation::FailedStatement => {
                     txn.operation = Operation::Ordinary;
                 }
@@ -142,7 +146,8 @@ impl Txn {
         self.read_ts().max(self.snapshots.newest)
     }
 
-    /// True if a locking read may have returned a version that plain reads do not see (N3).
+    /// True if a locking read may have returned a version that plain reads do not see
+    /// (TXN-SNAPSHOT-3).
     pub fn is_snapshot_behind(&self) -> bool {
         self.has_snapshot() && self.snapshot_ts().is_some_and(|ts| ts < self.read_ts())
     }
@@ -194,7 +199,7 @@ impl Txn {
         }
     }
 
-    /// Restores the transaction's own read state (N4).
+    /// Restores the transaction's own read state (TXN-SNAPSHOT-4).
     pub(super) fn deselect_snapshot(&mut self) {
         if std::mem::take(&mut self.snapshots.is_selected)
             && let Some(snapshot) = &mut self.snapshots.current

@@ -1,10 +1,10 @@
 //! Writes that a caller has sorted. They bypass the buffer and go in flight at once
 //! ([`super::pipeline`]), under one sequence number.
 //!
-//! - S1. The buffer is sent first, so it never hides a later write.
-//! - S2. An insert that its run has not written is *unconfirmed*. [`Txn::confirm_inserts`] locks
-//!   and reads its key, and then either writes it or reports it as a duplicate. A transaction cannot
-//!   commit with an unconfirmed insert.
+//! - SORTED-1. The buffer is sent first, so it never hides a later write.
+//! - SORTED-2. An insert that its run has not written is *unconfirmed*. [`Txn::confirm_inserts`]
+//!   locks and reads its key, and then either writes it or reports it as a duplicate. A transaction
+//!   cannot commit with an unconfirmed insert.
 
 use std::sync::Arc;
 
@@ -75,7 +75,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Completes the last [`Txn::insert_sorted`], and returns its duplicates in key order (S2).
+    /// Completes the last [`Txn::insert_sorted`], and returns its duplicates in key order
+    /// (SORTED-2).
     #[kv::boxed]
     pub async fn confirm_inserts(&mut self) -> Result<Vec<TakenKey>, TxnError> {
         self.ensure_open()?;

@@ -1,15 +1,15 @@
 //! A transaction's timestamps, read set and observed clock readings.
 //!
-//! - T1. `read_ts <= write_ts`, and neither decreases. `min_ts` and the ID are fixed once the
+//! - STATE-1. `read_ts <= write_ts`, and neither decreases. `min_ts` and the ID are fixed once the
 //!   transaction holds a lock or intent. `global_limit` rises only when a READ COMMITTED statement
 //!   begins or the transaction catches up. These rules treat both as a new beginning.
-//! - T2. Every read in `reads` would return the same result at `read_ts`.
-//! - T3. `observed[n]` is the first reading of node n's clock after the transaction began. It
+//! - STATE-2. Every read in `reads` would return the same result at `read_ts`.
+//! - STATE-3. `observed[n]` is the first reading of node n's clock after the transaction began. It
 //!   applies only to that node: each server picks its own entry.
-//! - T4. A historical read has no uncertainty interval: it must not see versions above its chosen
-//!   timestamp.
+//! - STATE-4. A historical read has no uncertainty interval: it must not see versions above its
+//!   chosen timestamp.
 //!
-//! T1 to T3 hold separately for each statement snapshot (`snapshot`).
+//! STATE-1 to STATE-3 hold separately for each statement snapshot (`snapshot`).
 
 use bytes::{Bytes, BytesMut};
 use kv::clock::Timestamp;
@@ -21,12 +21,12 @@ use super::sender::Answer;
 use super::spans::SpanSet;
 use crate::api::{BatchRequest, Loan, ObservedTs, Request, SequenceRange, TxnMeta};
 
-/// The first reading of each node's clock (T3). Most transactions meet only the gateway's.
+/// The first reading of each node's clock (STATE-3). Most transactions meet only the gateway's.
 #[derive(Clone)]
 struct Observed {
     own: (NodeId, Timestamp),
     others: Vec<(NodeId, Timestamp)>,
-    /// The gateway's region has been polled for readings (U3 of `coordinator::certainty`).
+    /// The gateway's region has been polled for readings (CERTAINTY-3).
     has_region: bool,
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum ReadTime {
     Current,
     /// Other transactions read the same snapshot, so a read must not advance it.
     Shared,
-    /// The timestamp is fixed, and the transaction cannot write (T4).
+    /// The timestamp is fixed, and the transaction cannot write (STATE-4).
     Historical,
 }
 
@@ -138,7 +138,7 @@ impl TxnState {
     }
 
     /// Adopts what a snapshot has learned about the same uncertainty interval, so that a restarted
-    /// statement keeps it (V4 of `isolation`).
+    /// statement keeps it (ISOLATION-4).
     pub(crate) fn learn_from(&mut self, other: &ReadState) {
         if self.interval != other.interval {
             return;
@@ -205,7 +205,7 @@ impl TxnState {
     }
 
     /// Restarts the uncertainty interval at the local clock reading `now`, so that reads see all
-    /// commits acknowledged before it. Ignored for historical (T4) and shared snapshots.
+    /// commits acknowledged before it. Ignored for historical (STATE-4) and shared snapshots.
     pub(crate) fn renew_uncertainty(&mut self, env: &Env, now: Timestamp) {
         if !self.may_advance() {
             return;
@@ -214,7 +214,7 @@ impl TxnState {
         (self.observed, self.interval) = (Observed::new(env, now), now);
     }
 
-    /// Ends the uncertainty interval at `horizon` (U1 of `coordinator::certainty`).
+    /// Ends the uncertainty interval at `horizon` (CERTAINTY-1).
     pub(crate) fn limit_uncertainty(&mut self, horizon: Timestamp) {
         self.meta.global_limit = horizon.raw().max(self.meta.read_ts);
     }
@@ -245,7 +245,7 @@ impl TxnState {
         Timestamp::from_raw(self.meta.global_limit)
     }
 
-    /// Advances the read timestamp. The caller must have validated the reads at `ts` (T2).
+    /// Advances the read timestamp. The caller must have validated the reads at `ts` (STATE-2).
     pub(crate) fn forward(&mut self, ts: Timestamp) {
         self.meta.read_ts = self.meta.read_ts.max(ts.raw());
         self.forward_writes(Timestamp::from_raw(self.meta.read_ts));
@@ -283,7 +283,7 @@ impl TxnState {
         (loan.interval, loan.has_observed_region) = (self.interval.raw(), self.observed.has_region);
     }
 
-    /// Takes the timestamps of a loan, whose reads are valid at them (T2).
+    /// Takes the timestamps of a loan, whose reads are valid at them (STATE-2).
     pub(crate) fn import(&mut self, loan: &Loan) {
         let reading = |it: &ObservedTs| (NodeId(it.node_id), Timestamp::from_raw(it.ts));
         if let Some((own, others)) = loan.observed.split_first() {
@@ -297,7 +297,7 @@ impl TxnState {
         self.leased.0.clone_from(&loan.leased);
     }
 
-    /// Records a reading of a node's clock (T3).
+    /// Records a reading of a node's clock (STATE-3).
     pub(crate) fn observe(&mut self, node: NodeId, now: Timestamp) {
         self.observed.add(node, now);
     }

@@ -1,9 +1,10 @@
 //! Tentative locks: locking reads whose results decide whether the caller wants the locks.
 //!
-//! - T1. A tentative read is recorded only when the caller keeps it. One that is given up therefore
-//!   fails no refresh and no commit.
-//! - T2. A lock can be lost, so a read that is recorded at a later timestamp is refreshed first.
-//! - T3. The transaction writes nothing while it has tentative locks.
+//! - TENTATIVE-1. A tentative read is recorded only when the caller keeps it. One that is given up
+//!   therefore fails no refresh and no commit.
+//! - TENTATIVE-2. A lock can be lost, so a read that is recorded at a later timestamp is refreshed
+//!   first.
+//! - TENTATIVE-3. The transaction writes nothing while it has tentative locks.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -60,7 +61,7 @@ impl Txn {
         Ok((read.values, self.since_pin(keys, read.own)))
     }
 
-    /// Sets a read aside instead of recording it (T1).
+    /// Sets a read aside instead of recording it (TENTATIVE-1).
     pub(super) fn note_tentative(&mut self, key: Bytes, lock: (RowLock, Replication)) {
         let ts = self.read_ts();
         self.tentative_reads.push(Read { key, lock, ts });
@@ -98,7 +99,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Enforces T2.
+    /// Enforces TENTATIVE-2.
     async fn refresh_tentative(&mut self, locks: &TentativeLocks) -> Result<(), TxnError> {
         let now = self.read_ts();
         let mut rest = &locks.reads[..];

@@ -5,15 +5,15 @@
 //! clients. The gateway keeps waiting until `lock_timeout` or until the caller drops the operation.
 //! Each response resets the operation timeout.
 //!
-//! - N1. `Waiting` guarantees that this delivery had and will have no effect, so even a
+//! - TXN-WAIT-1. `Waiting` guarantees that this delivery had and will have no effect, so even a
 //!   non-idempotent batch may be resent.
-//! - N2. `lock_timeout` applies per key, from when the request began to wait for it.
-//! - N3. A waiting transaction is in the wait-for graph whenever others can wait for it. One that
-//!   has only read has no anchor, but its session may hold advisory locks, schema locks or leases.
-//!   Its read then waits as a *stand-in*, which has an anchor and an ID of its own. A push that
-//!   finds the stand-in aborted therefore says nothing about the transaction's later writes.
-//! - N4. A transaction that waits for a separate one of its session has an edge to it, because the
-//!   waiters of its own locks depend on that one too.
+//! - TXN-WAIT-2. `lock_timeout` applies per key, from when the request began to wait for it.
+//! - TXN-WAIT-3. A waiting transaction is in the wait-for graph whenever others can wait for it.
+//!   One that has only read has no anchor, but its session may hold advisory locks, schema locks or
+//!   leases. Its read then waits as a *stand-in*, which has an anchor and an ID of its own. A push
+//!   that finds the stand-in aborted therefore says nothing about the transaction's later writes.
+//! - TXN-WAIT-4. A transaction that waits for a separate one of its session has an edge to it,
+//!   because the waiters of its own locks depend on that one too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(super) struct WaitOptions {
     timeout: Option<Duration>,
     /// The transaction that owns this session's advisory locks.
     session: Option<TxnMeta>,
-    /// The session's main transaction, if it waits for this one (N4).
+    /// The session's main transaction, if it waits for this one (TXN-WAIT-4).
     main: Option<Box<TxnMeta>>,
     observer: Option<Arc<dyn LockWaitObserver>>,
     /// See [`Txn::survive_deadlocks`].
@@ -77,7 +77,7 @@ pub(super) struct LockWait {
     /// Queue position and start of the wait for each key, from the previous round.
     last: BTreeMap<Bytes, (u64, Duration)>,
     next: BTreeMap<Bytes, (u64, Duration)>,
-    /// The ID and anchor under which the operation waits, if not the transaction's (N3).
+    /// The ID and anchor under which the operation waits, if not the transaction's (TXN-WAIT-3).
     stand_in: Option<(Bytes, Bytes)>,
     inherited: Option<Box<(Ticket, Duration)>>,
 }
@@ -156,7 +156,7 @@ impl LockWait {
 /// Reports an edge from `waiter` to `holder` to the wait-for graph.
 pub(crate) fn report_wait(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
     // No lock wait leads to a transaction without an anchor. Those that wait for it through another
-    // layer are reported as waiting for the next anchored one (N3).
+    // layer are reported as waiting for the next anchored one (TXN-WAIT-3).
     if waiter.anchor.is_empty() || holder.anchor.is_empty() {
         return;
     }
@@ -193,7 +193,8 @@ impl Txn {
         wait.budget(&self.sender, self.waits.timeout, self.deadline)
     }
 
-    /// Gives a plain read that has begun to wait a place in the wait-for graph, if it needs one (N3).
+    /// Gives a plain read that has begun to wait a place in the wait-for graph, if it needs one
+    /// (TXN-WAIT-3).
     pub(super) fn enter_wait_graph(&self, wait: &mut LockWait) {
         let WaitOptions { session, main, observer, .. } = &self.waits;
         if (session.is_some() || main.is_some() || observer.is_some())
@@ -217,7 +218,8 @@ impl Txn {
         self.waits.session = owner;
     }
 
-    /// Records for deadlock detection that `main` cannot continue while this transaction waits (N4).
+    /// Records for deadlock detection that `main` cannot continue while this transaction waits
+    /// (TXN-WAIT-4).
     pub fn run_beside(&mut self, main: &Txn) {
         // Without an anchor it has no locks.
         let main = Some(main.meta()).filter(|meta| !meta.anchor.is_empty());

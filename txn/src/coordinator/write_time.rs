@@ -3,11 +3,11 @@
 //! A transaction commits at the timestamp of its first statement unless something pushes it. An
 //! operator who restores to a time shortly before a mistake would then get the mistake back.
 //!
-//! - W1. A commit is at most [`MAX_BACKDATING`] before the client's last request that wrote, unless
-//!   its reads have changed by then. It then keeps its timestamp, which only the closed timestamp
-//!   bounds, or fails under [`Txn::set_strict_commit_time`].
-//! - W2. A failed move must not push the transaction's own writes. A refresh records its spans as
-//!   read at the new timestamp, and no write lands below such a read. The written keys are
+//! - WRITE-TIME-1. A commit is at most [`MAX_BACKDATING`] before the client's last request that
+//!   wrote, unless its reads have changed by then. It then keeps its timestamp, which only the
+//!   closed timestamp bounds, or fails under [`Txn::set_strict_commit_time`].
+//! - WRITE-TIME-2. A failed move must not push the transaction's own writes. A refresh records its
+//!   spans as read at the new timestamp, and no write lands below such a read. The written keys are
 //!   therefore refreshed last, once all other reads have passed.
 //!
 //! Moving the commit needs a refresh. It therefore follows the arrival of a request rather than its
@@ -26,7 +26,8 @@ use super::refresh::Reads;
 use crate::api::Span;
 
 const MAX_BACKDATING: Duration = Duration::from_millis(200);
-/// The most written keys that are cut out of scanned spans (W2). Each adds two spans to the refresh.
+/// The most written keys that are cut out of scanned spans (WRITE-TIME-2). Each adds two spans to
+/// the refresh.
 const MAX_CUTS: usize = 1_000;
 
 /// The arrival times of a client's requests.
@@ -56,12 +57,13 @@ impl Txn {
         self.requests.current = self.sender.env.clock.latest();
     }
 
-    /// Sets whether the commit fails if changed reads keep it from following the last write (W1).
+    /// Sets whether the commit fails if changed reads keep it from following the last write
+    /// (WRITE-TIME-1).
     pub fn set_strict_commit_time(&mut self, is_strict: bool) {
         self.requests.is_strict = is_strict;
     }
 
-    /// Moves the commit up to the last writing request if W1 requires it.
+    /// Moves the commit up to the last writing request if WRITE-TIME-1 requires it.
     pub(super) async fn follow_last_write(&mut self) -> Result<(), TxnError> {
         let sent = self.requests.last_writing;
         if self.state.write_ts().saturating_add(MAX_BACKDATING) >= sent {
@@ -93,10 +95,10 @@ impl Txn {
         Ok(())
     }
 
-    /// Divides reads into those that cover no unsent write, and the rest (W2).
+    /// Divides reads into those that cover no unsent write, and the rest (WRITE-TIME-2).
     fn unwritten_and_written(&self, reads: Reads) -> [Reads; 2] {
         let (mut unwritten, mut written) = (Reads::default(), Reads::default());
-        // This reads no value, because a blind update's is sealed (B2 of `provisional`).
+        // This reads no value, because a blind update's is sealed (TXN-PROVISIONAL-2).
         let keys_in = |span: &Span, limit: usize| -> Vec<Bytes> {
             let next = |from: &Bytes| self.buffer.first_key_in(from, &span.end, u32::MAX).cloned();
             let keys = std::iter::successors(next(&span.start), |key| next(&successor(key)));

@@ -4,8 +4,9 @@
 //! runs, which are then merged, so a backlog is read once. Without room for that, the interval ends
 //! earlier, and the feed reads the rest later.
 //!
-//! - B1. It has every change up to [`Sorter::to`] that it was given. That timestamp only falls.
-//! - B2. Its memory is about one batch, and one block for each of at most [`MAX_RUNS`] runs.
+//! - BACKLOG-1. It has every change up to [`Sorter::to`] that it was given. That timestamp only
+//!   falls.
+//! - BACKLOG-2. Its memory is about one batch, and one block for each of at most [`MAX_RUNS`] runs.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -42,7 +43,7 @@ struct Extent {
 struct Entry {
     #[prost(message, required, tag = "1")]
     change: Change,
-    /// The place of a value that is larger than a block (B2).
+    /// The place of a value that is larger than a block (BACKLOG-2).
     #[prost(message, optional, tag = "2")]
     value: Option<Extent>,
     /// The same for the old value.
@@ -71,7 +72,7 @@ struct Run {
 
 /// Collects changes in any order.
 pub(super) struct Sorter {
-    /// The end of the interval (B1).
+    /// The end of the interval (BACKLOG-1).
     pub(super) to: Timestamp,
     /// The commit just after `to` is too large to sort in memory.
     pub(super) precedes_large_commit: bool,

@@ -51,7 +51,7 @@ pub(super) async fn deliver(
         let ingest = Ingest { run: run.clone(), stamp: stamp.raw(), accept_equal, source };
         let batch = Arc::new(batch(&sender, &id, fence, ingest));
         let failure = match sender.send(range, batch, true, deadline).await {
-            // Resending is safe even after an unknown outcome (I3 of `command::ingest`).
+            // Resending is safe even after an unknown outcome (COMMAND-INGEST-3).
             Err(SendError::Moved | SendError::Unknown) => TxnError::Unavailable,
             Err(error) => return Err(TxnError::from_send(error).into()),
             Ok(mut answer) => match answer.response.error {

@@ -1,9 +1,11 @@
 //! Finds a span's committed changes between two timestamps, for change feeds.
 //!
-//! - C1. A change is a version in `(from, to]` that sets a value or deletes an existing one.
-//!   Deleting an absent key is not a change, because such a tombstone may or may not be stored.
-//! - C2. The result is complete for the part of the span that it covers. An intent there that may
-//!   commit at or below `to` is a conflict, and any conflict invalidates the rest of the result.
+//! - MVCC-CHANGES-1. A change is a version in `(from, to]` that sets a value or deletes an existing
+//!   one. Deleting an absent key is not a change, because such a tombstone may or may not be
+//!   stored.
+//! - MVCC-CHANGES-2. The result is complete for the part of the span that it covers. An intent
+//!   there that may commit at or below `to` is a conflict, and any conflict invalidates the rest of
+//!   the result.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -61,7 +63,7 @@ pub(crate) struct Changed {
 }
 
 impl Changed {
-    /// Returns true if the changes can be given out (C2).
+    /// Returns true if the changes can be given out (MVCC-CHANGES-2).
     pub(crate) fn is_whole(&self) -> bool {
         self.conflicts.is_empty() && !self.is_too_much
     }

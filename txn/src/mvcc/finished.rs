@@ -39,7 +39,7 @@ pub struct Finished {
     /// Rolled-back writes.
     pub ignored: Vec<SequenceRange>,
     /// The record may still be staged. Readers may use the outcome, but no request may resolve an
-    /// intent by it (G3 of `coordinator::parallel_commit`).
+    /// intent by it (PARALLEL-COMMIT-3).
     pub is_staged: bool,
 }
 

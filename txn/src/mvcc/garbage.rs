@@ -4,10 +4,11 @@
 //! it, only the newest is needed, and only if it is not a tombstone. Versions hidden by a range
 //! tombstone at or below the threshold are garbage too.
 //!
-//! - G1. No read above the GC threshold can see a removed version.
-//! - G2. Versions are removed before the tombstone that hides them, and a key's newest version last
-//!   (I1 of `mvcc::layout`), so collection can proceed in batches.
-//! - G3. A range tombstone is removed only after its whole span has been cleared of older versions.
+//! - MVCC-GARBAGE-1. No read above the GC threshold can see a removed version.
+//! - MVCC-GARBAGE-2. Versions are removed before the tombstone that hides them, and a key's newest
+//!   version last (MVCC-LAYOUT-1), so collection can proceed in batches.
+//! - MVCC-GARBAGE-3. A range tombstone is removed only after its whole span has been cleared of
+//!   older versions.
 
 use std::ops::ControlFlow;
 
@@ -96,7 +97,7 @@ impl HistoryWalk {
                 batch.remove(Space::History, key, suffix, stored.len());
             } else if version.ts <= self.gc_threshold {
                 // A read just above the threshold sees this version, so it stays. If it is a
-                // tombstone, it is removed after the versions that it hides (G2).
+                // tombstone, it is removed after the versions that it hides (MVCC-GARBAGE-2).
                 here.is_covered = true;
                 here.deletion = version.value.is_none().then(|| (suffix, stored.len()));
             }
@@ -155,7 +156,7 @@ pub(crate) fn remove_dead(
         // The key was written after the scan that listed it.
         return Ok(true);
     }
-    // Without a newest version, the history would be orphaned (I1 of `mvcc::layout`).
+    // Without a newest version, the history would be orphaned (MVCC-LAYOUT-1).
     if snapshot.suffixes(Space::History, key, &[]).next().transpose()?.is_some() {
         return Ok(false);
     }
@@ -163,7 +164,8 @@ pub(crate) fn remove_dead(
     Ok(true)
 }
 
-/// Removes range tombstones at or below the GC threshold. Call after collecting their spans (G3).
+/// Removes range tombstones at or below the GC threshold. Call after collecting their spans
+/// (MVCC-GARBAGE-3).
 pub(crate) fn remove_range_tombstones(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,

@@ -6,8 +6,8 @@
 //! entry however long its history. A range tombstone ([`super::range_tombstone`]) is one entry,
 //! ordered among a key's versions by timestamp alone.
 //!
-//! - I1. A key with stored versions has its newest in the data space, and only older ones in the
-//!   history.
+//! - MVCC-LAYOUT-1. A key with stored versions has its newest in the data space, and only older
+//!   ones in the history.
 
 use std::ops::ControlFlow;
 use std::time::Duration;

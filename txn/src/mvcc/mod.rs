@@ -8,9 +8,9 @@
 //! timestamp. `local_ts` is the leaseholder's clock at the write, which lets most readers rule out
 //! uncertainty.
 //!
-//! - I1. A key's newest version is older than its unresolved intent.
-//! - I2. A transaction commits at or above each of its intents.
-//! - I3. A finished transaction's outcome ([`Finished`]) determines how its intents resolve, so
+//! - MVCC-1. A key's newest version is older than its unresolved intent.
+//! - MVCC-2. A transaction commits at or above each of its intents.
+//! - MVCC-3. A finished transaction's outcome ([`Finished`]) determines how its intents resolve, so
 //!   readers may treat them as already resolved.
 //!
 //! [`garbage`] removes versions that can no longer be read.

@@ -4,12 +4,14 @@
 //! Redundant tombstones may be omitted: those for a key without stored versions, or directly above
 //! another tombstone.
 //!
-//! - I1. A new range tombstone covers no intent and only older versions, and later writes are
-//!   newer. Timestamps alone therefore order it among the versions, and no data moves.
-//! - I2. A reader sees every range tombstone that overlaps its span: the writer latches the
-//!   tombstone's whole span, and the range tracks its tombstones ([`kv::range::spans`]).
-//! - I3. Parts not written since a range tombstone hold only older versions (I1) and can be
-//!   skipped. Scanning a deleted table is thus free until it is written or the process restarts.
+//! - RANGE-TOMBSTONE-1. A new range tombstone covers no intent and only older versions, and later
+//!   writes are newer. Timestamps alone therefore order it among the versions, and no data moves.
+//! - RANGE-TOMBSTONE-2. A reader sees every range tombstone that overlaps its span: the writer
+//!   latches the tombstone's whole span, and the range tracks its tombstones
+//!   ([`kv::range::spans`]).
+//! - RANGE-TOMBSTONE-3. Parts not written since a range tombstone hold only older versions
+//!   (RANGE-TOMBSTONE-1) and can be skipped. Scanning a deleted table is thus free until it is
+//!   written or the process restarts.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::api::RangeSnapshot;

@@ -1,19 +1,20 @@
 //! Reads of a snapshot at a timestamp.
 //!
-//! - I1. A version is uncertain if and only if it is above the read timestamp, at or below the
-//!   global limit, and not known to be written after the reader's observed timestamp for this
+//! - MVCC-READ-1. A version is uncertain if and only if it is above the read timestamp, at or below
+//!   the global limit, and not known to be written after the reader's observed timestamp for this
 //!   leaseholder.
-//! - I2. An intent that may commit at or below the read timestamp, or as an uncertain version, is a
-//!   conflict. The versions below it are still examined.
-//! - I3. A transaction's own intents are visible up to the reader's sequence number, and hide older
-//!   versions.
-//! - I4. An intent of a transaction known to be finished is read as if resolved.
-//! - I5. A limited scan examines the versions and intents of every key from its starting point to
-//!   its resume key, and of no key beyond.
-//! - I6. A dead span is read as empty ([`crate::concurrency::DeadSpans`]).
-//! - I7. An intent whose owner was pushed above the read timestamp is no conflict. It is not
-//!   uncertain either, because its owner was still open after the reader began.
-//! - I8. A locking reader applies I4 and I7 only to intents whose strength admits its lock.
+//! - MVCC-READ-2. An intent that may commit at or below the read timestamp, or as an uncertain
+//!   version, is a conflict. The versions below it are still examined.
+//! - MVCC-READ-3. A transaction's own intents are visible up to the reader's sequence number, and
+//!   hide older versions.
+//! - MVCC-READ-4. An intent of a transaction known to be finished is read as if resolved.
+//! - MVCC-READ-5. A limited scan examines the versions and intents of every key from its starting
+//!   point to its resume key, and of no key beyond.
+//! - MVCC-READ-6. A dead span is read as empty ([`crate::concurrency::DeadSpans`]).
+//! - MVCC-READ-7. An intent whose owner was pushed above the read timestamp is no conflict. It is
+//!   not uncertain either, because its owner was still open after the reader began.
+//! - MVCC-READ-8. A locking reader applies MVCC-READ-4 and MVCC-READ-7 only to intents whose
+//!   strength admits its lock.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -75,7 +76,8 @@ pub struct Reader<'a> {
     pub sequence: u32,
     /// Rolled-back writes, which are hidden.
     pub ignored: &'a [SequenceRange],
-    /// Lets a non-locking reader treat intents as resolved (I4) or ignore them (I7).
+    /// Lets a non-locking reader treat intents as resolved (MVCC-READ-4) or ignore them
+    /// (MVCC-READ-7).
     pub owners: &'a Owners,
     /// The read timestamp.
     pub read_ts: Timestamp,
@@ -402,13 +404,13 @@ impl Reader<'_> {
             let far = if reverse { &start } else { &end };
             run.end(Some(far).filter(|_| is_whole), self.dead_min, &mut dead);
         }
-        // Intents may lie beyond the last version, even if the buffer is empty (I5).
+        // Intents may lie beyond the last version, even if the buffer is empty (MVCC-READ-5).
         if merges && last.is_none() && from < to {
             let versions = (&buffer, &range_tombstones);
             let found = self.part(&(from, to), order, versions, limit, &mut outcome)?;
             (last, has_intents) = (found.0, has_intents || found.1);
         }
-        // A dead span must contain no intent (D1 of `concurrency::dead_spans`).
+        // A dead span must contain no intent (DEAD-SPANS-1).
         if !has_intents {
             outcome.dead = dead;
         }
@@ -536,13 +538,15 @@ impl Reader<'_> {
         if let Some(intent) = intent {
             outcome.written_later.push(key.clone());
             if intent.txn.id == *self.txn_id {
-                // If all own writes are rolled back or too new, the committed versions show (I3).
+                // If all own writes are rolled back or too new, the committed versions show
+                // (MVCC-READ-3).
                 if let Some((sequence, value)) = intent.visible_at(self.sequence, self.ignored) {
                     outcome.own_sequence = sequence;
                     return Ok(value);
                 }
             } else if let Some(finished) = self.finished_owner(&intent) {
-                // A committed intent is the newest version (I4). An aborted one is ignored.
+                // A committed intent is the newest version (MVCC-READ-4). An aborted one is
+                // ignored.
                 if let Some(version) = finished.version_of(&intent) {
                     if version.ts <= self.read_ts {
                         return Ok(version.value);
@@ -576,7 +580,7 @@ impl Reader<'_> {
             false => self.read_ts.max(self.uncertainty.global_limit),
         };
         let visible = layout::find(self.snapshot, key, newest, tombstones, from, |version| {
-            // Versions come newest first, so the first uncertain one is the highest (I1).
+            // Versions come newest first, so the first uncertain one is the highest (MVCC-READ-1).
             if version.ts > self.read_ts
                 && uncertain.is_none()
                 && self.is_uncertain(version.times())
@@ -590,7 +594,7 @@ impl Reader<'_> {
         Ok(if self.lock.is_some() { None } else { visible.and_then(|version| version.value) })
     }
 
-    /// Returns whether the reader's lock must wait until the intent is resolved (I8).
+    /// Returns whether the reader's lock must wait until the intent is resolved (MVCC-READ-8).
     fn is_excluded_by(&self, intent: &Intent) -> bool {
         self.lock.is_some_and(|lock| lock.conflicts(intent.strength()))
     }

@@ -3,11 +3,13 @@
 //! Commit timestamps order transactions, so the commits up to any timestamp are a prefix of the
 //! history. A [`Cut`] has the highest timestamp at which the survivors hold that whole prefix:
 //!
-//! - T1. It is at or below the closed timestamp of every piece, so each write of the prefix is
-//!   present as a version or an intent.
-//! - T2. It is below every commit timestamp that a transaction of unknown outcome may have.
-//! - T3. The cut keeps exactly the versions, range tombstones and committed intents at or below it.
-//! - T4. It is usable only if no GC threshold is above it.
+//! - TXN-SALVAGE-1. It is at or below the closed timestamp of every piece, so each write of the
+//!   prefix is present as a version or an intent.
+//! - TXN-SALVAGE-2. It is below every commit timestamp that a transaction of unknown outcome may
+//!   have.
+//! - TXN-SALVAGE-3. The cut keeps exactly the versions, range tombstones and committed intents at
+//!   or below it.
+//! - TXN-SALVAGE-4. It is usable only if no GC threshold is above it.
 
 mod outcome;
 mod versions;
@@ -34,9 +36,9 @@ pub enum Mode {
     /// None.
     #[default]
     Consistent,
-    /// Assumes that transactions of unknown outcome did not commit, which waives T2.
+    /// Assumes that transactions of unknown outcome did not commit, which waives TXN-SALVAGE-2.
     AbortOpen,
-    /// Keeps everything that survived, which waives T1 and T2.
+    /// Keeps everything that survived, which waives TXN-SALVAGE-1 and TXN-SALVAGE-2.
     BestEffort,
 }
 
@@ -46,7 +48,8 @@ pub struct Cut<'a> {
     pub timestamp: Timestamp,
     /// The piece with the lowest closed timestamp, unless all are complete.
     pub oldest: Option<&'a Piece>,
-    /// The bound of T2 and a key that its transaction wrote, if it is below the bound of T1.
+    /// The bound of TXN-SALVAGE-2 and a key that its transaction wrote, if it is below the bound of
+    /// TXN-SALVAGE-1.
     pub open_transaction: Option<(Timestamp, Bytes)>,
     survey: &'a Survey,
     pieces: Vec<&'a Piece>,
@@ -109,7 +112,7 @@ impl<'a> Cut<'a> {
         Ok(Cut { timestamp, oldest, open_transaction, survey, pieces, mutation })
     }
 
-    /// Returns a piece that may have collected versions of the cut (T4).
+    /// Returns a piece that may have collected versions of the cut (TXN-SALVAGE-4).
     pub fn collected(&self) -> Option<&'a Piece> {
         let found = self.pieces.iter().copied().find(|piece| piece.gc_threshold > self.timestamp);
         found.filter(|_| !(self.mutation)(Mutant::SalvageBelowGcThreshold))
@@ -149,8 +152,8 @@ impl<'a> Cut<'a> {
         Ok(())
     }
 
-    /// Copies the cut with its history (T3). Records and locks are left out. A surviving key in
-    /// `replaced` ends with the value given there.
+    /// Copies the cut with its history (TXN-SALVAGE-3). Records and locks are left out. A surviving
+    /// key in `replaced` ends with the value given there.
     pub fn write(
         &self,
         store: &mut NewStore<'_>,

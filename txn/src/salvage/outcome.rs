@@ -85,7 +85,7 @@ impl<'a> Outcomes<'a> {
     }
 
     /// Follows `server::recovery`, unless the gateway may have overwritten the record since
-    /// (G2 of `coordinator::parallel_commit`).
+    /// (PARALLEL-COMMIT-2).
     fn decide_staged(
         &self,
         txn: &TxnMeta,

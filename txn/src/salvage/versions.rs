@@ -33,7 +33,7 @@ pub(super) fn for_each_key(
         data.scan(space, start, end)
             .map(|entry| entry.and_then(|(key, _, value)| Ok((key, Version::decode(value)?))))
     };
-    // Each source is older than the one before it (I1 of `txn::mvcc`).
+    // Each source is older than the one before it (MVCC-1).
     let sources: [Box<dyn Iterator<Item = Entry> + '_>; 3] =
         [Box::new(intents), Box::new(stored(Space::Data)), Box::new(stored(Space::History))];
     let mut sources = sources.map(Iterator::peekable);

@@ -4,11 +4,11 @@
 //! would make a queue's head wait for writes at its tail, or a count wait for intent resolution far
 //! ahead. If the span has writers, the scan is therefore first tried up to the nearest one.
 //!
-//! - I1. The shortened scan is an ordinary request that latches all it reads. The writers'
-//!   positions are only a hint and may be stale.
-//! - I2. Its result is used only if the page fills before the shortened span ends, in which case it
-//!   equals the full scan's (I5 of `mvcc::read`). Otherwise the full scan waits as usual, and one
-//!   page read is wasted.
+//! - BOUNDED-SCAN-1. The shortened scan is an ordinary request that latches all it reads. The
+//!   writers' positions are only a hint and may be stale.
+//! - BOUNDED-SCAN-2. Its result is used only if the page fills before the shortened span ends, in
+//!   which case it equals the full scan's (MVCC-READ-5). Otherwise the full scan waits as usual,
+//!   and one page read is wasted.
 //!
 //! CockroachDB's optimistic evaluation has the same aim, but evaluates without latches and checks
 //! afterwards. Here evaluation records state (dead spans, discovered intents) that is valid only
@@ -49,7 +49,7 @@ impl ServerState {
     }
 }
 
-/// Returns whether the shortened scan's result is valid for the full scan (I2).
+/// Returns whether the shortened scan's result is valid for the full scan (BOUNDED-SCAN-2).
 pub(super) fn suffices<P>(evaluated: &Result<(Vec<Response>, P), Stop>) -> bool {
     match evaluated {
         Ok((responses, _)) => responses.iter().all(|response| !response.resume.is_empty()),

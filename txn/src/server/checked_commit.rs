@@ -5,10 +5,10 @@
 //! The checks are batches of their own. Under the commit's latches they would block their keys for a
 //! round of consensus, so that the inserts under one parent row ran one after another.
 //!
-//! - E1. The commit has a timestamp at which all its checks have passed. They are in the timestamp
-//!   cache by then, so no later write can invalidate them.
-//! - E2. A failed check gives the commit up. Another delivery may have committed, and the check then
-//!   fails on the transaction's own writes.
+//! - CHECKED-COMMIT-1. The commit has a timestamp at which all its checks have passed. They are in
+//!   the timestamp cache by then, so no later write can invalidate them.
+//! - CHECKED-COMMIT-2. A failed check gives the commit up. Another delivery may have committed, and
+//!   the check then fails on the transaction's own writes.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -63,14 +63,14 @@ impl ServerState {
         }
     }
 
-    /// Runs the checks of a commit at `ts` (E1).
+    /// Runs the checks of a commit at `ts` (CHECKED-COMMIT-1).
     async fn first_failed_check(
         self: &Arc<Self>,
         range: RangeId,
         commit: &BatchRequest,
         ts: u64,
     ) -> Result<Option<BatchError>, RangeError> {
-        // Apart from the locks, the reads can pass an earlier commit (P2 of `server::provisional`).
+        // Apart from the locks, the reads can pass an earlier commit (SERVER-PROVISIONAL-2).
         for are_locks in [true, false] {
             let requests: Vec<Request> = (commit.checks.iter())
                 .filter(|it| it.lock.is_some() == are_locks && (are_locks || it.from_ts < ts))

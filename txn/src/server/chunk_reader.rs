@@ -1,9 +1,9 @@
 //! Reads the chunks of a processed scan, from the column cache or from the engine.
 //!
-//! - K1. Each step is a complete read of part of the span. It latches that part, checks the lease
-//!   and the GC threshold, and updates the timestamp cache, even if the rows are cached.
-//! - K2. A step never waits for a lock or changes the read timestamp. It declines if it meets a
-//!   conflicting intent or an uncertain version.
+//! - CHUNK-READER-1. Each step is a complete read of part of the span. It latches that part, checks
+//!   the lease and the GC threshold, and updates the timestamp cache, even if the rows are cached.
+//! - CHUNK-READER-2. A step never waits for a lock or changes the read timestamp. It declines if it
+//!   meets a conflicting intent or an uncertain version.
 
 use std::sync::Arc;
 
@@ -39,7 +39,8 @@ pub(super) struct ChunkReader<'a> {
 }
 
 impl ChunkReader<'_> {
-    /// Reads chunks from the start of a non-empty span. Returns none if it declines (K2).
+    /// Reads chunks from the start of a non-empty span. Returns none if it declines
+    /// (CHUNK-READER-2).
     pub(super) async fn step(
         &self,
         (start, end): (&Bytes, &Bytes),
@@ -105,7 +106,7 @@ impl ChunkReader<'_> {
         self.server.reader(View::Leased(eval, self.server.observed(self.request)), self.txn)
     }
 
-    /// Cuts hits off at the first whose patches make the reader decline (K2).
+    /// Cuts hits off at the first whose patches make the reader decline (CHUNK-READER-2).
     fn keep_admitted(&self, eval: &Leased, hits: &mut Vec<Chunk>) {
         let outcome_of = |id: &Bytes| match self.server.env.mutation(Mutant::PatchedIntentIgnored) {
             true => Some(Default::default()),

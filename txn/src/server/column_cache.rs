@@ -4,22 +4,24 @@
 //! needs them, and a short list of newer writes ([`patches`]). Scans merge the two, and from time to
 //! time fold the patches into a new base ([`assembly`]).
 //!
-//! - C1. A chunk's patches include every intent of its span, and every version that is newer than
-//!   the key's row in the base, unless a version at or below `valid_from` supersedes it. No row of
-//!   the base is above `valid_from`. A read at or above `valid_from` thus finds the same rows,
-//!   conflicts and uncertain versions as in the engine. A read below it does not use the chunk.
-//! - C2. Scans register a chunk and take its patches under a read latch. A writer patches or removes
-//!   the chunks that it touches before it proposes. It keeps its latches until the write is applied,
-//!   and otherwise removes those chunks first. C1 thus holds for the keys that a request has
-//!   latched, and no scan sees a patch that can still be lost.
-//! - C3. A chunk is used only under the lease and descriptor that it was read under ([`Epoch`]),
-//!   because C2 covers only local proposals. Lease changes, snapshots and merges end the epoch. A
-//!   split continues the lease, so its two sides inherit the chunks.
-//! - C4. The base of a chunk ID never changes, so columns may be added without a latch. A fold makes
-//!   a new ID. It uses only patches that were taken with the whole chunk latched, and removes
-//!   exactly those. A column's key determines how it is decoded, so a schema change needs no
-//!   invalidation.
-//! - C5. Chunks do not overlap, and their total size, with patches, is within the capacity.
+//! - COLUMN-CACHE-1. A chunk's patches include every intent of its span, and every version that is
+//!   newer than the key's row in the base, unless a version at or below `valid_from` supersedes it.
+//!   No row of the base is above `valid_from`. A read at or above `valid_from` thus finds the same
+//!   rows, conflicts and uncertain versions as in the engine. A read below it does not use the
+//!   chunk.
+//! - COLUMN-CACHE-2. Scans register a chunk and take its patches under a read latch. A writer
+//!   patches or removes the chunks that it touches before it proposes. It keeps its latches until
+//!   the write is applied, and otherwise removes those chunks first. COLUMN-CACHE-1 thus holds for
+//!   the keys that a request has latched, and no scan sees a patch that can still be lost.
+//! - COLUMN-CACHE-3. A chunk is used only under the lease and descriptor that it was read under
+//!   ([`Epoch`]), because COLUMN-CACHE-2 covers only local proposals. Lease changes, snapshots and
+//!   merges end the epoch. A split continues the lease, so its two sides inherit the chunks.
+//! - COLUMN-CACHE-4. The base of a chunk ID never changes, so columns may be added without a latch.
+//!   A fold makes a new ID. It uses only patches that were taken with the whole chunk latched, and
+//!   removes exactly those. A column's key determines how it is decoded, so a schema change needs
+//!   no invalidation.
+//! - COLUMN-CACHE-5. Chunks do not overlap, and their total size, with patches, is within the
+//!   capacity.
 //!
 //! Eviction is pseudo-random: under LRU, repeated scans of a table slightly larger than the cache
 //! would never hit.
@@ -63,7 +65,7 @@ const IDLE_MERGES: u32 = 16;
 /// A large batch releases the cache's lock after this many operations.
 pub(super) const OPS_PER_LOCK: usize = 128;
 
-/// A period in which only this node proposes a range's writes (C3).
+/// A period in which only this node proposes a range's writes (COLUMN-CACHE-3).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Epoch {
     pub(super) range: RangeId,
@@ -83,7 +85,7 @@ impl Epoch {
     }
 }
 
-/// Identifies one base of a chunk (C4).
+/// Identifies one base of a chunk (COLUMN-CACHE-4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct ChunkId(u64);
 
@@ -355,7 +357,7 @@ impl State {
         is_kept
     }
 
-    /// Passes the chunks of a split range to its sides (C3).
+    /// Passes the chunks of a split range to its sides (COLUMN-CACHE-3).
     fn split(&mut self, left: &RangeDescriptor, right: &RangeDescriptor) {
         let mut lost = Vec::new();
         for (start, entry) in self.by_start.range_mut::<Bytes, _>(&left.start..&right.end) {
@@ -381,7 +383,7 @@ impl State {
 }
 
 /// The keys that a proposal has patched. Dropping it removes their chunks, unless the proposal has
-/// been applied (C2).
+/// been applied (COLUMN-CACHE-2).
 #[derive(Default)]
 pub(super) struct Unconfirmed(Option<(Arc<Mutex<State>>, Vec<Bytes>)>);
 
@@ -576,7 +578,7 @@ impl ColumnCache {
         }
     }
 
-    /// Patches the chunks that a latched batch writes to, before it is proposed (C2).
+    /// Patches the chunks that a latched batch writes to, before it is proposed (COLUMN-CACHE-2).
     pub(super) fn patch(&self, ops: &[BatchOp]) -> Unconfirmed {
         // Garbage collection removes only versions that no reader sees.
         let is_write = |op: &BatchOp| {
@@ -598,7 +600,7 @@ impl ColumnCache {
         Unconfirmed((!keys.is_empty()).then(|| (self.state.clone(), keys)))
     }
 
-    /// Frees the chunks that an event makes unusable (C3).
+    /// Frees the chunks that an event makes unusable (COLUMN-CACHE-3).
     pub(super) fn end_epoch(&self, event: &RangeEvent) {
         match event {
             RangeEvent::LeaseAcquired { descriptor, .. }

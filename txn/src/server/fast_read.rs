@@ -3,13 +3,14 @@
 //! Most reads are uncontended, and a batch's overhead (request, latches, queueing, response)
 //! exceeds the cost of the read. On any complication, the read falls back to a batch.
 //!
-//! - I1. The read enters the timestamp cache before checking for write latches. The check sees
-//!   earlier writers, and later writers see the read and write above it, so no latch is needed.
-//! - I2. The range lookup and snapshot follow that check. Writers hold latches until applied, so
-//!   the snapshot contains all earlier writes.
-//! - I3. The intent lookup is skipped only if the range was known to be free of intents before the
-//!   snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be resolved
-//!   and the range marked free in between.
+//! - FAST-READ-1. The read enters the timestamp cache before checking for write latches. The check
+//!   sees earlier writers, and later writers see the read and write above it, so no latch is
+//!   needed.
+//! - FAST-READ-2. The range lookup and snapshot follow that check. Writers hold latches until
+//!   applied, so the snapshot contains all earlier writes.
+//! - FAST-READ-3. The intent lookup is skipped only if the range was known to be free of intents
+//!   before the snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be
+//!   resolved and the range marked free in between.
 
 use bytes::Bytes;
 use kv::api::{Access, RangeSnapshot};
@@ -121,7 +122,7 @@ impl LocalServer for ServerState {
     }
 }
 
-/// Begins a read of one range's ascending keys (I1). Returns `None` if a batch is needed.
+/// Begins a read of one range's ascending keys (FAST-READ-1). Returns `None` if a batch is needed.
 fn enter(server: &ServerState, txn: &TxnMeta, wanted: &[Bytes], to_write: bool) -> Option<Leased> {
     // This mutant needs the batch path, where other tasks can interleave.
     if server.env.mutation(Mutant::LatchesOffBeforeReads) {
@@ -189,7 +190,8 @@ fn note_served(server: &ServerState, txn: &TxnMeta, key: &Bytes, value: &Option<
     });
 }
 
-/// Takes a snapshot for `count` keys that have passed the check of I1 (I2, I3).
+/// Takes a snapshot for `count` keys that have passed the check of FAST-READ-1 (FAST-READ-2,
+/// FAST-READ-3).
 fn open(
     server: &ServerState,
     ts: Timestamp,

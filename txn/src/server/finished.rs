@@ -3,7 +3,7 @@
 //! A request that meets a cached transaction's intents needs no push and no wait. This matters
 //! after a large transaction, whose intents every reader meets until they are resolved.
 //!
-//! - I1. Cached outcomes are final, so keeping or evicting them is always safe.
+//! - FINISHED-1. Cached outcomes are final, so keeping or evicting them is always safe.
 
 use std::collections::{BTreeMap, VecDeque};
 

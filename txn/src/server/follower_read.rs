@@ -7,8 +7,8 @@
 //! A batch under [read leases](super::read_lease) is evaluated in the same way. It also leaves an
 //! uncertain version or a failed refresh to the leaseholder.
 //!
-//! - H1. All reads at that timestamp return the same data, at any time and on any replica. The
-//!   batch has no uncertainty interval and never changes its timestamp.
+//! - FOLLOWER-READ-1. All reads at that timestamp return the same data, at any time and on any
+//!   replica. The batch has no uncertainty interval and never changes its timestamp.
 
 use bytes::Bytes;
 use kv::api::RangeSnapshot;

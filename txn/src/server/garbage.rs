@@ -1,15 +1,16 @@
 //! Removes obsolete versions and the leftovers of abandoned transactions, in batches.
 //! [`crate::garbage`] schedules this.
 //!
-//! - X1. Collection uses the range's already applied GC threshold, which `begin` reports and
-//!   enforces on readers.
-//! - X2. A key's newest version is removed under the key's latch, so writers see a consistent
-//!   state. Older versions need no key latch, since writers never read them. Collections of one
-//!   span exclude each other, so no size is subtracted twice.
-//! - X3. An inactive transaction is aborted by an ordinary push (`command::push_txn`).
-//! - X4. A range tombstone is removed only after all versions that it hides. A concurrent write can
-//!   move a hidden version into history that was already scanned, so the history is scanned again
-//!   after the hidden newest versions are gone.
+//! - SERVER-GARBAGE-1. Collection uses the range's already applied GC threshold, which `begin`
+//!   reports and enforces on readers.
+//! - SERVER-GARBAGE-2. A key's newest version is removed under the key's latch, so writers see a
+//!   consistent state. Older versions need no key latch, since writers never read them. Collections
+//!   of one span exclude each other, so no size is subtracted twice.
+//! - SERVER-GARBAGE-3. An inactive transaction is aborted by an ordinary push
+//!   (`command::push_txn`).
+//! - SERVER-GARBAGE-4. A range tombstone is removed only after all versions that it hides. A
+//!   concurrent write can move a hidden version into history that was already scanned, so the
+//!   history is scanned again after the hidden newest versions are gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -164,7 +165,7 @@ impl ServerState {
         while self.env.version.is_active(Gate::Ingestion) {
             backpressure::wait_for_compactions(&*self.ranges, &self.env.clock).await;
             // Clearing a span removes newest versions and history alike, so it needs both latches
-            // (X2).
+            // (SERVER-GARBAGE-2).
             let span = [LatchSpan { start: start.clone(), end: part.end.clone(), write: true }];
             let history = self.latch_in_time(&self.collections, &span).await?;
             let newest = self.latch_in_time(&self.latches, &span).await?;
@@ -204,7 +205,7 @@ impl ServerState {
         let (dead_bytes, is_clean) = self.collect_dead(range, gc_threshold).await?;
         bytes += dead_bytes;
         // A range tombstone must stay while any version that it hides remains, or that version
-        // would reappear (X4).
+        // would reappear (SERVER-GARBAGE-4).
         if is_clean {
             let mut batch = WriteBatch::default();
             self.report_damage(remove_range_tombstones(
@@ -214,7 +215,8 @@ impl ServerState {
                 gc_threshold,
             ))?;
             if !batch.is_empty() {
-                // Concurrent writes may have moved hidden versions into the history (X4).
+                // Concurrent writes may have moved hidden versions into the history
+                // (SERVER-GARBAGE-4).
                 if !self.env.mutation(Mutant::ErasuresGoFirst) {
                     bytes += self.collect_history(range, gc_threshold).await?;
                 }
@@ -316,7 +318,7 @@ impl ServerState {
         drop(snapshot);
         for (owner, (txn, written, start)) in owners {
             // Age alone proves nothing, since the owner may still be sending heartbeats. Its record
-            // decides (X3).
+            // decides (SERVER-GARBAGE-3).
             let record = self.push(None, &txn, written).await.map(|(record, _)| record);
             if let Some(finished) = record.as_ref().and_then(Finished::of_record) {
                 let span = Span { start, end: range.end.clone() };

@@ -13,13 +13,13 @@
 //!
 //! Any other request that needs the key finds the intent again, and resolves it as usual.
 //!
-//! - H1. Only a committed transaction hands off a key. It must have rolled back no write and hold
-//!   no replicated lock there, because a resolution has more to do for those.
-//! - H2. The locking read takes the intent for the key's newest version.
-//! - H3. A write that replaces the intent also commits it, in the same command. The owner's own
-//!   resolution then finds nothing to do.
-//! - H4. That write waits until the owner's record is known to be committed. A recovery would
-//!   otherwise miss the intent, and abort the owner.
+//! - HANDOFF-1. Only a committed transaction hands off a key. It must have rolled back no write and
+//!   hold no replicated lock there, because a resolution has more to do for those.
+//! - HANDOFF-2. The locking read takes the intent for the key's newest version.
+//! - HANDOFF-3. A write that replaces the intent also commits it, in the same command. The owner's
+//!   own resolution then finds nothing to do.
+//! - HANDOFF-4. That write waits until the owner's record is known to be committed. A recovery
+//!   would otherwise miss the intent, and abort the owner.
 //!
 //! That command changes one stored key twice: it removes and writes the intent, or writes two
 //! versions. The later operation wins, and the range's size counts both steps.
@@ -61,7 +61,7 @@ impl ServerState {
             && self.deferred.is_busy(range, self.env.clock.monotonic())
     }
 
-    /// Returns a transaction's outcome, if that is known and allows a handoff of `key` (H1).
+    /// Returns a transaction's outcome, if that is known and allows a handoff of `key` (HANDOFF-1).
     fn outcome_for_handoff(&self, id: &Bytes, key: &Bytes, owners: &Owners) -> Option<Finished> {
         let finished = owners.recorded(id).cloned().or_else(|| self.finished.recall(id))?;
         let is_plain = finished.commit_ts.is_some() && finished.ignored.is_empty();
@@ -82,7 +82,8 @@ impl ServerState {
 }
 
 impl Evaluation<'_> {
-    /// Repeats a locking read whose `outcome` is a conflict with an intent that is handed off (H2).
+    /// Repeats a locking read whose `outcome` is a conflict with an intent that is handed off
+    /// (HANDOFF-2).
     pub(super) fn read_handed_off(&self, txn: &TxnMeta, outcome: Outcome) -> Result<Outcome, Stop> {
         if self.dependency.takes_handoff
             && let [(key, intent)] = &outcome.conflicts[..]
@@ -103,8 +104,8 @@ impl Evaluation<'_> {
         Ok(outcome)
     }
 
-    /// Commits another transaction's intent, `found`, if its key was handed off to this write (H3).
-    /// Returns the resulting version, which supersedes `newest`.
+    /// Commits another transaction's intent, `found`, if its key was handed off to this write
+    /// (HANDOFF-3). Returns the resulting version, which supersedes `newest`.
     pub(super) fn commit_handed_off(
         &mut self,
         (txn, put): (&TxnMeta, &Put),

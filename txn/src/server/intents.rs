@@ -2,13 +2,13 @@
 //! none. A latched request on such a range skips the intent lookup, which costs as much as the
 //! read.
 //!
-//! - N1. A range is free if a snapshot had no intents, and no intent proposal was pending then or
-//!   made since. Each such proposal clears the flag when proposed and again when settled, before it
-//!   releases its latches, so later latch holders see this.
-//! - N2. After a proposal with an unknown outcome, the range cannot become free until its lease
-//!   changes.
-//! - N3. A scan proves nothing about other bounds, so its result holds only for evaluations with
-//!   the descriptor generation that it scanned.
+//! - INTENTS-1. A range is free if a snapshot had no intents, and no intent proposal was pending
+//!   then or made since. Each such proposal clears the flag when proposed and again when settled,
+//!   before it releases its latches, so later latch holders see this.
+//! - INTENTS-2. After a proposal with an unknown outcome, the range cannot become free until its
+//!   lease changes.
+//! - INTENTS-3. A scan proves nothing about other bounds, so its result holds only for evaluations
+//!   with the descriptor generation that it scanned.
 //!
 //! The scan passes over the engine's tombstones of old intents, so it is repeated only after many
 //! reads, with exponential backoff.
@@ -49,9 +49,9 @@ struct State {
 struct Known {
     /// The change counter at this range's last `note`.
     number: u64,
-    /// The descriptor generation that is known to have no intents (N3).
+    /// The descriptor generation that is known to have no intents (INTENTS-3).
     free_generation: Option<u64>,
-    /// A proposal's outcome is unknown (N2).
+    /// A proposal's outcome is unknown (INTENTS-2).
     is_lost: bool,
     /// Reads until the next scan. `pause` is the current interval.
     left: u64,

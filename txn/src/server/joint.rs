@@ -3,10 +3,11 @@
 //! The batch is latched as a whole and evaluated range by range. The anchor's range comes last, so
 //! its `EndTxn` sees the final timestamp.
 //!
-//! - J1. All ranges write at the one commit timestamp, and only if `EndTxn` committed.
-//! - J2. The latches are held until every range has applied its part.
-//! - J3. A commit that the store refuses is declined without effect, and the gateway writes intents
-//!   instead. A retry here could starve, since any of the ranges may be changing its lease or log.
+//! - SERVER-JOINT-1. All ranges write at the one commit timestamp, and only if `EndTxn` committed.
+//! - SERVER-JOINT-2. The latches are held until every range has applied its part.
+//! - SERVER-JOINT-3. A commit that the store refuses is declined without effect, and the gateway
+//!   writes intents instead. A retry here could starve, since any of the ranges may be changing its
+//!   lease or log.
 
 use std::sync::Arc;
 
@@ -152,7 +153,7 @@ impl ServerState {
         }
         let (anchor, others) = evaluations.split_last_mut().expect("the anchor has a part");
         // Otherwise an earlier delivery committed, and the gateway finds that out with its record
-        // or marker (J1).
+        // or marker (SERVER-JOINT-1).
         if !anchor.has_committed {
             let done = self.markers.creation(&txn.anchor, &txn.id, txn.min_ts);
             let super::markers::Creation::Committed(ts) = done else { return Err(declined()) };
@@ -186,10 +187,10 @@ impl ServerState {
             if batch.is_empty() {
                 continue;
             }
-            // The commit horizon must cover this write (H1 of `store::horizon`).
+            // The commit horizon must cover this write (HORIZON-1).
             self.env.clock.note_write(ts.max(write_ts));
             // One durable part proves all, so the first carries the effects. Each shares the
-            // latches (J2).
+            // latches (SERVER-JOINT-2).
             let effects = std::mem::take(&mut effects);
             let shares = guards.iter().map(LatchGuard::share).collect();
             let succession = Succession { required_term, release: release.clone() };

@@ -63,7 +63,7 @@ impl ServerState {
             || !self.locks.has_room(key, false)
             || self.locks.has_spilled(&eval.descriptor.start, &eval.descriptor.end)
             || !self.locks.admits(key, &txn.id, mode.strength(), None)
-            // The batch decides whether the transaction needs a new ID (A7 of `coordinator::async_locks`).
+            // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
             || mode.is_async
                 && *key == txn.anchor
                 && self.markers.creation(key, &txn.id, txn.min_ts) == Creation::Refused

@@ -32,7 +32,7 @@ impl Evaluation<'_> {
         txn: &TxnMeta,
         lock: Option<HeldLock>,
     ) -> Result<bool, Stop> {
-        // Such a lock only sets the strength of the write (V6 of `coordinator::isolation`).
+        // Such a lock only sets the strength of the write (ISOLATION-6).
         let Some(lock) = lock.filter(|lock| lock.since != u64::MAX) else { return Ok(false) };
         let since = Timestamp::from_raw(lock.since);
         // For the same reason, the named strength may exceed the granted one.

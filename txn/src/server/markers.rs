@@ -5,13 +5,13 @@
 //! record leaves a marker. A commit needs the record or the right to create it, so the coordinator
 //! learns of the abort by then.
 //!
-//! - I1. A blocking marker blocks forever. The next leaseholder either receives the markers
+//! - MARKERS-1. A blocking marker blocks forever. The next leaseholder either receives the markers
 //!   ([`super::summary`]) or uses its lease start, which is above them, as a low-water mark. (A
 //!   range's first lease needs none.) Only the serving leaseholder may therefore set markers.
-//! - I2. A blocking marker with an owner means that the transaction committed in one phase. The
-//!   owner field holds the commit timestamp, which may be below the marker's. A marker without an
-//!   owner says only that the outcome can no longer change.
-//! - I3. A lease transfer raises the low-water mark over the markers that do not fit in its
+//! - MARKERS-2. A blocking marker with an owner means that the transaction committed in one phase.
+//!   The owner field holds the commit timestamp, which may be below the marker's. A marker without
+//!   an owner says only that the outcome can no longer change.
+//! - MARKERS-3. A lease transfer raises the low-water mark over the markers that do not fit in its
 //!   summary. Lock holders without a marker are exempt from that mark until they get one or the
 //!   lease ends.
 
@@ -33,7 +33,7 @@ const CAPACITY: usize = 100_000;
 #[derive(Debug)]
 pub(super) struct Markers {
     cache: TimestampCache,
-    /// The record keys of exempt transactions (I3).
+    /// The record keys of exempt transactions (MARKERS-3).
     exempt: Mutex<BTreeSet<Bytes>>,
     /// Lets commits skip the lock while the set is empty, as it nearly always is.
     has_exempt: AtomicBool,
@@ -65,7 +65,7 @@ impl Markers {
                 Creation::Committed(Timestamp::from_raw(owner.get_u64()))
             }
             // The mark comes from a lease transfer, and the previous leaseholder had no marker for
-            // this transaction (I3).
+            // this transaction (MARKERS-3).
             _ if self.with_exempt(|exempt| exempt.contains(&key)) => Creation::Allowed,
             _ => Creation::Refused,
         }
@@ -90,7 +90,7 @@ impl Markers {
         self.cache.add_key(key, ts, owner);
     }
 
-    /// Exempts record keys under which the previous leaseholder had no marker (I3).
+    /// Exempts record keys under which the previous leaseholder had no marker (MARKERS-3).
     pub(super) fn exempt(&self, keys: Vec<Bytes>) {
         self.with_exempt(|exempt| exempt.extend(keys));
     }

@@ -15,15 +15,16 @@
 //!
 //! Invariants:
 //!
-//! - I1. Reads enter the timestamp cache after evaluation and before the latches are released.
-//! - I2. A batch is atomic. An error response means that it had no effect, except that locking
-//!   reads keep their locks.
-//! - I3. Any batch may be delivered late or repeatedly without changing a decided outcome.
-//! - I4. Clock readings that the server acts on are below the lease's expiration. The resulting
-//!   in-memory state is covered by the next lease's start, or sent with a lease transfer
+//! - SERVER-1. Reads enter the timestamp cache after evaluation and before the latches are
+//!   released.
+//! - SERVER-2. A batch is atomic. An error response means that it had no effect, except that
+//!   locking reads keep their locks.
+//! - SERVER-3. Any batch may be delivered late or repeatedly without changing a decided outcome.
+//! - SERVER-4. Clock readings that the server acts on are below the lease's expiration. The
+//!   resulting in-memory state is covered by the next lease's start, or sent with a lease transfer
 //!   ([`summary`]).
-//! - I5. Requests may be dropped at any await.
-//! - I6. A transaction known to be finished acquires no more locks.
+//! - SERVER-5. Requests may be dropped at any await.
+//! - SERVER-6. A transaction known to be finished acquires no more locks.
 //!
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
@@ -369,7 +370,7 @@ impl RangeObserver for Server {
             let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
             let whole = |(start, end)| vec![LatchSpan { start, end, write: true }];
             let latches = inner.latches.acquire(whole(keys.clone())).await;
-            // The summary must include the holders' reads (R6 of `server::read_lease`).
+            // The summary must include the holders' reads (READ-LEASE-6).
             if let Some(grants) =
                 read_lease::conflicts(&inner, (&range.start, &range.end), &whole(keys))
                 && !inner.env.mutation(Mutant::TransferKeepsReadLeases)
@@ -438,7 +439,7 @@ impl RangeObserver for Server {
                 } else if !inner.env.mutation(Mutant::TimestampCacheLostOnLeaseChange) {
                     // There is no summary of the previous leaseholder's reads. They are all below
                     // this lease's start, so treat every key as read then
-                    // (I3 of `timestamp_cache`).
+                    // (TIMESTAMP-CACHE-3).
                     inner.reads.add(start, end, began, None);
                     // Markers are a timestamp cache too, so the mutant skips them, or they would
                     // mask it. No markers precede a range's first lease, but a transaction may.
@@ -460,7 +461,7 @@ impl RangeObserver for Server {
                 inner.locks.begin_tenure(start, end, history);
                 inner.unloaded.began(descriptor);
                 inner.intents.forget(descriptor.id());
-                // Commands of earlier leases can no longer apply (I1 of `server::quarantine`).
+                // Commands of earlier leases can no longer apply (QUARANTINE-1).
                 inner.quarantine.release_range(descriptor.id());
             }
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
@@ -597,7 +598,8 @@ impl ServerState {
                 if error.kind() == ErrorKind::Deadlock && !attempt.asks_again {
                     error.kind = ErrorKind::Aborted as i32;
                 }
-                // Locks outlive the error (I2), so the gateway must learn which keys to release.
+                // Locks outlive the error (SERVER-2), so the gateway must learn which keys to
+                // release.
                 (Vec::new(), attempt.locked.into_iter().collect(), Some(error))
             }
         };
@@ -631,7 +633,7 @@ impl ServerState {
             let near = if tries_near { self.near_part(request) } else { None };
             let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
             let guards = self.latch(its_plan, passes).await?;
-            // Every write passes here, and its latches exclude new grants (R2 of `server::read_lease`).
+            // Every write passes here, and its latches exclude new grants (READ-LEASE-2).
             if plan.puts
                 && let Some(grants) =
                     read_lease::conflicts(self, (&plan.start, &plan.end), &plan.spans)
@@ -691,7 +693,7 @@ impl ServerState {
                             | ErrorKind::Deadlock
                     );
                     // Another delivery of this commit may still be waiting. It must not succeed
-                    // after the gateway has reported this failure (I3).
+                    // after the gateway has reported this failure (SERVER-3).
                     if plan.one_phase && given_up {
                         return Box::pin(self.give_up(range, request, txn, plan, error)).await;
                     }
@@ -767,7 +769,7 @@ impl ServerState {
             self.env.tasks.give_way().await;
         }
         self.env.preemption().await;
-        // Record the reads while the latches are held, or a write could slip below them (I1).
+        // Record the reads while the latches are held, or a write could slip below them (SERVER-1).
         for (start, end) in &reads {
             self.reads.add(start, end, read_ts, owner);
         }
@@ -790,7 +792,7 @@ impl ServerState {
         };
         let Carrier { batch, batch_ts, effects, guards } = carrier;
         // The commit horizon must cover this write before it can be acknowledged
-        // (H1 of `store::horizon`).
+        // (HORIZON-1).
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
         let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);

@@ -1,9 +1,9 @@
 //! An upper bound for the timestamps of each range's versions. A run of writes above it, or a
 //! refresh or a feed from above it, need not read them.
 //!
-//! - N1. No version of a range that this node leases is above the bound. A batch raises the bound
-//!   before it is proposed, while it holds its latches. A new lease, a split or a merge raises it
-//!   before the range is served.
+//! - NEWEST-1. No version of a range that this node leases is above the bound. A batch raises the
+//!   bound before it is proposed, while it holds its latches. A new lease, a split or a merge
+//!   raises it before the range is served.
 //!
 //! Ranges share a fixed number of slots, which can only make a bound higher.
 

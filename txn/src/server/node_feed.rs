@@ -1,9 +1,9 @@
 //! Serves a feed's request for all its ranges on this node ([`BatchRequest::is_node_wide`]).
 //!
-//! - W1. Each range's spans are evaluated as an ordinary batch, at the request's timestamp. Spans
-//!   that cannot be served here, or not at once, are returned unread.
-//! - W2. A waiting request reads nothing and promises nothing. It takes no latch and moves no
-//!   writer, so a feed on idle ranges costs one read a second.
+//! - NODE-FEED-1. Each range's spans are evaluated as an ordinary batch, at the request's
+//!   timestamp. Spans that cannot be served here, or not at once, are returned unread.
+//! - NODE-FEED-2. A waiting request reads nothing and promises nothing. It takes no latch and moves
+//!   no writer, so a feed on idle ranges costs one read a second.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,7 @@ fn unread(changes: &Changes) -> Response {
     Response { resume: changes.span.start.clone(), ..Response::default() }
 }
 
-/// Returns true as soon as a span may have changes, or false after the wait (W2).
+/// Returns true as soon as a span may have changes, or false after the wait (NODE-FEED-2).
 async fn wait(server: &ServerState, all: &[&Changes]) -> bool {
     let spans = all.iter().map(|it| (it.span.start.clone(), it.span.end.clone()));
     // A write lists its keys before it looks for watchers, so one of the two steps sees it.
@@ -66,7 +66,7 @@ async fn wait(server: &ServerState, all: &[&Changes]) -> bool {
     !all.iter().all(is_quiet) || server.env.clock.timeout(wait, watch.woken()).await.is_some()
 }
 
-/// Evaluates the ranges until the response is full or due (W1).
+/// Evaluates the ranges until the response is full or due (NODE-FEED-1).
 async fn read(
     server: &Arc<ServerState>,
     addressed: RangeId,

@@ -4,12 +4,12 @@
 //! intents. The push is stored in the writer's record, so lease changes and restarts keep it. It
 //! costs the reader one round of consensus. The writer refreshes its reads before it commits.
 //!
-//! - P1. A transaction neither stages nor commits at or below its record's `pushed_above`.
-//! - P2. Only a pending record is pushed. A staged transaction may already have committed.
-//! - P3. A coordinator whose commit was refused marks its record as committing, and readers wait
-//!   from then on. Otherwise steady readers could overtake every refresh.
-//! - P4. A push counts only for the batch that made it. It also proves that the writer was open
-//!   after that reader began (I7 of `mvcc::read`), which does not hold for later readers.
+//! - PASS-1. A transaction neither stages nor commits at or below its record's `pushed_above`.
+//! - PASS-2. Only a pending record is pushed. A staged transaction may already have committed.
+//! - PASS-3. A coordinator whose commit was refused marks its record as committing, and readers
+//!   wait from then on. Otherwise steady readers could overtake every refresh.
+//! - PASS-4. A push counts only for the batch that made it. It also proves that the writer was open
+//!   after that reader began (MVCC-READ-7), which does not hold for later readers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! Prefetches the intents and newest versions for a batch's next writes or resolutions, using a few
 //! scans instead of point lookups. Statements write in key order, so the scans meet few other keys.
 //!
-//! - I1. For its keys, a window returns the same as lookups in the evaluation's snapshot. It has no
-//!   information about other keys.
-//! - I2. Its lock and read flags stay valid while the batch holds its latches, because other
-//!   requests need latches to change them. (Joining a lock queue needs no latch, but grants nothing
-//!   yet.)
+//! - SERVER-PREFETCH-1. For its keys, a window returns the same as lookups in the evaluation's
+//!   snapshot. It has no information about other keys.
+//! - SERVER-PREFETCH-2. Its lock and read flags stay valid while the batch holds its latches,
+//!   because other requests need latches to change them. (Joining a lock queue needs no latch, but
+//!   grants nothing yet.)
 //!
 //! The entries scanned per write, including unrelated ones, and the bytes kept are bounded.
 

@@ -3,11 +3,11 @@
 //! The request reads chunks in key order ([`super::chunk_reader`]) and passes groups of them to
 //! parallel tasks. Those decode the missing columns, merge the patches and run the program.
 //!
-//! - P1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each chunk, or
-//!   after each step of a search.
-//! - P2. A request is bounded in chunks, time and response size. The server keeps nothing between
-//!   requests, so the gateway can resend one to any later leaseholder.
-//! - P3. Dropping the request cancels its tasks.
+//! - PROCESSED-SCAN-1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each
+//!   chunk, or after each step of a search.
+//! - PROCESSED-SCAN-2. A request is bounded in chunks, time and response size. The server keeps
+//!   nothing between requests, so the gateway can resend one to any later leaseholder.
+//! - PROCESSED-SCAN-3. Dropping the request cancels its tasks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

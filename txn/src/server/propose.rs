@@ -5,13 +5,13 @@
 //!                                            └──────▶ applied ─▶ latches released
 //! ```
 //!
-//! - I1. The proposal owns the latches until the batch is applied here or definitely never will be,
-//!   even if the request is cancelled, because later evaluations must see it. A request that passes
-//!   them sees its versions there ([`super::provisional`]).
-//! - I2. In-memory effects precede both the latch release and the response, so the locks of an
-//!   acknowledged commit are free.
-//! - I3. After an unknown outcome, only the effects that are safe in both cases are applied. The
-//!   latches are kept while the batch may still apply ([`super::quarantine`]).
+//! - PROPOSE-1. The proposal owns the latches until the batch is applied here or definitely never
+//!   will be, even if the request is cancelled, because later evaluations must see it. A request
+//!   that passes them sees its versions there ([`super::provisional`]).
+//! - PROPOSE-2. In-memory effects precede both the latch release and the response, so the locks of
+//!   an acknowledged commit are free.
+//! - PROPOSE-3. After an unknown outcome, only the effects that are safe in both cases are applied.
+//!   The latches are kept while the batch may still apply ([`super::quarantine`]).
 
 use std::sync::Arc;
 
@@ -101,7 +101,7 @@ impl ProposalCallbacks for PendingProposal {
     fn settled(mut self: Box<Self>, outcome: ProposalOutcome) {
         self.patched.settle(outcome == ProposalOutcome::Applied);
         // The range must not count as intent-free on the strength of a scan that ran while this
-        // batch was in flight (N1 of `server::intents`).
+        // batch was in flight (INTENTS-1).
         if self.has_intents && !self.inner.env.mutation(Mutant::IntentsUnderWay) {
             self.inner.intents.note(self.range, outcome == ProposalOutcome::Unknown);
         }
@@ -116,7 +116,7 @@ impl ProposalCallbacks for PendingProposal {
             ProposalOutcome::Unknown if self.inner.env.mutation(Mutant::LatchesOffWhenUnknown) => {}
             ProposalOutcome::Unknown => {
                 // The batch may still apply. Releasing its latches would let a request evaluate
-                // without seeing it (I3).
+                // without seeing it (PROPOSE-3).
                 self.inner.assume_applied(std::mem::take(&mut self.effects));
                 let guards = std::mem::take(&mut self.guards);
                 self.inner.quarantine(self.range, self.expiration, guards);

@@ -10,19 +10,21 @@
 //! attached to its latches, which it keeps until it is applied. It is the *predecessor* of the
 //! requests that pass those latches, and a commit that uses its versions is a *dependent*.
 //!
-//! - P1. A commit is released only after every part of it is appended and certain to apply
-//!   (C1 of `core::certain`). It then unlocks the keys that it has written.
-//! - P2. Four kinds of request pass the latches: a small one-phase commit, a locking read that asks
-//!   to (`coordinator::provisional`), a refresh that starts at or above the commit's timestamp, and a
-//!   read with SKIP LOCKED. All others wait until it is applied, and later requests queue behind them.
-//! - P3. A request that passes takes the provisional version for the key's newest. A refresh does
-//!   not need to, because the version is outside its interval.
-//! - P4. A dependent writes each key whose provisional version it uses, on the predecessor's range
-//!   and in its term (C2 of `core::certain`). Its own commit therefore proves theirs.
-//! - P5. A commit that has used a provisional version and writes nothing is evaluated again after
-//!   its predecessors are settled.
-//! - P6. SKIP LOCKED uses no provisional version: it skips the row, as locked. If the commit may be
-//!   acknowledged already, its client expects the row to be free, so the read waits until it is applied.
+//! - SERVER-PROVISIONAL-1. A commit is released only after every part of it is appended and certain
+//!   to apply (CERTAIN-1). It then unlocks the keys that it has written.
+//! - SERVER-PROVISIONAL-2. Four kinds of request pass the latches: a small one-phase commit, a
+//!   locking read that asks to (`coordinator::provisional`), a refresh that starts at or above the
+//!   commit's timestamp, and a read with SKIP LOCKED. All others wait until it is applied, and
+//!   later requests queue behind them.
+//! - SERVER-PROVISIONAL-3. A request that passes takes the provisional version for the key's
+//!   newest. A refresh does not need to, because the version is outside its interval.
+//! - SERVER-PROVISIONAL-4. A dependent writes each key whose provisional version it uses, on the
+//!   predecessor's range and in its term (CERTAIN-2). Its own commit therefore proves theirs.
+//! - SERVER-PROVISIONAL-5. A commit that has used a provisional version and writes nothing is
+//!   evaluated again after its predecessors are settled.
+//! - SERVER-PROVISIONAL-6. SKIP LOCKED uses no provisional version: it skips the row, as locked. If
+//!   the commit may be acknowledged already, its client expects the row to be free, so the read
+//!   waits until it is applied.
 
 use std::sync::Arc;
 
@@ -50,13 +52,13 @@ const MAX_KEYS: usize = 128;
 /// How the proposal for one range is tied to earlier and later commits.
 #[derive(Default)]
 pub(super) struct Succession {
-    /// The term of its predecessors, if it is a dependent (P4).
+    /// The term of its predecessors, if it is a dependent (SERVER-PROVISIONAL-4).
     pub(super) required_term: Option<u64>,
     /// Shared by the parts of a joint commit.
     pub(super) release: Option<Arc<Release>>,
 }
 
-/// A commit that is released when all its parts are appended (P1).
+/// A commit that is released when all its parts are appended (SERVER-PROVISIONAL-1).
 pub(super) struct Release {
     parts: usize,
     /// The keys that it has locked and not written. They stay locked until it is durable.
@@ -130,7 +132,8 @@ fn is_small_commit(plan: &Plan) -> bool {
     plan.one_phase && plan.puts && plan.deleted_spans == 0 && plan.spans.len() <= MAX_KEYS
 }
 
-/// Returns whether a request leaves out every row that another transaction is writing (P6).
+/// Returns whether a request leaves out every row that another transaction is writing
+/// (SERVER-PROVISIONAL-6).
 fn skips_writers(request: &Request) -> bool {
     let mode = match &request.kind {
         Some(RequestKind::Get(get)) => get.mode,
@@ -149,7 +152,7 @@ pub(super) fn predecessors(guards: &[LatchGuard]) -> Vec<Predecessor> {
 }
 
 impl ServerState {
-    /// Returns which released commits a batch need not wait for (P2).
+    /// Returns which released commits a batch need not wait for (SERVER-PROVISIONAL-2).
     pub(super) fn passes(&self, request: &BatchRequest, plan: &Plan) -> Passes {
         let is_refresh = |one: &Request| matches!(one.kind, Some(RequestKind::Refresh(_)));
         match (&request.requests[..], plan.refreshes_from) {
@@ -187,8 +190,8 @@ impl Evaluation<'_> {
         self.committed = (self.versions.len() <= MAX_KEYS).then(|| writes.collect());
     }
 
-    /// Returns the key's provisional version if it is newer than the `stored` one (P3), and makes
-    /// the batch depend on it.
+    /// Returns the key's provisional version if it is newer than the `stored` one
+    /// (SERVER-PROVISIONAL-3), and makes the batch depend on it.
     pub(super) fn provisional(
         &mut self,
         key: &[u8],
@@ -202,7 +205,8 @@ impl Evaluation<'_> {
         else {
             return Ok(None);
         };
-        // After a split or merge, another log would not order this batch behind it (P4).
+        // After a split or merge, another log would not order this batch behind it
+        // (SERVER-PROVISIONAL-4).
         let term = commit.term_in(write.range).filter(|_| write.range == self.eval.descriptor.id());
         if term.is_none() || self.dependency.required_term.is_some_and(|known| Some(known) != term)
         {
@@ -251,7 +255,8 @@ impl Evaluation<'_> {
         Ok(Some(Response { provisional, ..self.response(outcome) }))
     }
 
-    /// Returns the keys that predecessors write among those that SKIP LOCKED `reads` (P6).
+    /// Returns the keys that predecessors write among those that SKIP LOCKED `reads`
+    /// (SERVER-PROVISIONAL-6).
     pub(super) fn committing_keys(
         &self,
         reads: impl Fn(&Bytes) -> bool,
@@ -270,7 +275,8 @@ impl Evaluation<'_> {
         Ok(keys)
     }
 
-    /// Fails if the batch has evaluated a commit whose answer no proposal would hold back (P5).
+    /// Fails if the batch has evaluated a commit whose answer no proposal would hold back
+    /// (SERVER-PROVISIONAL-5).
     pub(super) fn check_dependent(&self) -> Result<(), Stop> {
         // A part of a joint commit moves its versions into its batch later.
         let writes_nothing = self.batch.is_empty() && self.versions.is_empty();
@@ -286,7 +292,8 @@ impl Evaluation<'_> {
     pub(super) fn has_version(&mut self, key: &Bytes, ts: Timestamp) -> Result<bool, Stop> {
         let newest = match self.versions.get(key) {
             Some(written) => written.newest.as_ref().map(|version| version.ts),
-            // Without a write of the key, the batch could commit although the version is lost (P4).
+            // Without a write of the key, the batch could commit although the version is lost
+            // (SERVER-PROVISIONAL-4).
             None if !self.dependency.predecessors.is_empty() => return Err(Stop::Unsettled),
             None => mvcc::newest(&self.eval.snapshot, key)?.map(|version| version.ts),
         };

@@ -1,8 +1,8 @@
 //! Holds the latches of batches with an unknown outcome.
 //!
-//! - I1. They are kept until the evaluation's lease changes hands or passes the expiration that the
-//!   evaluation saw. By then the Raft log has decided the batch, and a leaseholder serves only
-//!   after applying the log.
+//! - QUARANTINE-1. They are kept until the evaluation's lease changes hands or passes the
+//!   expiration that the evaluation saw. By then the Raft log has decided the batch, and a
+//!   leaseholder serves only after applying the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

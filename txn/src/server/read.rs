@@ -1,11 +1,11 @@
 //! Logic shared by the `get`, `scan` and `refresh` commands.
 //!
-//! - I1. Reads enter the timestamp cache at their final timestamp, and only up to a limited scan's
-//!   resume key.
-//! - I2. A locking read locks first and keeps its locks when it demands a refresh, so the retry
-//!   cannot lose them to another transaction.
-//! - I3. A batch evaluates and locks all its gets before demanding a refresh, so many keys cost one
-//!   refresh.
+//! - SERVER-READ-1. Reads enter the timestamp cache at their final timestamp, and only up to a
+//!   limited scan's resume key.
+//! - SERVER-READ-2. A locking read locks first and keeps its locks when it demands a refresh, so
+//!   the retry cannot lose them to another transaction.
+//! - SERVER-READ-3. A batch evaluates and locks all its gets before demanding a refresh, so many
+//!   keys cost one refresh.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ const FEW_LOCKS: usize = 16;
 
 impl ServerState {
     /// Scans a latched span, skipping the known dead spans and recording new ones. Also returns the
-    /// part that was read: a limited scan must push no writer beyond it (I1).
+    /// part that was read: a limited scan must push no writer beyond it (SERVER-READ-1).
     pub(super) fn scan(
         &self,
         reader: Reader<'_>,
@@ -169,7 +169,7 @@ impl Evaluation<'_> {
             outcome.conflicts.clear();
         }
         // A lock that an intent admits must still learn whether its owner has committed. It passes
-        // such intents first, as a plain read does (I8 of `mvcc::read`).
+        // such intents first, as a plain read does (MVCC-READ-8).
         let admits = |(_, intent): &(Bytes, Intent)| {
             mode.is_some_and(|mode| !mode.strength.conflicts(intent.strength()))
         };

@@ -3,19 +3,21 @@
 //! The range's leaseholder is the *grantor* ([`grants`]), and such a replica is a *holder*
 //! ([`held`]). A lease has a span, a log index and an expiry. It exists only in memory.
 //!
-//! - R1. A grant's index covers every write to its span that was evaluated before the grant. The
-//!   holder serves only after it has applied that index, and leaves intents to the grantor.
-//! - R2. No write is evaluated while a grant overlaps it. The grant first ends, when its holder
-//!   confirms a revocation or the grantor's clock passes its expiry. Resolving an intent is no
-//!   write in this sense, because the holder has the intent (R1).
-//! - R3. An ended grant enters the timestamp cache: at the holder's highest read if the same process
-//!   confirmed the revocation, and otherwise at the expiry.
-//! - R4. A holder serves a transaction only if its uncertainty interval and its own writes are below
-//!   the expiry. Any write that the holder has missed is above both, so its clock does not matter.
-//! - R5. A holder ignores the answer to a request that it sent before a revocation arrived, and the
-//!   grantor renews no grant that it has begun to revoke.
-//! - R6. A grant expires no later than the range's lease, so the next one starts above it. A
-//!   transfer or merge starts earlier, and therefore ends the grants as a write does.
+//! - READ-LEASE-1. A grant's index covers every write to its span that was evaluated before the
+//!   grant. The holder serves only after it has applied that index, and leaves intents to the
+//!   grantor.
+//! - READ-LEASE-2. No write is evaluated while a grant overlaps it. The grant first ends, when its
+//!   holder confirms a revocation or the grantor's clock passes its expiry. Resolving an intent is
+//!   no write in this sense, because the holder has the intent (READ-LEASE-1).
+//! - READ-LEASE-3. An ended grant enters the timestamp cache: at the holder's highest read if the
+//!   same process confirmed the revocation, and otherwise at the expiry.
+//! - READ-LEASE-4. A holder serves a transaction only if its uncertainty interval and its own
+//!   writes are below the expiry. Any write that the holder has missed is above both, so its clock
+//!   does not matter.
+//! - READ-LEASE-5. A holder ignores the answer to a request that it sent before a revocation
+//!   arrived, and the grantor renews no grant that it has begun to revoke.
+//! - READ-LEASE-6. A grant expires no later than the range's lease, so the next one starts above
+//!   it. A transfer or merge starts earlier, and therefore ends the grants as a write does.
 
 mod grants;
 mod held;
@@ -45,7 +47,8 @@ use crate::concurrency::LatchSpan;
 
 /// The interval between a holder's requests.
 const RENEWAL: Duration = Duration::from_millis(200);
-/// A grant lasts this long beyond the maximum clock offset, which readers cannot use (R4).
+/// A grant lasts this long beyond the maximum clock offset, which readers cannot use
+/// (READ-LEASE-4).
 const DURATION: Duration = Duration::from_secs(1);
 /// The pause before a failed revocation is sent again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -143,7 +146,7 @@ pub(super) fn serve(server: &ServerState, call: &ReadLeaseCall) -> BatchResponse
     let (env, holder) = (&server.env, (NodeId(call.node_id), call.incarnation));
     let answer = |lease: &ReadLease| match call.is_revocation {
         false => grant(server, holder, lease),
-        // A restarted holder does not know what its earlier process has served (R3).
+        // A restarted holder does not know what its earlier process has served (READ-LEASE-3).
         true if call.incarnation != server.held.incarnation(env)
             && !env.mutation(Mutant::RestartedHolderConfirms) =>
         {
@@ -170,7 +173,8 @@ fn grant(server: &ServerState, holder: HolderId, wanted: &ReadLease) -> Option<R
     server.ranges.note_continued(range);
     // A removed replica must not delay writers.
     eval.descriptor.replicas.iter().find(|replica| replica.node() == holder.0)?;
-    // Writers hold their latches until they are applied, so the index covers them all (R1).
+    // Writers hold their latches until they are applied, so the index covers them all
+    // (READ-LEASE-1).
     let applied_index = server.ranges.replicas()?.state(range)?.applied_index;
     let expiry = now.saturating_add(clock.max_offset() + DURATION).min(eval.lease.expiration_ts());
     let index = wait.is_none().then_some(applied_index);
@@ -179,7 +183,8 @@ fn grant(server: &ServerState, holder: HolderId, wanted: &ReadLease) -> Option<R
     Some(ReadLease { index, expiry: expiry.raw(), ..wanted.clone() })
 }
 
-/// Returns the grants that must end before the written spans among `latched` may change (R2).
+/// Returns the grants that must end before the written spans among `latched` may change
+/// (READ-LEASE-2).
 pub(super) fn conflicts(
     server: &ServerState,
     bounds: (&Bytes, &Bytes),

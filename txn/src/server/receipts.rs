@@ -1,11 +1,11 @@
 //! Remembers the runs that a range has received from a divided load, so that a new run needs no
 //! comparison with the stored keys. The runs of different parts overlap, but share no key.
 //!
-//! - R1. Until a load is complete, every version within a span of a ledger's receipts belongs to a
-//!   run that has a receipt. A run extends those spans only over keys that it finds absent under
-//!   its latch, and any other run in the range discards the ledger.
-//! - R2. A ledger holds for one load, one lease and one descriptor, since another server may have
-//!   evaluated runs in between.
+//! - RECEIPTS-1. Until a load is complete, every version within a span of a ledger's receipts
+//!   belongs to a run that has a receipt. A run extends those spans only over keys that it finds
+//!   absent under its latch, and any other run in the range discards the ledger.
+//! - RECEIPTS-2. A ledger holds for one load, one lease and one descriptor, since another server
+//!   may have evaluated runs in between.
 //!
 //! A pair that was written before is therefore covered by a receipt of its own part. That includes
 //! every pair that arrives after the load is complete. Forgetting a ledger costs only time.
@@ -39,7 +39,7 @@ impl Receipt {
 /// The receipts of one range, ordered by their first keys.
 struct Ledger {
     range: u64,
-    /// The load, the lease's sequence number and the descriptor's generation (R2).
+    /// The load, the lease's sequence number and the descriptor's generation (RECEIPTS-2).
     scope: [u64; 3],
     receipts: Vec<Receipt>,
 }
@@ -60,12 +60,13 @@ pub(super) enum Novelty {
 }
 
 impl Receipts {
-    /// Records a run. Every run must pass here before it is proposed, with its span latched (R1).
+    /// Records a run. Every run must pass here before it is proposed, with its span latched
+    /// (RECEIPTS-1).
     pub(super) fn enter(&self, eval: &Eval, ingest: &Ingest) -> Result<Novelty, EngineError> {
         let (range, run) = (eval.descriptor.range_id, &ingest.run);
         // The lock is held across the seeks, so that no other run discards the ledger meanwhile.
         let mut ledgers = self.0.lock().expect("lock poisoned");
-        // Each early return leaves the range without a ledger (R1).
+        // Each early return leaves the range without a ledger (RECEIPTS-1).
         let at = ledgers.iter().position(|ledger| ledger.range == range);
         let old = at.and_then(|at| ledgers.remove(at));
         let Some(source) = &ingest.source else { return Ok(Novelty::Unknown) };

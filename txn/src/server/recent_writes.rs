@@ -4,17 +4,21 @@
 //! listed, and others cost one atomic load. The list holds only keys. Values, old versions and range
 //! tombstones come from the snapshot, so a key that is listed needlessly changes no result.
 //!
-//! - R1. Each key of a section whose newest version is above `complete_from` is listed at or above
-//!   that version's timestamp, or lies in such a run. Evicting an entry raises `complete_from`. A
-//!   request that starts below it does not use the section.
-//! - R2. Each key of a section that has an intent is listed, however old the intent is. It may still
-//!   commit at any later timestamp, and it counts as a change before it is resolved.
-//! - R3. A section is used only in the [`Epoch`] that it was read in, because only local proposals
-//!   are listed. Lease changes, snapshots and merges end it. A split passes it to both sides.
-//! - R4. A writer lists its keys before it proposes, and keeps its latches while it may apply. A
-//!   request uses and renews a section under a read latch, and passes no proposal. R1 and R2 thus
-//!   hold for the keys that it has latched. Only such a request unlists an intent.
-//! - R5. The versions take at most half of the capacity, and sections and intents the other half.
+//! - RECENT-WRITES-1. Each key of a section whose newest version is above `complete_from` is listed
+//!   at or above that version's timestamp, or lies in such a run. Evicting an entry raises
+//!   `complete_from`. A request that starts below it does not use the section.
+//! - RECENT-WRITES-2. Each key of a section that has an intent is listed, however old the intent
+//!   is. It may still commit at any later timestamp, and it counts as a change before it is
+//!   resolved.
+//! - RECENT-WRITES-3. A section is used only in the [`Epoch`] that it was read in, because only
+//!   local proposals are listed. Lease changes, snapshots and merges end it. A split passes it to
+//!   both sides.
+//! - RECENT-WRITES-4. A writer lists its keys before it proposes, and keeps its latches while it
+//!   may apply. A request uses and renews a section under a read latch, and passes no proposal.
+//!   RECENT-WRITES-1 and RECENT-WRITES-2 thus hold for the keys that it has latched. Only such a
+//!   request unlists an intent.
+//! - RECENT-WRITES-5. The versions take at most half of the capacity, and sections and intents the
+//!   other half.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -194,7 +198,7 @@ impl State {
         (keys.into_iter().cloned().collect(), rest)
     }
 
-    /// Passes the sections of a split range to its sides (R3).
+    /// Passes the sections of a split range to its sides (RECENT-WRITES-3).
     fn split(&mut self, left: &RangeDescriptor, right: &RangeDescriptor) {
         self.cut(&right.start);
         for side in [left, right] {
@@ -237,7 +241,7 @@ impl RecentWrites {
         }
     }
 
-    /// Lists the keys of a latched batch, before it is proposed (R4).
+    /// Lists the keys of a latched batch, before it is proposed (RECENT-WRITES-4).
     pub(super) fn note(&self, range: RangeId, batch: &WriteBatch) {
         if !self.is_followed(range).load(Ordering::SeqCst) {
             return;
@@ -270,7 +274,8 @@ impl RecentWrites {
                 .overlapping(&op.key, &end)
                 .for_each(|it| it.newest = it.newest.max(latest()));
         }
-        // A version that goes to the history is below its key's newest, which R1 covers.
+        // A version that goes to the history is below its key's newest, which RECENT-WRITES-1
+        // covers.
         let is_intent = op.space == Space::Lock as u32;
         if !is_intent && op.space != Space::Data as u32 {
             return;
@@ -286,10 +291,10 @@ impl RecentWrites {
         self.shrink(state, &op.key);
     }
 
-    /// Restores R5 after the section of `key` has grown.
+    /// Restores RECENT-WRITES-5 after the section of `key` has grown.
     fn shrink(&self, state: &mut State, key: &Bytes) {
         if state.section_bytes > self.capacity / 2 {
-            // A section cannot do without one of its intents (R2).
+            // A section cannot do without one of its intents (RECENT-WRITES-2).
             state.remove_section_of(key);
         }
         while state.version_bytes > self.capacity / 2 || state.runs.len() > MAX_RUNS {
@@ -361,7 +366,8 @@ impl RecentWrites {
         Some(found)
     }
 
-    /// Makes a section of a span whose changes an evaluation has read under its latch (R4).
+    /// Makes a section of a span whose changes an evaluation has read under its latch
+    /// (RECENT-WRITES-4).
     pub(super) fn follow(&self, eval: &Eval, (start, end): (&Bytes, &Bytes), seen: &Seen) {
         let (epoch, now) = (self.epoch(eval), self.env.clock.monotonic());
         let mut state = self.state();
@@ -393,7 +399,7 @@ impl RecentWrites {
         quiet.last().is_some_and(|last| last.end >= *end)
     }
 
-    /// Drops the sections that an event makes unusable (R3).
+    /// Drops the sections that an event makes unusable (RECENT-WRITES-3).
     pub(super) fn end_epoch(&self, event: &RangeEvent) {
         let mut state = self.state();
         match event {

@@ -1,13 +1,14 @@
 //! Logic shared by the commands on transaction records.
 //!
-//! - I1. A record is created only while the markers allow it: by its coordinator, or as a pending
-//!   record by a reader's push.
-//! - I2. A finalized record never changes.
-//! - I3. A commit has one timestamp for reads and writes, below its deadline.
-//! - I4. A one-phase commit leaves no record: its batch removes any that a heartbeat created.
-//! - I5. A staging record means that the transaction is committed if all listed writes exist at or
-//!   below its timestamp. The coordinator may overwrite it before acknowledging the client, or it
-//!   is finalized after all writes are checked (`server::recovery`).
+//! - RECORDS-1. A record is created only while the markers allow it: by its coordinator, or as a
+//!   pending record by a reader's push.
+//! - RECORDS-2. A finalized record never changes.
+//! - RECORDS-3. A commit has one timestamp for reads and writes, below its deadline.
+//! - RECORDS-4. A one-phase commit leaves no record: its batch removes any that a heartbeat
+//!   created.
+//! - RECORDS-5. A staging record means that the transaction is committed if all listed writes exist
+//!   at or below its timestamp. The coordinator may overwrite it before acknowledging the client,
+//!   or it is finalized after all writes are checked (`server::recovery`).
 //!
 //! HAZARD: an `Aborted` response to a commit means only that *this* and later deliveries fail. An
 //! earlier delivery with an unknown outcome may have committed if the lease has changed since.
@@ -32,7 +33,7 @@ pub(super) fn aborted() -> Stop {
 }
 
 /// Returns the timestamp that a commit at `ts` must move to, if a reader has pushed the transaction
-/// that far (P1 of `server::pass`).
+/// that far (PASS-1).
 pub(super) fn pushed_beyond(record: &TxnRecord, ts: Timestamp) -> Option<Timestamp> {
     let above = Timestamp::from_raw(record.pushed_above);
     (ts <= above).then(|| above.next())
@@ -51,7 +52,7 @@ impl Evaluation<'_> {
     }
 
     /// Refuses an asynchronous lock to a transaction that can never have a record, if one that began
-    /// now could. Any waiter would take the lock from it (A7 of `coordinator::async_locks`).
+    /// now could. Any waiter would take the lock from it (ASYNC-LOCKS-7).
     pub(super) fn may_have_record(&self, txn: &TxnMeta, mode: Option<Mode>) -> Result<(), Stop> {
         let creation = |min_ts| self.server.markers.creation(&txn.anchor, &txn.id, min_ts);
         let is_refused = mode.is_some_and(|mode| mode.is_async)

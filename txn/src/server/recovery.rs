@@ -3,7 +3,7 @@
 //! ```text
 //!  staged at T ─▶ is every in-flight write an intent at or below T?
 //!                    ├ yes ─▶ committed (the client may have been acknowledged)
-//!                    └ no ──▶ aborted (the write is now prevented, Q1 of `command::query_writes`)
+//!                    └ no ──▶ aborted (the write is now prevented, QUERY-WRITES-1)
 //! ```
 //!
 //! Any number of pushers may recover a transaction concurrently. The record keeps the first result,

@@ -5,16 +5,16 @@
 //! from the range. A new leaseholder loads the range's locks before it evaluates any request
 //! ([`UnloadedRanges`]). Those that do not fit in the table are [`super::spilled`].
 //!
-//! - L1. No request is evaluated under a lease before the range's locks are loaded, so a replicated
-//!   lock excludes conflicting locks across lease changes.
-//! - L2. Changing a key's replicated locks requires the key's latch. Loading them all requires a
-//!   latch on the range.
-//! - L3. Waiters detect an abandoned lock by pushing, as for an intent.
-//! - L4. An intent replaces its transaction's locks on the key. It records them, so that it has their
-//!   strength and a savepoint rollback can restore them.
-//! - L5. A lock held until commit counts as a read at the commit timestamp, which prevents later
-//!   writes below it. (An unreplicated lock's read is refreshed instead,
-//!   V1 of `coordinator::isolation`.)
+//! - SERVER-REPLICATED-1. No request is evaluated under a lease before the range's locks are
+//!   loaded, so a replicated lock excludes conflicting locks across lease changes.
+//! - SERVER-REPLICATED-2. Changing a key's replicated locks requires the key's latch. Loading them
+//!   all requires a latch on the range.
+//! - SERVER-REPLICATED-3. Waiters detect an abandoned lock by pushing, as for an intent.
+//! - SERVER-REPLICATED-4. An intent replaces its transaction's locks on the key. It records them,
+//!   so that it has their strength and a savepoint rollback can restore them.
+//! - SERVER-REPLICATED-5. A lock held until commit counts as a read at the commit timestamp, which
+//!   prevents later writes below it. (An unreplicated lock's read is refreshed instead,
+//!   ISOLATION-1.)
 //!
 //! HAZARD: a request that arrives after its transaction ended or rolled back to a savepoint can
 //! leave an orphaned lock. [`crate::concurrency::EndedTxns`] prevents this for a while. A live
@@ -178,8 +178,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Returns the locks that a write must add to its intent (L4). `named` is the lock that it relies
-    /// on, and `own` the transaction's earlier intent.
+    /// Returns the locks that a write must add to its intent (SERVER-REPLICATED-4). `named` is the
+    /// lock that it relies on, and `own` the transaction's earlier intent.
     pub(super) fn replaced_locks(
         &self,
         key: &Bytes,
@@ -215,7 +215,7 @@ impl Evaluation<'_> {
         Ok(ReplacedLocks { locks, held_since })
     }
 
-    /// Removes the locks that the batch's intents on `keys` replace (L4).
+    /// Removes the locks that the batch's intents on `keys` replace (SERVER-REPLICATED-4).
     pub(super) fn replace_locks(&mut self, keys: Vec<Bytes>, id: &Bytes) -> Result<(), Stop> {
         if !keys.is_empty() {
             self.remove_locks(&keys, id, Timestamp::ZERO)?;
@@ -224,8 +224,8 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Records a lock held until `committed` as a read (L5). Zero means no commit. Doing this
-    /// during evaluation is safe, because writers wait for the key's latch.
+    /// Records a lock held until `committed` as a read (SERVER-REPLICATED-5). Zero means no commit.
+    /// Doing this during evaluation is safe, because writers wait for the key's latch.
     pub(super) fn held_until(&self, key: &Bytes, committed: Timestamp) {
         if committed > Timestamp::ZERO && !self.server.env.mutation(Mutant::LocksHeldForNothing) {
             self.server.reads.add(key, &successor(key), committed, None);

@@ -4,11 +4,11 @@
 //! on those keys, and returns a resume key. Background work takes larger batches, which latch the
 //! spans of their keys and become sorted runs.
 //!
-//! - I1. Every intent acknowledged before the transaction ended is in the snapshot or already
-//!   resolved. An acknowledged write may not be applied yet (I5 of `kv::store::core`) but holds its
-//!   latches until then, so the snapshot is taken under span latches.
-//! - I2. Each batch makes progress: it resolves at least one key or passes its share of
-//!   foreign intents.
+//! - SERVER-RESOLVE-1. Every intent acknowledged before the transaction ended is in the snapshot or
+//!   already resolved. An acknowledged write may not be applied yet (CORE-5) but holds its latches
+//!   until then, so the snapshot is taken under span latches.
+//! - SERVER-RESOLVE-2. Each batch makes progress: it resolves at least one key or passes its share
+//!   of foreign intents.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl ServerState {
             LatchSpan { start, end, write: false }
         };
         let spans: Vec<LatchSpan> = resolve.spans.iter().map(read).collect();
-        // Wait until acknowledged writes are applied (I1).
+        // Wait until acknowledged writes are applied (SERVER-RESOLVE-1).
         let latch = self.latch_in_time(&self.latches, &spans).await?;
         // A rollback rewrites intents, so it is no sorted run.
         let size = if resolve.rolled_back.is_some() { BATCH_SIZE } else { size };

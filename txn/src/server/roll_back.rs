@@ -1,10 +1,11 @@
 //! Undoes a running transaction's locks and intents back to a savepoint.
 //!
-//! - U1. A rollback names its writes and locks by numbers that are never reused, so a late one
-//!   affects no later work.
-//! - U2. The command that removes an intent stores the earlier locks that the intent had replaced.
-//! - U3. The transaction keeps ignoring the undone writes, so a lost rollback or a late write only
-//!   blocks others for longer.
+//! - ROLL-BACK-1. A rollback names its writes and locks by numbers that are never reused, so a late
+//!   one affects no later work.
+//! - ROLL-BACK-2. The command that removes an intent stores the earlier locks that the intent had
+//!   replaced.
+//! - ROLL-BACK-3. The transaction keeps ignoring the undone writes, so a lost rollback or a late
+//!   write only blocks others for longer.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -51,7 +52,8 @@ impl Evaluation<'_> {
         Ok(done)
     }
 
-    /// Returns true if it has removed an intent and put its remaining locks into the table (U2).
+    /// Returns true if it has removed an intent and put its remaining locks into the table
+    /// (ROLL-BACK-2).
     fn roll_back_intent(
         &mut self,
         key: &Bytes,

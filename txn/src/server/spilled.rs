@@ -1,4 +1,4 @@
-//! Finds the replicated locks that have left the lock table (S1 of `lock_table::spilled`).
+//! Finds the replicated locks that have left the lock table (SPILLED-1).
 //!
 //! On a range with such locks, every lock request and write also reads its key's stored locks. It
 //! enters a conflicting one into the table, like an intent, and waits there as usual. The table may

@@ -3,9 +3,9 @@
 //! The stored counter stands at the last reserved value. The leaseholder counts the stock down in
 //! memory, so a draw needs no consensus. Only the callers know which value a unit stands for.
 //!
-//! - U1. A stock belongs to one version of its key. Any other write of the key voids it.
-//! - U2. A new lease starts with only the stocks that its transfer carries. No unit is therefore drawn
-//!   twice, and a failover skips the remaining ones.
+//! - STOCK-1. A stock belongs to one version of its key. Any other write of the key voids it.
+//! - STOCK-2. A new lease starts with only the stocks that its transfer carries. No unit is
+//!   therefore drawn twice, and a failover skips the remaining ones.
 
 use std::collections::BTreeMap;
 

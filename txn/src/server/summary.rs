@@ -1,15 +1,16 @@
 //! The [`ReadSummary`] of a lease transfer: the outgoing leaseholder's reads, markers and locks.
 //!
-//! - I1. The new leaseholder enforces every restriction from the old one's timestamp cache and
-//!   markers.
-//! - I2. The summary is bounded. A low-water mark covers the entries that do not fit.
-//! - I3. An undecodable summary stops the store before the lease is used. No fallback is safe:
-//!   treating all keys as read until the lease's end would put writes ahead of every clock
-//!   (S10 of `kv::store::snapshot`). After a restart the node has no lease.
-//! - I4. Locks survive the transfer. If they do not fit, that is reported beforehand, and the lease
-//!   stays. A draining node stores them first (`server::drain`).
+//! - SUMMARY-1. The new leaseholder enforces every restriction from the old one's timestamp cache
+//!   and markers.
+//! - SUMMARY-2. The summary is bounded. A low-water mark covers the entries that do not fit.
+//! - SUMMARY-3. An undecodable summary stops the store before the lease is used. No fallback is
+//!   safe: treating all keys as read until the lease's end would put writes ahead of every clock
+//!   (STORE-SNAPSHOT-10). After a restart the node has no lease.
+//! - SUMMARY-4. Locks survive the transfer. If they do not fit, that is reported beforehand, and
+//!   the lease stays. A draining node stores them first (`server::drain`).
 //!
-//! HAZARD: because of I3, a new summary version must not be sent until all nodes can decode it.
+//! HAZARD: because of SUMMARY-3, a new summary version must not be sent until all nodes can decode
+//! it.
 
 use bytes::Bytes;
 use kv::api::ReadSummary;
@@ -39,8 +40,8 @@ struct Summary {
     /// The unreplicated locks.
     #[prost(message, repeated, tag = "3")]
     locks: Vec<TxnLocks>,
-    /// Record keys of lock holders that only the low-water mark of `markers` would block (I3 of
-    /// `server::markers`).
+    /// Record keys of lock holders that only the low-water mark of `markers` would block
+    /// (MARKERS-3).
     #[prost(bytes = "bytes", repeated, tag = "4")]
     exempt: Vec<Bytes>,
     /// Absent before `Gate::StoredLocks`, when a transfer may lose locks like a failover.
@@ -95,7 +96,7 @@ pub(super) fn of_range(
     };
     for TxnLocks { txn, .. } in &summary.locks {
         // The low-water mark would abort this transaction although its locks are transferred
-        // (I3 of `server::markers`).
+        // (MARKERS-3).
         if txn.min_ts <= summary.markers.low_water
             && range.contains_key(&txn.anchor)
             && markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed

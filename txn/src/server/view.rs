@@ -51,7 +51,7 @@ pub(super) enum View<'a> {
 }
 
 impl ServerState {
-    /// Returns `None` if a request could miss an earlier lease's lock (L1 of `server::replicated`).
+    /// Returns `None` if a request could miss an earlier lease's lock (SERVER-REPLICATED-1).
     pub(super) fn admit(&self, eval: Eval) -> Option<Leased> {
         let is_loaded = !self.unloaded.has(&eval.descriptor);
         is_loaded.then(|| Leased { has_intents: self.may_have_intents(&eval.descriptor), eval })

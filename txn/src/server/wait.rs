@@ -7,16 +7,17 @@
 //! response is `Waiting` and the gateway resends, since only it knows the client's timeout and
 //! whether the client is still there. A plain read waits only briefly, and then tries to [`pass`].
 //!
-//! - I1. Blocking others never aborts a transaction. Only a deadlock victim (the last in
+//! - SERVER-WAIT-1. Blocking others never aborts a transaction. Only a deadlock victim (the last in
 //!   transaction order) or an expired transaction is aborted.
-//! - I2. Final push results are cached (`finished`). A "still live" result is used only by
-//!   non-waiting requests, within one batch.
-//! - I3. Every wait ends with a wakeup, a resolution, a deadlock error or the batch's wait limit.
-//! - I4. A local cycle is broken immediately. A cycle across nodes is broken by its members'
-//!   reports and pushes, within [`LAST_ROUND`] and a few messages. A transaction without an anchor
-//!   holds no locks and is not in the graph (but see N3 of `coordinator::wait`).
-//! - I5. A waiter that learns that a holder has finished resolves its locks even after the wait
-//!   limit. Otherwise they would stay forever if a push takes longer than that limit.
+//! - SERVER-WAIT-2. Final push results are cached (`finished`). A "still live" result is used only
+//!   by non-waiting requests, within one batch.
+//! - SERVER-WAIT-3. Every wait ends with a wakeup, a resolution, a deadlock error or the batch's
+//!   wait limit.
+//! - SERVER-WAIT-4. A local cycle is broken immediately. A cycle across nodes is broken by its
+//!   members' reports and pushes, within [`LAST_ROUND`] and a few messages. A transaction without
+//!   an anchor holds no locks and is not in the graph (but see TXN-WAIT-3).
+//! - SERVER-WAIT-5. A waiter that learns that a holder has finished resolves its locks even after
+//!   the wait limit. Otherwise they would stay forever if a push takes longer than that limit.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -223,7 +224,7 @@ impl ServerState {
             }
             let now = self.env.clock.monotonic();
             let left = attempt.deadline.saturating_sub(now);
-            // Act on a push result even after the wait limit (I5).
+            // Act on a push result even after the wait limit (SERVER-WAIT-5).
             if std::mem::take(&mut has_pushed) || !left.is_zero() {
                 for holder in &blocked.holders {
                     if self.resolve_finished(range, &blocker, holder, attempt).await? {
@@ -252,7 +253,7 @@ impl ServerState {
             let mut none = None;
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
             // A holder whose cleanup is deferred at its anchor releases the key only after a push
-            // (D3 of `server::deferred`).
+            // (DEFERRED-3).
             let mut must_push = false;
             for holder in &blocked.holders {
                 must_push |= self.demand_cleanup(&holder.txn.id, blocker.key);
@@ -317,7 +318,8 @@ impl ServerState {
         others: &[TxnMeta],
         ids: Vec<Bytes>,
     ) -> Option<RegisteredWait> {
-        // A transaction without an anchor holds no locks, so it cannot be part of a cycle (I4).
+        // A transaction without an anchor holds no locks, so it cannot be part of a cycle
+        // (SERVER-WAIT-4).
         if txn.anchor.is_empty() || ids.is_empty() {
             return None;
         }
@@ -606,7 +608,7 @@ impl Attempt {
         if !self.asks_again {
             return error(ErrorKind::LockTimeout, Timestamp::ZERO, "lock wait timed out");
         }
-        // The ticket lets the resent request regain its position (I4 of `lock_table`).
+        // The ticket lets the resent request regain its position (LOCK-TABLE-4).
         let place = self.place.as_ref().filter(|place| place.key() == key);
         let number = place.map_or(0, QueueGuard::number);
         let since = self.waiting.as_ref().map_or(now, |(_, since)| *since);

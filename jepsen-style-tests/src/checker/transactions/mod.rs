@@ -10,11 +10,13 @@
 //!                       └─ non-cycle anomalies ──────────────────┘
 //! ```
 //!
-//! - D1. No false positives: every dependency follows from client responses alone.
-//! - D2. Failed transactions are not ordered. Indeterminate ones are, but have no end time.
-//! - D3. Validity does not depend on the budget, which only limits shortening and classifying
-//!   cycles.
-//! - D4. Real time applies if the model requires it, and to single keys ([`Phenomenon::StaleKey`]).
+//! - TRANSACTIONS-1. No false positives: every dependency follows from client responses alone.
+//! - TRANSACTIONS-2. Failed transactions are not ordered. Indeterminate ones are, but have no end
+//!   time.
+//! - TRANSACTIONS-3. Validity does not depend on the budget, which only limits shortening and
+//!   classifying cycles.
+//! - TRANSACTIONS-4. Real time applies if the model requires it, and to single keys
+//!   ([`Phenomenon::StaleKey`]).
 //!
 //! A valid verdict covers observed data only. It excludes predicates (phantoms have their own
 //! workload), unread writes and their order.

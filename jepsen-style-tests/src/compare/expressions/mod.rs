@@ -7,14 +7,15 @@
 //!                                         └▶ Meridian, all rows with a result (batches)
 //! ```
 //!
-//! - E1. All four results match, including errors. For nested calls, an error on only one side is
-//!   skipped, since servers may short-circuit differently on NULL or invalid arguments. Some
-//!   PostgreSQL functions are nested calls written in SQL, and return NULL for constants but an
-//!   error for columns. The NULL is then expected and the error skipped.
-//! - E2. Known differences are skipped. Meridian rejects intervals that overflow in PostgreSQL 15,
-//!   and time zone names under three letters. PostgreSQL 15 (not 16) can round an in-range value
-//!   past the last bucket. The compiler chooses the sign of a NaN computed from two NaNs.
-//! - E3. The smallest differing call is reported, with constants, once per function.
+//! - EXPRESSIONS-1. All four results match, including errors. For nested calls, an error on only
+//!   one side is skipped, since servers may short-circuit differently on NULL or invalid arguments.
+//!   Some PostgreSQL functions are nested calls written in SQL, and return NULL for constants but
+//!   an error for columns. The NULL is then expected and the error skipped.
+//! - EXPRESSIONS-2. Known differences are skipped. Meridian rejects intervals that overflow in
+//!   PostgreSQL 15, and time zone names under three letters. PostgreSQL 15 (not 16) can round an
+//!   in-range value past the last bucket. The compiler chooses the sign of a NaN computed from two
+//!   NaNs.
+//! - EXPRESSIONS-3. The smallest differing call is reported, with constants, once per function.
 
 mod forms;
 mod record;
@@ -41,7 +42,7 @@ const COLUMNS: usize = 2;
 const MAX_DEPTH: u32 = 3;
 /// Arguments for a function that takes any number of them.
 const MAX_VARIADIC: u64 = 3;
-/// The binary encodings of positive and negative NaN, as float4 and float8 (E2).
+/// The binary encodings of positive and negative NaN, as float4 and float8 (EXPRESSIONS-2).
 const NANS: [&str; 4] =
     ["\\x7fc00000", "\\xffc00000", "\\x7ff8000000000000", "\\xfff8000000000000"];
 
@@ -85,7 +86,7 @@ impl Expression {
         }
     }
 
-    /// True iff it has `width_bucket` of two bounds in it (E2).
+    /// True iff it has `width_bucket` of two bounds in it (EXPRESSIONS-2).
     fn has_buckets(&self) -> bool {
         let Expression::Call(callable, arguments, _) = self else { return false };
         matches!(&callable.how, CallSyntax::Function(name) if name == "width_bucket" && arguments.len() == 4)
@@ -233,7 +234,8 @@ impl Answer {
         }
     }
 
-    /// Returns true if evaluation order (E1) or a known difference (E2) explains a mismatch.
+    /// Returns true if evaluation order (EXPRESSIONS-1) or a known difference (EXPRESSIONS-2)
+    /// explains a mismatch.
     fn may_differ(&self, other: &Answer, of: &Expression) -> bool {
         let is_error = |answer: &Answer| matches!(answer, Answer::Error(..));
         let is_excused = match self {

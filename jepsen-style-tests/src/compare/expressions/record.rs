@@ -2,8 +2,8 @@
 //! `sql/testdata/logic/every_call.slt`, which runs without PostgreSQL.
 //!
 //! Each is called on a table that includes NULLs and boundary values. One record holds its results,
-//! and one more covers each kind of error. Known differences (E2 of `compare::expressions`, and
-//! `forms`) are omitted.
+//! and one more covers each kind of error. Known differences (EXPRESSIONS-2, and `forms`) are
+//! omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

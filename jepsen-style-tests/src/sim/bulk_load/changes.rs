@@ -3,10 +3,10 @@
 //! The table has *lots*, whose rows alternate. One client inserts, updates and deletes a whole lot at
 //! a time, and so knows what it must contain. Lot 0 is never deleted.
 //!
-//! - C1. A statement changes all rows of its lot or none, as its outcome says.
-//! - C2. An insert fails with 23505 if and only if its lot exists.
-//! - C3. A large update loses no small one.
-//! - C4. The indexes equal the table.
+//! - BULK-LOAD-CHANGES-1. A statement changes all rows of its lot or none, as its outcome says.
+//! - BULK-LOAD-CHANGES-2. An insert fails with 23505 if and only if its lot exists.
+//! - BULK-LOAD-CHANGES-3. A large update loses no small one.
+//! - BULK-LOAD-CHANGES-4. The indexes equal the table.
 
 use std::cell::Cell;
 

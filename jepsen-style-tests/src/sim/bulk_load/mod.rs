@@ -1,12 +1,13 @@
 //! The bulk load scenario: SQL statements that ingest, on tiny tables, under all fault kinds.
 //!
-//! - B1. An index equals its table, although clients write while it is built.
-//! - B2. A rewritten table equals a twin that gets the same writes and no schema changes.
-//! - B3. Readers see all rows of a load or none. An acknowledged load is there and a failed one is
-//!   not, also when two clients load one table.
-//! - B4. ANALYZE counts each row of a table with several ranges once.
-//! - B5. A search of a small vector index finds the same rows as a scan, although clients write.
-//! - B6. Large changes of a table in use are atomic and lose no other write ([`changes`]).
+//! - BULK-LOAD-1. An index equals its table, although clients write while it is built.
+//! - BULK-LOAD-2. A rewritten table equals a twin that gets the same writes and no schema changes.
+//! - BULK-LOAD-3. Readers see all rows of a load or none. An acknowledged load is there and a
+//!   failed one is not, also when two clients load one table.
+//! - BULK-LOAD-4. ANALYZE counts each row of a table with several ranges once.
+//! - BULK-LOAD-5. A search of a small vector index finds the same rows as a scan, although clients
+//!   write.
+//! - BULK-LOAD-6. Large changes of a table in use are atomic and lose no other write ([`changes`]).
 //!
 //! After the faults, each kind of statement must succeed and must have used ingestion.
 
@@ -179,7 +180,8 @@ impl Scenario {
         }
     }
 
-    /// Checks the indexes of some tables (B1). Returns whether one is known to be ingested.
+    /// Checks the indexes of some tables (BULK-LOAD-1). Returns whether one is known to be
+    /// ingested.
     async fn check_indexes(&self, prefix: &'static str) -> Result<bool> {
         let node = *self.rng.pick(&NODES);
         match self.cluster.run_at(node, TIMEOUT, |db, _| Box::pin(indexes::check(db, prefix))).await
@@ -205,7 +207,7 @@ impl Scenario {
         }
     }
 
-    /// Analyzes a table that does not change, until the faults end (B4).
+    /// Analyzes a table that does not change, until the faults end (BULK-LOAD-4).
     async fn analyze(&self) -> Result<()> {
         while !self.is_healed.get() {
             sleep(Duration::from_secs(5)).await;
@@ -258,7 +260,7 @@ impl Scenario {
         bail!("no schema change ingests on the healed cluster")
     }
 
-    /// Compares searches with scans (B5). Repeated searches build and use partitions.
+    /// Compares searches with scans (BULK-LOAD-5). Repeated searches build and use partitions.
     async fn search_vectors(&self) -> Result<()> {
         for _ in 0..SEARCHES {
             let (id, weight) = (self.rng.below(ITEMS), self.rng.below(100));
@@ -334,7 +336,7 @@ fn counts(table: u64) -> String {
     format!("SELECT load::bigint, count(*) FROM lot{table} GROUP BY 1")
 }
 
-/// Returns the loads in a result of [`counts`], and fails if one is incomplete (B3).
+/// Returns the loads in a result of [`counts`], and fails if one is incomplete (BULK-LOAD-3).
 fn whole_loads(table: u64, counts: Rows) -> Result<Vec<i64>> {
     let whole = |row: &Vec<Option<i64>>| match row[..] {
         [Some(load), Some(LOAD_ROWS)] => Ok(load),

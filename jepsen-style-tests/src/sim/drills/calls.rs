@@ -58,7 +58,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
         };
         ensure!(
             is_explained,
-            "K2 of coordinator::call: an increment gave {:?} {:?} and left {stored:?}",
+            "CALL-2: an increment gave {:?} {:?} and left {stored:?}",
             answer.rows,
             answer.error
         );

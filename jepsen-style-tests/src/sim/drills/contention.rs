@@ -77,7 +77,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
     let count = read.await??.map_or(0, |value| value.len());
     ensure!(
         (least..=most).contains(&count),
-        "H2 of server::handoff: {least} to {most} increments have left a count of {count}"
+        "HANDOFF-2: {least} to {most} increments have left a count of {count}"
     );
     Ok(())
 }

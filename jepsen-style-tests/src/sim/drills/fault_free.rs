@@ -76,7 +76,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<(), String> {
         commits += u32::from(within(MAX_WAIT, "a deadlock", task).await?.is_ok());
     }
     if commits == 0 {
-        return Err("W1 of concurrency::waits: both transactions of a deadlock failed".into());
+        return Err("WAITS-1: both transactions of a deadlock failed".into());
     }
     within(idle + MAX_WAIT, "an idle transaction", long).await?.map_err(needless)?;
     match takeover.try_recv() {

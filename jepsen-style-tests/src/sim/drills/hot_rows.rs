@@ -249,7 +249,7 @@ fn judge(probe: &Probe, session: &Session, is_lost: bool, own_share: i64) -> Res
     let has = |part| answers.iter().any(|answer| answer.contains(part));
     ensure!(
         !(is_lost && probe.reveals.is_some_and(has)),
-        "B1 of coordinator::provisional: {:?} revealed a lost value: {answers:?}",
+        "TXN-PROVISIONAL-1: {:?} revealed a lost value: {answers:?}",
         probe.during
     );
     let is_explained = match has_failed {
@@ -258,7 +258,7 @@ fn judge(probe: &Probe, session: &Session, is_lost: bool, own_share: i64) -> Res
     };
     ensure!(
         is_explained,
-        "P4 of server::provisional: {:?} added {own_share} to its row: {answers:?}",
+        "SERVER-PROVISIONAL-4: {:?} added {own_share} to its row: {answers:?}",
         probe.during
     );
     Ok(())
@@ -349,7 +349,7 @@ async fn propose_outdated(fixture: &Fixture) -> Result<()> {
     if let Ok(Ok(())) =
         timeout(FAILOVER, node.store().propose(eval, batch, ts, Box::new(earlier))).await
     {
-        bail!("C2 of core::certain: {} applied a dependent of an earlier term", range.id());
+        bail!("CERTAIN-2: {} applied a dependent of an earlier term", range.id());
     }
     Ok(())
 }

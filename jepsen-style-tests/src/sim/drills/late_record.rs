@@ -2,7 +2,7 @@
 //!
 //! The owner's gateway has a slow link to the record's leaseholder, and a fast one to the key's.
 //! The next write of the key therefore arrives while the record is still staged, and the observer
-//! checks that it waits (H4 of `server::handoff`).
+//! checks that it waits (HANDOFF-4).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -108,12 +108,12 @@ async fn play(fixture: &Fixture, round: Round) -> Result<()> {
     let has_changed = rivalled == Some(Some(Ok(())));
     ensure!(
         !has_changed || outcome.is_err(),
-        "A1 to A3 of coordinator::async_locks: a block committed although its row had changed"
+        "ASYNC-LOCKS-1 to ASYNC-LOCKS-3: a block committed although its row had changed"
     );
     let is_unrivalled = rivalled.is_none() || !round.crashes;
     ensure!(
         !is_unrivalled || !outcome.as_ref().is_err_and(TxnError::is_retry),
-        "A5 of coordinator::async_locks: {outcome:?} after {holder} left an unchanged row"
+        "ASYNC-LOCKS-5: {outcome:?} after {holder} left an unchanged row"
     );
     Ok(())
 }

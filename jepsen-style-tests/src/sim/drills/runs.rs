@@ -70,7 +70,7 @@ pub(super) async fn run(fixture: &Fixture) -> Result<()> {
     let value = read.await??;
     ensure!(
         first < second && value == Some(Bytes::from("runner")),
-        "I2 of command::put_run: a run committed at {second} over an intent that committed at \
+        "PUT-RUN-2: a run committed at {second} over an intent that committed at \
          {first}, and left {value:?}"
     );
     Ok(())

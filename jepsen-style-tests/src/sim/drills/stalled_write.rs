@@ -37,9 +37,7 @@ pub(super) async fn run(fixture: &Fixture, meanwhile: ConcurrentEvent) -> Result
             fixture.start(holder, merge);
             fixture.pause(2_500, 3_500).await;
             if is_transferred || fixture.range(RIGHT).0.id() != id {
-                return Err(format!(
-                    "I3 of range::tracker: {id} was given up during an evaluation"
-                ));
+                return Err(format!("TRACKER-3: {id} was given up during an evaluation"));
             }
         }
         ConcurrentEvent::LeaseReturns => {
@@ -66,7 +64,7 @@ pub(super) async fn run(fixture: &Fixture, meanwhile: ConcurrentEvent) -> Result
     let proposal = node.store().propose(eval, batch, ts, Box::new(()));
     match timeout(Duration::from_secs(5), proposal).await {
         Ok(Ok(())) if is_outdated => {
-            Err(format!("I2 of range::machine: {id} applied a write of an earlier lease"))
+            Err(format!("MACHINE-2: {id} applied a write of an earlier lease"))
         }
         _ => Ok(()),
     }

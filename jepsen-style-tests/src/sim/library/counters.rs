@@ -1,4 +1,4 @@
-//! Draws numbers from the nodes' own blocks of two sequences (K2 and K4 of `library`).
+//! Draws numbers from the nodes' own blocks of two sequences (LIBRARY-2 and LIBRARY-4).
 //!
 //! One client keeps moving `moved` forward. A repeated `setval` may repeat its values, so only
 //! `drawn` is checked for duplicates.

@@ -1,11 +1,14 @@
 //! The replication scenario: a consumer reads a slot on changing nodes under all fault kinds, while
 //! clients write, load, truncate and alter the published tables, and ranges split.
 //!
-//! - R1. The slot's snapshot plus its stream up to an LSN equals the tables at that LSN.
-//! - R2. Transactions arrive whole: the accounts' total is the same after each of them.
-//! - R3. A subscriber can apply each message: its row exists, and its key and label are free.
-//! - R4. LSNs ascend, and a repeated transaction has the same LSNs and bytes.
-//! - R5. The slot is never lost, and the stream catches up after the faults.
+//! - SIM-REPLICATION-1. The slot's snapshot plus its stream up to an LSN equals the tables at that
+//!   LSN.
+//! - SIM-REPLICATION-2. Transactions arrive whole: the accounts' total is the same after each of
+//!   them.
+//! - SIM-REPLICATION-3. A subscriber can apply each message: its row exists, and its key and label
+//!   are free.
+//! - SIM-REPLICATION-4. LSNs ascend, and a repeated transaction has the same LSNs and bytes.
+//! - SIM-REPLICATION-5. The slot is never lost, and the stream catches up after the faults.
 
 mod message;
 mod subscriber;
@@ -84,7 +87,7 @@ fn state_of(error: &anyhow::Error) -> Option<&str> {
     Some(error.downcast_ref::<tokio_postgres::Error>()?.code()?.code())
 }
 
-/// Returns whether a fault or a concurrent client can explain an error (R5).
+/// Returns whether a fault or a concurrent client can explain an error (SIM-REPLICATION-5).
 fn is_transient(error: &anyhow::Error) -> bool {
     state_of(error).is_none_or(|state| {
         // 55006 is a slot or a table in use, and XX001 a node that a damaged disk has stopped.
@@ -257,7 +260,7 @@ impl Scenario {
         }
     }
 
-    /// Applies the stream up to the present, and compares the tables (R1).
+    /// Applies the stream up to the present, and compares the tables (SIM-REPLICATION-1).
     async fn catch_up(&self, subscriber: &mut Subscriber) -> Result<()> {
         let lsn = self.number("SELECT pg_current_wal_lsn() - '0/0'").await?;
         // A stream ends at its node's present, and a node with a slower clock can still commit below

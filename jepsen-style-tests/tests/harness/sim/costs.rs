@@ -88,7 +88,7 @@ async fn list_throughput_scales_with_clients() {
     .await;
 }
 
-/// The spare follower takes over quickly if the other stalls (T2 of `kv::store::append_batching`).
+/// The spare follower takes over quickly if the other stalls (APPEND-BATCHING-2).
 #[tokio::test(start_paused = true)]
 async fn a_spare_replica_syncs_little_and_steps_in_at_once() {
     in_the_world(async {

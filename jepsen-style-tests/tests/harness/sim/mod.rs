@@ -1,4 +1,4 @@
-//! Simulator scenarios, including that every seed terminates (I3 of `jepsen_style_tests::sim`).
+//! Simulator scenarios, including that every seed terminates (SIM-3).
 
 mod admission;
 mod bad_blocks;
@@ -244,8 +244,8 @@ async fn stall_beside_a_broken_link(seed: u64, mutant: Option<Mutant>) -> Durati
     longest
 }
 
-/// A gateway reaches the leaseholder through a third node (D5 of `router::relay`). Otherwise it
-/// would stall, and its locks would block other clients.
+/// A gateway reaches the leaseholder through a third node (RELAY-5). Otherwise it would stall, and
+/// its locks would block other clients.
 #[tokio::test(start_paused = true)]
 async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
     in_the_world(async {
@@ -283,8 +283,7 @@ async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
     Duration::from_nanos(histories[0].1.calls().iter().map(took).max().unwrap())
 }
 
-/// Interrupted commits are cleaned up (C3 of `coordinator::cleanup`). Faults hide this in regular
-/// seeds.
+/// Interrupted commits are cleaned up (CLEANUP-3). Faults hide this in regular seeds.
 #[tokio::test(start_paused = true)]
 async fn no_wait_needs_transaction_expiry_without_faults() {
     in_the_world(async {
@@ -296,7 +295,7 @@ async fn no_wait_needs_transaction_expiry_without_faults() {
     .await;
 }
 
-/// Tests the disk reserve (O1 and O2 of `kv::store::disk_reserve`).
+/// Tests the disk reserve (DISK-RESERVE-1 and DISK-RESERVE-2).
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
     in_the_world(async {
@@ -376,7 +375,7 @@ async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
 }
 
 /// A move must survive snapshots that outlast its request, or the replica is recreated forever
-/// (P5 of `kv::service::placement`).
+/// (SERVICE-PLACEMENT-5).
 #[tokio::test(start_paused = true)]
 async fn a_move_outlasts_the_request_that_asks_for_it() {
     assert!(in_the_world(slow_move_ends(None)).await);

@@ -93,11 +93,11 @@ fn the_lock_drill_passes_and_finds_each_of_its_mutants() {
     for seed in 1..=2 {
         assert_eq!(violations(seed, None), "", "seed {seed}");
     }
-    let commit = "A1 to A3 of coordinator::async_locks";
+    let commit = "ASYNC-LOCKS-1 to ASYNC-LOCKS-3";
     for (mutant, rule) in [
         (Mutant::WriteOverLostLock, commit),
         (Mutant::LostLockUnverified, commit),
-        (Mutant::LockRetakenAfterChange, "K1 of command::refresh"),
+        (Mutant::LockRetakenAfterChange, "REFRESH-1"),
         (Mutant::LockReplicationUnawaited, commit),
     ] {
         let found = (1..=6).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());

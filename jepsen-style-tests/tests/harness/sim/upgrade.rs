@@ -41,11 +41,11 @@ async fn an_upgrade_survives_rollbacks_joins_and_crashes() {
 #[tokio::test(start_paused = true)]
 async fn the_observer_finds_unsafe_upgrades() {
     for (mutant, race, rule) in [
-        (Mutant::FinalizeSkipsUnreachable, Race::Nothing, "V1 of kv::version"),
-        (Mutant::FinalizeIgnoresJoin, Race::Join, "V1 of kv::version"),
-        (Mutant::RequiredVersionUnsynced, Race::Nothing, "V1 of kv::version"),
-        (Mutant::OldBinaryOpensStore, Race::Nothing, "V2 of kv::version"),
-        (Mutant::ActiveVersionUnsaved, Race::Nothing, "V3 of kv::version"),
+        (Mutant::FinalizeSkipsUnreachable, Race::Nothing, "VERSION-1"),
+        (Mutant::FinalizeIgnoresJoin, Race::Join, "VERSION-1"),
+        (Mutant::RequiredVersionUnsynced, Race::Nothing, "VERSION-1"),
+        (Mutant::OldBinaryOpensStore, Race::Nothing, "VERSION-2"),
+        (Mutant::ActiveVersionUnsaved, Race::Nothing, "VERSION-3"),
     ] {
         let violation = drill(1, Some(mutant), race).await.err().unwrap_or_default();
         assert!(violation.starts_with(rule), "{mutant:?}: {violation:?}");

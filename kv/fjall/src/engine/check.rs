@@ -142,7 +142,7 @@ impl FjallEngine {
         Ok(check)
     }
 
-    /// Records the lost spans, and then writes the placeholders (I4 of `kv::engine`).
+    /// Records the lost spans, and then writes the placeholders (KV-ENGINE-4).
     fn discard(
         &self,
         table: &Table,

@@ -64,7 +64,8 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
         }
         match round % 8 {
             1 | 3 => tree.flush_active_memtable(0).unwrap(),
-            // This makes one run of many tables, without versions that the open snapshots see (W1).
+            // This makes one run of many tables, without versions that the open snapshots see
+            // (FJALL-SCAN-1).
             5 => tree.major_compact(8 << 10, snapshots[0].0.seqno()).unwrap(),
             6 => {
                 let mut tables = tree.ingestion().unwrap();

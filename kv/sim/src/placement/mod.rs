@@ -1,7 +1,7 @@
 //! A model of nodes and replica locations for testing [`kv::placement`] with 3 to 1,000 nodes.
 //!
 //! Moves execute immediately, in the steps that a leaseholder would take. Each step must keep a
-//! live quorum (D3 of `placement`).
+//! live quorum (KV-PLACEMENT-3).
 
 mod phases;
 mod timeline;

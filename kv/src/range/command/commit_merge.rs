@@ -8,7 +8,7 @@ use crate::range::merge::Merging;
 use crate::range::rejection::Rejection;
 use crate::range::state::{RangeState, damaged};
 
-/// Commits a merge (M4 to M7 of `range::merge`).
+/// Commits a merge (MERGE-4 to MERGE-7).
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct CommitMerge {
     /// The neighbour, which is frozen.
@@ -32,7 +32,7 @@ impl Kind for CommitMerge {
     type Body = CommitMerge;
 
     fn check(body: &CommitMerge, state: &RangeState) -> Result<(), Rejection> {
-        // The merge may have been rolled back or committed already (M4 of `range::merge`).
+        // The merge may have been rolled back or committed already (MERGE-4).
         match &state.applied.merging {
             Some(Merging::Takes(takes)) if takes.right.range_id == body.right_id => Ok(()),
             _ => Err(Rejection::Merging),
@@ -51,14 +51,14 @@ impl Kind for CommitMerge {
             return Err(damaged("a merge without a neighbour or a lease", range));
         };
         // The right range's reads and closed timestamp must stay valid under the merged lease
-        // (M5 of `range::merge`).
+        // (MERGE-5).
         lease.start = lease.start.max(body.lease_start);
         lease.expiration = lease.expiration.max(body.lease_end);
         state.applied.closed_ts = state.applied.closed_ts.max(body.closed_ts);
         state.keep_spans_within(batch);
         let old = &mut state.descriptor;
         // A generation above both lets caches and stores recognize that the right range is gone
-        // (M7 of `range::merge`).
+        // (MERGE-7).
         old.generation = old.generation.max(takes.right.generation) + 1;
         old.end = takes.right.end.clone();
         state.save_descriptor(batch);

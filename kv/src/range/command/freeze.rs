@@ -6,7 +6,7 @@ use crate::range::merge::{Frozen, Merging};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
-/// Freezes a range for a merge (M2 and M3 of `range::merge`).
+/// Freezes a range for a merge (MERGE-2 and MERGE-3).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Freeze {
     /// The left range, and the lease index that all replicas of this range have applied.
@@ -23,7 +23,7 @@ impl Kind for Freeze {
     fn check(body: &Freeze, state: &RangeState) -> Result<(), Rejection> {
         state.ensure_apart()?;
         // A command that applied after the replicas were checked may be missing on some of them,
-        // and the merge would then combine different data (M2 of `range::merge`).
+        // and the merge would then combine different data (MERGE-2).
         let is_as_named = body.generation == state.descriptor.generation
             && body.frozen.lease_index == state.applied.lease_index;
         if is_as_named { Ok(()) } else { Err(Rejection::Bounds) }

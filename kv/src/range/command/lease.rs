@@ -37,7 +37,7 @@ pub struct LeaseChange {
     #[prost(bool, tag = "5")]
     pub starts_write_bound: bool,
     /// The range's only replica has restarted, and has served nothing from the new lease's start
-    /// on (W2 of `clock::watermark`). Requires `Gate::QuickRestarts`.
+    /// on (WATERMARK-2). Requires `Gate::QuickRestarts`.
     #[prost(bool, tag = "6")]
     pub follows_restart: bool,
 }
@@ -53,7 +53,7 @@ impl Kind for LeaseChange {
         if *previous != state.lease {
             return Err(Rejection::Lease);
         }
-        // An outgoing replica cannot hold the lease (M2 of `range::members`).
+        // An outgoing replica cannot hold the lease (MEMBERS-2).
         if !state.descriptor.may_lead(ReplicaId(next.replica_id)) {
             return Err(Rejection::Members);
         }

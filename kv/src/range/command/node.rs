@@ -5,7 +5,7 @@ use crate::engine::{EngineBatch, EngineError};
 use crate::range::nodes::NodeDescriptor;
 use crate::range::state::RangeState;
 
-/// The body is the new descriptor. Returns 1 if the update is accepted (N2 of `range::nodes`).
+/// The body is the new descriptor. Returns 1 if the update is accepted (RANGE-NODES-2).
 pub(super) enum ChangeNode {}
 
 impl Kind for ChangeNode {

@@ -6,7 +6,7 @@ use crate::range::merge::{MergeSource, Merging};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
-/// Prepares a merge (M1 of `range::merge`).
+/// Prepares a merge (MERGE-1).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PrepareMerge {
     /// The right range, and the lease under which it must be frozen.

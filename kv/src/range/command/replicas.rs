@@ -15,7 +15,7 @@ impl Kind for ChangeReplicas {
 
     const CHANGES_MEMBERS: bool = true;
 
-    /// Checks that the step is legal and keeps the leaseholder (M1 to M3 of `range::members`).
+    /// Checks that the step is legal and keeps the leaseholder (MEMBERS-1 to MEMBERS-3).
     fn check(next: &RangeDescriptor, state: &RangeState) -> Result<(), Rejection> {
         state.ensure_apart()?;
         let holder = state.lease.as_ref().map(|lease| ReplicaId(lease.replica_id));

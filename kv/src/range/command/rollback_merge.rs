@@ -6,7 +6,7 @@ use crate::range::merge::Merging;
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
-/// Aborts a prepared merge (M4 of `range::merge`).
+/// Aborts a prepared merge (MERGE-4).
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct RollbackMerge {
     /// The neighbour.

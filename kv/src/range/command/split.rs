@@ -45,7 +45,7 @@ impl Kind for Split {
             // Rejects a split that was computed before another split or membership change.
             && left.generation == old.generation + 1
             && right.generation == left.generation;
-        // A pending merge relies on the current bounds (M1 of `range::merge`).
+        // A pending merge relies on the current bounds (MERGE-1).
         state.ensure_apart()?;
         if divides { Ok(()) } else { Err(Rejection::Bounds) }
     }

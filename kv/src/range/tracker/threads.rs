@@ -29,7 +29,7 @@ fn concurrently<T: Send + 'static, F: FnOnce(Arc<Tracker>) -> T + Send + 'static
     || thread.join().unwrap()
 }
 
-/// I3 of `range::tracker`. Shuttle reports a lost wake-up as a deadlock.
+/// TRACKER-3. Shuttle reports a lost wake-up as a deadlock.
 #[test]
 fn no_slot_is_open_after_a_revoked_lease_has_drained() {
     explore(SCHEDULES, || {
@@ -47,7 +47,7 @@ fn no_slot_is_open_after_a_revoked_lease_has_drained() {
     });
 }
 
-/// I1 of `range::tracker`.
+/// TRACKER-1.
 #[test]
 fn the_closed_timestamp_stays_below_every_open_writer() {
     explore(SCHEDULES, || {
@@ -67,7 +67,7 @@ fn the_closed_timestamp_stays_below_every_open_writer() {
     });
 }
 
-/// I1 of `range::cohort`.
+/// COHORT-1.
 #[test]
 fn a_writer_that_races_a_cohort_writes_above_what_the_cohort_closed_for_it() {
     explore(SCHEDULES, || {
@@ -83,7 +83,7 @@ fn a_writer_that_races_a_cohort_writes_above_what_the_cohort_closed_for_it() {
     });
 }
 
-/// Q4 of `store::store_liveness`.
+/// STORE-LIVENESS-4.
 #[test]
 fn a_lease_does_not_shrink_while_its_range_leaves_a_cohort() {
     explore(SCHEDULES, || {

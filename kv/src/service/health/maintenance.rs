@@ -173,7 +173,7 @@ pub(in crate::service) async fn check_removal(
         let has_followers = terms.votes() < terms.replicas;
         let is_free =
             |id| kind_on(id).is_none_or(|kind| kind == ReplicaKind::Learner && !has_followers);
-        // No region may get a majority of the voters (D11 of `placement`).
+        // No region may get a majority of the voters (KV-PLACEMENT-11).
         let is_capped = terms.must_survive_region() && kind_on(node) == Some(ReplicaKind::Voter);
         let is_allowed = |place: &Locality| {
             let voters = others.iter().filter(|(other, there)| {

@@ -30,9 +30,9 @@ impl Applier {
         replica: ReplicaId,
     ) -> Result<Vec<RangeId>, String> {
         // Replicas that the snapshot proves were merged away are no obstacle
-        // (S6 of `store::snapshot`).
+        // (STORE-SNAPSHOT-6).
         let old = self.superseded_by(&head.descriptor);
-        // A replica has no state during its installation (S11 of `store::snapshot`).
+        // A replica has no state during its installation (STORE-SNAPSHOT-11).
         if self
             .installing
             .iter()
@@ -112,13 +112,13 @@ impl Applier {
                 self.shared.damage.receiving.store(stage.part.range_id, Ordering::Relaxed);
                 if let Some(staged) = staging.take(&*self.engine, stage, now)? {
                     // The core learns of the snapshot only after an engine sync, because a crash
-                    // during installation resumes from the staged parts (S3 of `store::snapshot`).
+                    // during installation resumes from the staged parts (STORE-SNAPSHOT-3).
                     self.shared.unsynced(|unsynced| unsynced.staged.push(staged));
                     self.shared.sync_due.notify_one();
                 }
             }
             // The acknowledgement was lost, and the sender has repeated the part
-            // (S9 of `store::snapshot`).
+            // (STORE-SNAPSHOT-9).
             Some(staging) if staging.has(&stage.part) => drop(stage.answer.send(Ok(()))),
             _ => drop(stage.answer.send(Err("unexpected snapshot part".into()))),
         }
@@ -201,7 +201,7 @@ impl Applier {
         let mut shown = None;
         self.shared.publish(&state, |_, state| {
             // The read summary is missing, so revoke the lease before publishing
-            // (S10 of `store::snapshot`).
+            // (STORE-SNAPSHOT-10).
             if let Some(lease) = own {
                 state.tracker.revoke(lease.sequence);
             }
@@ -218,7 +218,7 @@ impl Applier {
             return Ok(());
         }
         // The log may be reset only once the installation is durable. A crash would otherwise leave
-        // the old data without its log (S4 of `store::snapshot`).
+        // the old data without its log (STORE-SNAPSHOT-4).
         self.shared.unsynced(|unsynced| unsynced.installed.push((range, installed)));
         self.shared.sync_due.notify_one();
         Ok(())

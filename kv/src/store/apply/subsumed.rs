@@ -1,4 +1,4 @@
-//! Removes replicas subsumed by a merge or a snapshot (M6 to M8 of `range::merge`).
+//! Removes replicas subsumed by a merge or a snapshot (MERGE-6 to MERGE-8).
 
 use super::{Applier, Pass};
 use crate::api::RangeEvent;

@@ -16,7 +16,7 @@ impl Core {
         }
     }
 
-    /// Covers the leases and closed timestamps that derive from `now` (W1 of `clock::watermark`).
+    /// Covers the leases and closed timestamps that derive from `now` (WATERMARK-1).
     pub(super) fn maintain_watermark(&self, now: Timestamp) {
         let clock = &self.env.clock;
         let Some(watermark) = clock.watermark() else { return };
@@ -40,7 +40,7 @@ impl Core {
     }
 
     /// Returns from when this process may replace an earlier process's lease, if the store has
-    /// never had a peer (W2 and W3 of `clock::watermark`).
+    /// never had a peer (WATERMARK-2 and WATERMARK-3).
     pub(super) fn earlier_lease_end(&self, state: &Published) -> Option<Timestamp> {
         let watermark = self.env.clock.watermark()?;
         let lease = state.lease.as_ref().filter(|lease| !lease.is_held_by(self.holder))?;

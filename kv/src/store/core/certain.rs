@@ -1,10 +1,10 @@
 //! Batches that are certain to apply, and batches that depend on them.
 //!
-//! A batch is *certain* if no earlier entry can make it fail (I5 of `store::core`). Only a change of
-//! leader can then lose it, so later batches may be evaluated on its results before it commits.
+//! A batch is *certain* if no earlier entry can make it fail (CORE-5). Only a change of leader can
+//! then lose it, so later batches may be evaluated on its results before it commits.
 //!
-//! - C1. A proposer learns that its batch is appended only if the batch is certain.
-//! - C2. A dependent batch is appended only in the term of its predecessors. A leader never
+//! - CERTAIN-1. A proposer learns that its batch is appended only if the batch is certain.
+//! - CERTAIN-2. A dependent batch is appended only in the term of its predecessors. A leader never
 //!   overwrites its log, so they precede it there. Raft commits no entry without the earlier ones,
 //!   and the replicas need no check of their own.
 
@@ -24,7 +24,8 @@ impl Replica {
         self.last_rule.1 <= applied
     }
 
-    /// Returns whether the log still has the proposal's predecessors, if this replica leads (C2).
+    /// Returns whether the log still has the proposal's predecessors, if this replica leads
+    /// (CERTAIN-2).
     pub(super) fn has_predecessors(&self, waiter: &Waiter, env: &Env) -> bool {
         waiter.required_term().is_none_or(|term| {
             term == self.group.term() || env.mutation(Mutant::DependentIgnoresTerm)

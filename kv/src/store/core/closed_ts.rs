@@ -35,7 +35,7 @@ impl Replica {
     fn quiet_at(&mut self, holder: Holder, now: Timestamp) -> Option<LogPosition> {
         let state = self.state.as_ref().filter(|_| !self.is_installing)?;
         // Close nothing beyond the lease's end or during a transfer, because the next leaseholder
-        // would not know of it (P3 of `store::closed_ts`).
+        // would not know of it (CLOSED-TS-3).
         let lease = state.lease.as_ref().filter(|lease| {
             lease.is_held_by(holder)
                 && now < state.lease_end()
@@ -59,7 +59,7 @@ impl Core {
     pub(super) fn close_idle_ranges(&mut self, now: Timestamp) {
         let target = now.saturating_sub(self.config.closed_lag);
         // Withdraw these ranges, or followers would keep pairing new timestamps with their old
-        // positions (P2 of `store::closed_ts`).
+        // positions (CLOSED-TS-2).
         let mut changes: Changes = std::mem::take(&mut self.idle_withdrawals)
             .into_iter()
             .map(|range| (range, None))

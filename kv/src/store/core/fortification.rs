@@ -182,7 +182,7 @@ impl Replica {
         match lease.is_held_by(holder) {
             true => state.lease_end(),
             // Only the holder knows how far support has extended its lease. Others assume the
-            // latest time that they or their voters have promised (Q2 of `store::store_liveness`).
+            // latest time that they or their voters have promised (STORE-LIVENESS-2).
             false => lease
                 .expiration_ts()
                 .max(self.fortifications.voters_promised)
@@ -220,8 +220,8 @@ impl Replica {
         }
     }
 
-    /// Starts fortification if allowed, and extends the lease to the end of its support (Q1 and
-    /// Q4 of `store::store_liveness`). Runs on each tick while awake.
+    /// Starts fortification if allowed, and extends the lease to the end of its support
+    /// (STORE-LIVENESS-1 and STORE-LIVENESS-4). Runs on each tick while awake.
     pub(super) fn maintain_fortification(&mut self, outlook: &TickInputs) {
         let is_calling = self.fortifications.fortified().is_some();
         if !is_calling && !self.group.is_leader() {
@@ -257,7 +257,7 @@ impl Replica {
             && !state.is_frozen()
         {
             // A new round number keeps responses to earlier rounds from counting
-            // (Q1 of `store::store_liveness`).
+            // (STORE-LIVENESS-1).
             self.fortifications.call += 1;
             self.fortifications.bond = FortificationRole::Calls { fortified: Vec::new() };
         }
@@ -300,7 +300,7 @@ impl Core {
         self.config.support_duration / 2
     }
 
-    /// Bounds the support promised to `node` before a restart (Q5 of `store::store_liveness`).
+    /// Bounds the support promised to `node` before a restart (STORE-LIVENESS-5).
     pub(super) fn promised_before(&self, node: Option<NodeId>) -> Timestamp {
         if self.env.mutation(Mutant::RestartForgetsPromises) {
             return Timestamp::ZERO;
@@ -356,7 +356,7 @@ impl Core {
     }
 
     /// Ends fortification before a non-routine command. Extends the lease in the log first, unless
-    /// the command is itself a lease change (Q4 of `store::store_liveness`).
+    /// the command is itself a lease change (STORE-LIVENESS-4).
     pub(super) fn end_fortification(&mut self, range: RangeId, now: Timestamp, is_lease: bool) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let was_calling = replica.fortifications.fortified().is_some();
@@ -367,7 +367,7 @@ impl Core {
     }
 
     /// Returns false if fortification requires dropping the message. The message may instead
-    /// release the follower (Q2 and Q3 of `store::store_liveness`).
+    /// release the follower (STORE-LIVENESS-2 and STORE-LIVENESS-3).
     pub(super) fn admits_message(&mut self, range: RangeId, summary: &MessageSummary) -> bool {
         let follows = |core: &Core| match core.replicas.get(&range)?.fortifications.bond {
             FortificationRole::Follows { leader, term, call, .. } => Some((leader, term, call)),
@@ -389,7 +389,7 @@ impl Core {
             return true;
         };
         // A delayed end of an earlier round must not release the follower
-        // (Q3 of `store::store_liveness`).
+        // (STORE-LIVENESS-3).
         let is_over =
             |round: Fortification| round.is_over && round.call >= call && summary.term == term;
         if summary.led_in > term {
@@ -409,7 +409,7 @@ impl Core {
             self.lose_leader(range, None);
         } else if summary.term > term || summary.hands_over {
             // raft-rs would adopt the term or campaign, and so break the promise not to vote
-            // (Q2 of `store::store_liveness`).
+            // (STORE-LIVENESS-2).
             return self.env.mutation(Mutant::SleepersForced);
         }
         true
@@ -455,7 +455,7 @@ impl Core {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let (group, fortifications) = (&replica.group, &mut replica.fortifications);
         // Remember the promises that voters report, since a new lease must start after all of them
-        // (Q2 of `store::store_liveness`).
+        // (STORE-LIVENESS-2).
         if !summary.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
             fortifications.voters_promised = fortifications.voters_promised.max(summary.promised);
         }

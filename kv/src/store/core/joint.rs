@@ -1,9 +1,9 @@
 //! Joint proposals: batches of several ranges that take effect together or not at all.
 //!
-//! - J1. Every part is appended, or none is. Each must be certain to apply (I5 of `store::core`).
-//! - J2. All parts are appended in one step, so one turn writes them in one atomic log batch
-//!   (I1 of `kv::log`).
-//! - J3. Each range has only this replica, so a durable entry commits even after a crash.
+//! - CORE-JOINT-1. Every part is appended, or none is. Each must be certain to apply (CORE-5).
+//! - CORE-JOINT-2. All parts are appended in one step, so one turn writes them in one atomic log
+//!   batch (LOG-1).
+//! - CORE-JOINT-3. Each range has only this replica, so a durable entry commits even after a crash.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,7 @@ impl Core {
             if number > 0 && self.env.mutation(Mutant::JointPartsWrittenApart) {
                 self.active.remove(&range);
             }
-            // Earlier parts cannot be withdrawn, so stop before the log is written (J1).
+            // Earlier parts cannot be withdrawn, so stop before the log is written (CORE-JOINT-1).
             if is_certain && last(self) == before {
                 return Err(LogError::Refused { range, reason: "a joint proposal lost a part" });
             }

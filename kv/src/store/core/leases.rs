@@ -1,4 +1,4 @@
-//! Lease acquisition, extension and colocation with leadership (I1 to I4 of `store::core`).
+//! Lease acquisition, extension and colocation with leadership (CORE-1 to CORE-4).
 
 use std::sync::atomic::Ordering;
 
@@ -20,13 +20,13 @@ impl Core {
         let holder = self.holder;
         let duration = self.config.lease_duration;
         // Another holder's lease may rest on support that this node promised before it restarted
-        // (Q5 of `store::store_liveness`).
+        // (STORE-LIVENESS-5).
         let last = state.lease.as_ref().filter(|lease| !lease.is_held_by(holder));
         let promised_before =
             last.map_or(Timestamp::ZERO, |last| self.promised_before(Some(NodeId(last.node_id))));
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         // A second proposal would name the same previous lease, so at most one could apply
-        // (I3 of `store::core`).
+        // (CORE-3).
         if still_waiting(&mut replica.lease_in_flight) {
             return;
         }
@@ -58,7 +58,7 @@ impl Core {
                 }
                 let due = end.saturating_sub(self.config.lease_renewal);
                 // Record any support-based extension in the log immediately
-                // (Q4 of `store::store_liveness`).
+                // (STORE-LIVENESS-4).
                 if now < due && state.is_plain() {
                     replica.quiet_until = due;
                     return;
@@ -66,9 +66,9 @@ impl Core {
                 Lease { expiration: expiration.max(end.raw()), ..lease.clone() }
             }
             Some(lease) if now < end => {
-                // Another holder's lease is still valid (I2 of `store::core`). Hand leadership to
-                // it, unless it is an earlier incarnation of this node or the lease could expire
-                // during the transfer, when Raft drops proposals.
+                // Another holder's lease is still valid (CORE-2). Hand leadership to it, unless it
+                // is an earlier incarnation of this node or the lease could expire during the
+                // transfer, when Raft drops proposals.
                 let transfer = self.config.tick * ELECTION_TICKS as u32;
                 if lease.node_id != holder.node.0 && now.saturating_add(transfer) < end {
                     replica.group.transfer_to(ReplicaId(lease.replica_id));
@@ -76,8 +76,8 @@ impl Core {
                 }
                 return;
             }
-            // An outgoing replica takes no lease (M2 of `range::members`). A draining node takes
-            // one only if the range has long had none.
+            // An outgoing replica takes no lease (MEMBERS-2). A draining node takes one only if the
+            // range has long had none.
             _ if !state.descriptor.may_lead(id)
                 || self.shared.draining.load(Ordering::SeqCst)
                     && !others.is_empty()

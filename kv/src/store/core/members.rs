@@ -42,7 +42,7 @@ pub(super) struct Leaving {
     ordered: BTreeSet<RangeId>,
     /// Ranges that were merged away. Their logs wait for the engine.
     pub(super) merged: BTreeSet<RangeId>,
-    /// Maps right to left ranges for splits that are not yet durable (R5 of `store::removal`).
+    /// Maps right to left ranges for splits that are not yet durable (REMOVAL-5).
     pub(super) unsynced_splits: BTreeMap<RangeId, RangeId>,
     /// The last fortified follower checked.
     asked: Option<RangeId>,
@@ -93,7 +93,7 @@ impl Core {
         self.shared.supports().set_neighbours(nodes);
     }
 
-    /// Proposes leaving a joint configuration if this is the leaseholder (M4 of `range::members`).
+    /// Proposes leaving a joint configuration if this is the leaseholder (MEMBERS-4).
     pub(super) fn leave_joint(&mut self, range: RangeId, now: Timestamp, state: &Published) {
         let holder = self.holder;
         let holds = |lease: &&Lease| lease.is_held_by(holder) && now < state.lease_end();
@@ -127,7 +127,7 @@ impl Core {
         self.shared.queue_removal_check(range);
     }
 
-    /// Schedules membership checks for possibly removed replicas (R1 of `store::removal`).
+    /// Schedules membership checks for possibly removed replicas (REMOVAL-1).
     pub(super) fn schedule_removal_checks(&mut self) {
         if !self.ticks.is_multiple_of(LOOK_TICKS) {
             return;
@@ -159,11 +159,11 @@ impl Core {
     }
 
     /// Destroys the replica if the leaseholder's descriptor `now` proves its removal
-    /// (R1 of `store::removal`).
+    /// (REMOVAL-1).
     pub(super) fn end_removed(&mut self, now: &RangeDescriptor) -> Result<(), LogError> {
         let (range, store) = (now.id(), self.own.store);
         // Recovery may need this log to replay a split that is not yet durable
-        // (R5 of `store::removal`).
+        // (REMOVAL-5).
         let owes_split =
             self.leaving.owes_split(range) && !self.env.mutation(Mutant::RemovalBeforeSplitSync);
         if self.has_many_ending() || self.is_ending(range) || owes_split {
@@ -175,8 +175,7 @@ impl Core {
         if let Some(replica) = self.replicas.get(&range).filter(|replica| replica.state.is_some()) {
             let is_quiet = replica.group.is_applied() && replica.applying == 0;
             if replica.is_installing || !is_quiet || replica.group.id() >= heir {
-                // A split may need to apply first (U6 of `core::uninitialised`). The caller
-                // retries.
+                // A split may need to apply first (UNINITIALISED-6). The caller retries.
                 return Ok(());
             }
             self.remove_replica(range);
@@ -218,7 +217,7 @@ impl Core {
     }
 
     /// Returns the pending write that deletes a replica's log. Data is deleted afterwards
-    /// (R2 of `store::removal`).
+    /// (REMOVAL-2).
     pub(super) fn ending(&mut self, range: RangeId) -> Option<GroupWrite> {
         let at = self.leaving.ending.iter().position(|(ending, _)| *ending == range)?;
         let (_, heir) = self.leaving.ending.swap_remove(at);

@@ -15,7 +15,7 @@ const LEFTOVERS_MAX: usize = 16;
 
 impl Core {
     /// Drops the groups of `taken`, releases the budget of `skipped` entries, and schedules
-    /// deletion of the logs of `ended` (M6 of `range::merge`).
+    /// deletion of the logs of `ended` (MERGE-6).
     pub(super) fn end_merged(
         &mut self,
         taken: Vec<RangeId>,
@@ -49,7 +49,7 @@ impl Core {
     }
 
     /// Removes replicas that the leaseholder's descriptor `now` proves were merged away
-    /// (M8 of `range::merge`).
+    /// (MERGE-8).
     pub(super) fn end_superseded(&mut self, now: &RangeDescriptor) {
         let mut here = self.shared.overlapping(&now.start, &now.end, LEFTOVERS_MAX);
         here.retain(|old| now.supersedes(old));
@@ -66,8 +66,7 @@ impl Core {
                 continue;
             }
             if let Some(replica) = self.replicas.get(&range) {
-                // A split may need to apply first (U6 of `core::uninitialised`). The caller
-                // retries.
+                // A split may need to apply first (UNINITIALISED-6). The caller retries.
                 if !replica.group.is_applied() || replica.applying != 0 {
                     continue;
                 }

@@ -3,7 +3,7 @@
 //! Fortified followers ([`super::fortification`]) need heartbeats only while they may be behind. A
 //! proposal wakes only the leader: followers stay fortified and keep supporting the lease.
 //!
-//! No member is left behind (Q6 of `store::store_liveness`):
+//! No member is left behind (STORE-LIVENESS-6):
 //!
 //! | Member | Wakeup |
 //! |---|---|
@@ -98,8 +98,8 @@ impl Core {
         }
     }
 
-    /// Proposes the truncation that T6 of `store::truncation` requires. Returns whether the range
-    /// must stay awake for it.
+    /// Proposes the truncation that TRUNCATION-6 requires. Returns whether the range must stay
+    /// awake for it.
     pub(super) fn truncate_before_quiescing(&mut self, range: RangeId, now: Timestamp) -> bool {
         let Some(replica) = self.replicas.get(&range) else { return false };
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else {
@@ -144,7 +144,7 @@ impl Core {
     pub(super) fn remove_replica(&mut self, range: RangeId) -> Option<Replica> {
         let replica = self.replicas.remove(&range)?;
         let asleep = self.quiesced_ranges.remove(range);
-        // Followers must stop advancing this range's closed timestamp (P2 of `store::closed_ts`).
+        // Followers must stop advancing this range's closed timestamp (CLOSED-TS-2).
         if replica.announced_idle.or_else(|| asleep?.0.announced_idle).is_some() {
             self.idle_withdrawals.insert(range);
         }

@@ -5,9 +5,9 @@
 //! range is handled individually (`single`) if it has just quiesced, has left its cohort, or its
 //! support is expiring or changing.
 //!
-//! - I1. A quiesced range is in `single` or its cohort, or has left the cohort and enters `single`
-//!   on the next pass.
-//! - I2. Every cohort member is idle and was last announced as idle.
+//! - QUIESCED-RANGES-1. A quiesced range is in `single` or its cohort, or has left the cohort and
+//!   enters `single` on the next pass.
+//! - QUIESCED-RANGES-2. Every cohort member is idle and was last announced as idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,7 +112,7 @@ impl QuiescedRanges {
     }
 
     /// Extends leases to the end of their support. Returns the ranges to wake: those with expiring
-    /// support, a live unfortified member (Q6 of `store::store_liveness`) or a revoked lease.
+    /// support, a live unfortified member (STORE-LIVENESS-6) or a revoked lease.
     pub(super) fn prolong(&mut self, outlook: &TickInputs) -> Vec<RangeId> {
         let TickInputs { had, now, own, soon, .. } = outlook;
         self.move_cohorts(|SupporterSet { fortified, .. }, parties| {

@@ -63,7 +63,7 @@ impl Replica {
         let mut followers = Vec::new();
         for (id, mut follower) in self.group.followers() {
             let last_live = self.peers.last_live(id);
-            // A replica is silent while installing a snapshot (S8 of `store::snapshot`). The sender
+            // A replica is silent while installing a snapshot (STORE-SNAPSHOT-8). The sender
             // detects its failure.
             if follower.state != FollowerState::TakesSnapshot
                 && tick - last_live > FOLLOWER_DOWN_TICKS
@@ -91,7 +91,7 @@ impl Replica {
 }
 
 impl Core {
-    /// Compares the logs with their budget (T7 of `store::truncation`).
+    /// Compares the logs with their budget (TRUNCATION-7).
     pub(super) fn measure_logs(&mut self) {
         let (mut used, mut long) = (0, Vec::new());
         for (range, replica) in &self.replicas {

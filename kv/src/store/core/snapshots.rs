@@ -108,7 +108,7 @@ impl Core {
         }
     }
 
-    /// Installs or discards a fully staged snapshot (S5 and S7 of `store::snapshot`).
+    /// Installs or discards a fully staged snapshot (STORE-SNAPSHOT-5 and STORE-SNAPSHOT-7).
     pub(super) fn staged(&mut self, staged: Staged) {
         let range = staged.range;
         match self.obstacle(&staged) {
@@ -145,12 +145,12 @@ impl Core {
             return Some("this store has a different replica");
         }
         // Installation would replace the data under requests that are being served
-        // (S7 of `store::snapshot`).
+        // (STORE-SNAPSHOT-7).
         if replica.state.as_ref().is_some_and(holds) {
             return Some("the replica has a lease");
         }
         // A refill skips no split, whose right side might have a log here that waits for it
-        // (U6 of `core::uninitialised`).
+        // (UNINITIALISED-6).
         let generation = replica.state.as_ref().map(|state| state.descriptor.generation);
         let refills = self.refills.is_damaged(replica)
             && generation == Some(staged.note.descriptor.generation);
@@ -176,7 +176,7 @@ impl Core {
         self.active.insert(range);
     }
 
-    /// Returns the range's pending log reset, if any (S4 of `store::snapshot`).
+    /// Returns the range's pending log reset, if any (STORE-SNAPSHOT-4).
     pub(super) fn reset(&mut self, range: RangeId) -> Result<Option<GroupWrite>, LogError> {
         let Some(reset) = self.resets.get_mut(&range).filter(|reset| !reset.is_written) else {
             return Ok(None);
@@ -188,7 +188,7 @@ impl Core {
         reset.is_written = true;
         let state = &reset.installed.state;
         let (index, term) = (state.applied_index, state.applied_term);
-        // Later entries may be acknowledged (D4 of `store::damage`).
+        // Later entries may be acknowledged (DAMAGE-4).
         let has_entry = match self.log.term(range, index) {
             Err(LogError::NoEntry { .. }) => false,
             found => found? == term,

@@ -10,24 +10,25 @@
 //! Stores apply a split independently. A lagging store learns of the right range through messages
 //! and votes immediately, so a quorum exists before all stores have applied the split.
 //!
-//! - U1. A vote is persisted before it is sent, and survives initialisation.
-//! - U2. A removed replica never returns. The log stores the lowest allowed replica ID
+//! - UNINITIALISED-1. A vote is persisted before it is sent, and survives initialisation.
+//! - UNINITIALISED-2. A removed replica never returns. The log stores the lowest allowed replica ID
 //!   (`replica_floor`) before a replica with a higher ID sends anything.
-//! - U3. If a split creates a replica with a lower ID than the local one, that replica has since
-//!   been removed. Its data is never served and is deleted ([`crate::store::removal`]).
-//! - U4. An uninitialised replica drops appends while a local range covers its start key, since a
-//!   split will supply its data. Rejecting them would make the leader send a snapshot that overlaps
-//!   a live range.
-//! - U5. Their number is bounded, and silent ones are dropped. Their votes remain (U1).
-//! - U6. A range with log entries but no engine state lost its split in a crash. The left range's
-//!   log has the split as committed ([`Core::created`] ensures this before the right log is
-//!   written). No replica is created until the split is replayed, because its vote would ignore
-//!   acknowledged entries.
-//! - U7. A replica that is installing a snapshot is not replaced, even if removed meanwhile, or the
-//!   final log reset would hit its successor. It is removed normally afterwards.
-//! - U8. A replica initialised by a split notifies its leader immediately. Otherwise the appends
-//!   dropped under U4 wait for a heartbeat. In a chain of splits these delays add up, to minutes
-//!   for a thousand ranges.
+//! - UNINITIALISED-3. If a split creates a replica with a lower ID than the local one, that replica
+//!   has since been removed. Its data is never served and is deleted ([`crate::store::removal`]).
+//! - UNINITIALISED-4. An uninitialised replica drops appends while a local range covers its start
+//!   key, since a split will supply its data. Rejecting them would make the leader send a snapshot
+//!   that overlaps a live range.
+//! - UNINITIALISED-5. Their number is bounded, and silent ones are dropped. Their votes remain
+//!   (UNINITIALISED-1).
+//! - UNINITIALISED-6. A range with log entries but no engine state lost its split in a crash. The
+//!   left range's log has the split as committed ([`Core::created`] ensures this before the right
+//!   log is written). No replica is created until the split is replayed, because its vote would
+//!   ignore acknowledged entries.
+//! - UNINITIALISED-7. A replica that is installing a snapshot is not replaced, even if removed
+//!   meanwhile, or the final log reset would hit its successor. It is removed normally afterwards.
+//! - UNINITIALISED-8. A replica initialised by a split notifies its leader immediately. Otherwise
+//!   the appends dropped under UNINITIALISED-4 wait for a heartbeat. In a chain of splits these
+//!   delays add up, to minutes for a thousand ranges.
 //!
 //! Only a request from a leader or candidate, sent by its own node, creates a replica.
 //!
@@ -68,7 +69,8 @@ impl Core {
         let is_uninitialised = self.uninitialised.contains_key(&range);
         let covered = is_uninitialised && self.is_covered(&message);
         if is_uninitialised {
-            // A crash may have lost committed initial state (U6), so ignore the commit index.
+            // A crash may have lost committed initial state (UNINITIALISED-6), so ignore the commit
+            // index.
             message.commit = 0;
         }
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
@@ -107,7 +109,7 @@ impl Core {
                 }
                 return Ok(true);
             }
-            // A replica installing a snapshot must not be replaced (U7).
+            // A replica installing a snapshot must not be replaced (UNINITIALISED-7).
             let is_there = replica.state.is_some() || replica.is_installing;
             if is_there || message.to < replica.group.id().0 {
                 return Ok(false);
@@ -118,7 +120,7 @@ impl Core {
         }
         let known = self.log.state(range)?;
         // The log belongs to a split that has yet to be replayed. An empty replica's vote would
-        // ignore its entries (U6).
+        // ignore its entries (UNINITIALISED-6).
         if known.as_ref().is_some_and(|state| state.last_index > INITIAL_INDEX) {
             return Ok(false);
         }
@@ -129,7 +131,7 @@ impl Core {
         let shown = self.shared.published(range);
         let shown = shown.and_then(|state| Some(state.descriptor.replica_on(self.own.store)?.id()));
         let is_coming = shown.is_some_and(|shown| message.to <= shown.0);
-        // A delayed message must not revive a removed replica (U2).
+        // A delayed message must not revive a removed replica (UNINITIALISED-2).
         if message.to < floor.max(1) || is_full || is_coming {
             return Ok(false);
         }
@@ -151,7 +153,7 @@ impl Core {
         state: Arc<Published>,
     ) -> Result<(), LogError> {
         // Persist the split's commit index before the right log is written, so that a restart
-        // replays the split (U6).
+        // replays the split (UNINITIALISED-6).
         if let Some(left_side) = self.replicas.get_mut(&left) {
             left_side.commit_to_log = true;
             self.active.insert(left);
@@ -164,7 +166,7 @@ impl Core {
             leader = replica.group.leader();
             if replica.group.is_writing() {
                 // The new group would resend a vote that is not yet durable
-                // (U1 of `core::uninitialised`).
+                // (UNINITIALISED-1).
                 self.late.insert(range, (left, state));
                 return Ok(());
             }
@@ -176,7 +178,7 @@ impl Core {
                 _ if holds_lease || self.env.clock.watermark().is_some() => {
                     replica.group.campaign()
                 }
-                // Prompt the leader to resend dropped appends (U8 of `core::uninitialised`).
+                // Prompt the leader to resend dropped appends (UNINITIALISED-8).
                 Some(leader) => replica.group.acknowledge(leader),
                 None => {}
             }
@@ -184,7 +186,7 @@ impl Core {
         Ok(())
     }
 
-    /// Returns true for an append to a range that a pending split will create (U4).
+    /// Returns true for an append to a range that a pending split will create (UNINITIALISED-4).
     fn is_covered(&self, message: &RaftMessage) -> bool {
         let start = &message.start_key[..];
         message.is_append()
@@ -192,12 +194,12 @@ impl Core {
             && !self.shared.overlapping(start, &keys::successor(start), 1).is_empty()
     }
 
-    /// Returns the lowest replica ID allowed on this store (U2).
+    /// Returns the lowest replica ID allowed on this store (UNINITIALISED-2).
     pub(super) fn replica_floor(&self, range: RangeId) -> Result<u64, LogError> {
         Ok(self.log.state(range)?.map_or(0, |state| state.replica_floor))
     }
 
-    /// Drops uninitialised replicas that receive no messages (U5).
+    /// Drops uninitialised replicas that receive no messages (UNINITIALISED-5).
     pub(super) fn drop_idle_uninitialised(&mut self) {
         let ticks = self.ticks;
         let silent = |last_message: &u64| ticks - last_message > SILENT_TICKS_MAX;

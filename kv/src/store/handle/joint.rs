@@ -59,7 +59,7 @@ impl StoreHandle {
         place.send(Input::ProposeJointly(proposals));
         let proposers = self.proposers.clone();
         if Arc::strong_count(&proposers) > CROWD + 1 {
-            // Yield so that other proposals can share the turn (D6 of `store::driver`).
+            // Yield so that other proposals can share the turn (STORE-DRIVER-6).
             let _turn = WakeGuard(self);
             self.env.tasks.give_way().await;
         } else {

@@ -20,7 +20,7 @@ impl StoreHandle {
             ..RangeError::default()
         };
         if self.shared.room() == DiskStatus::Out {
-            // A full disk accepts no snapshots (O3 of `store::disk_reserve`).
+            // A full disk accepts no snapshots (DISK-RESERVE-3).
             return Err(refuse("the disk is full".into()));
         }
         // A stream must not outrun the compactions. The wait stays below the silence that ends it.

@@ -3,14 +3,15 @@
 //! Recovery from a lost majority starts here; see `docs/internals/recovery.md`. The stores are
 //! modified, so callers pass copies.
 //!
-//! - S1. A replica's state is a prefix of the history of each of its keys. Splits and merges raise
-//!   the generation, so generation and applied index order all states of one key.
-//! - S2. A [`Piece`] holds every command with a write timestamp at or below its `closed`.
-//! - S3. A log entry is applied only if it is known to be committed, or if the survivors could
-//!   elect a leader that commits it.
-//! - S4. A piece is *complete* if the survivors include a quorum of its range. It then holds every
-//!   command that was ever committed.
-//! - S5. A piece comes from a replica that has lost none of its keys.
+//! - STORE-SALVAGE-1. A replica's state is a prefix of the history of each of its keys. Splits and
+//!   merges raise the generation, so generation and applied index order all states of one key.
+//! - STORE-SALVAGE-2. A [`Piece`] holds every command with a write timestamp at or below its
+//!   `closed`.
+//! - STORE-SALVAGE-3. A log entry is applied only if it is known to be committed, or if the
+//!   survivors could elect a leader that commits it.
+//! - STORE-SALVAGE-4. A piece is *complete* if the survivors include a quorum of its range. It then
+//!   holds every command that was ever committed.
+//! - STORE-SALVAGE-5. A piece comes from a replica that has lost none of its keys.
 
 mod new_store;
 mod replay;
@@ -42,7 +43,7 @@ pub struct Piece {
     pub range: RangeId,
     /// The replica's node.
     pub node: NodeId,
-    /// The bound of S2, or [`Timestamp::MAX`] if the piece is complete.
+    /// The bound of STORE-SALVAGE-2, or [`Timestamp::MAX`] if the piece is complete.
     pub closed: Timestamp,
     /// The state before this time may have been collected.
     pub gc_threshold: Timestamp,
@@ -53,7 +54,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// Whether the piece holds every committed command (S4).
+    /// Whether the piece holds every committed command (STORE-SALVAGE-4).
     pub fn is_complete(&self) -> bool {
         self.closed == Timestamp::MAX
     }
@@ -129,8 +130,8 @@ impl Survey {
     }
 }
 
-/// Chooses the newest replica of a span. It has all the writes of the others (S1), so their closed
-/// timestamps hold for it too.
+/// Chooses the newest replica of a span. It has all the writes of the others (STORE-SALVAGE-1), so
+/// their closed timestamps hold for it too.
 fn choose(
     span: Range<Bytes>,
     covering: &[&Candidate<'_>],

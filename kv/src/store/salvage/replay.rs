@@ -1,4 +1,4 @@
-//! Applies the log entries that no surviving replica of a range has applied (S3).
+//! Applies the log entries that no surviving replica of a range has applied (STORE-SALVAGE-3).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ pub(super) fn replay_all(
         let mut holders: Vec<_> =
             stores.iter_mut().filter(|store| store.replicas.contains_key(&range)).collect();
         holders.sort_by_key(|store| store.replicas[&range].applied.index);
-        // The older replicas must supply what the newest has lost (S5 of `store::salvage`).
+        // The older replicas must supply what the newest has lost (STORE-SALVAGE-5).
         let needed = holders.iter().rposition(|store| !is_damaged(store)).unwrap_or(0);
         for store in holders.into_iter().skip(needed) {
             let state = &store.replicas[&range];
@@ -86,7 +86,8 @@ pub(super) fn replay_all(
             let leader = logs.iter().filter(|log| log.last > applied).max_by_key(|log| log.last);
             let is_complete = can_elect(store, state, leader, &logs)?;
             // With a quorum, the most up-to-date log would win an election and commit all of its
-            // entries. Without one, only a commit index proves that an entry was committed (S3).
+            // entries. Without one, only a commit index proves that an entry was committed
+            // (STORE-SALVAGE-3).
             let source = match is_complete {
                 true => leader.map(|log| (log, log.last.1)),
                 false => {
@@ -196,7 +197,8 @@ fn apply(
     Ok(created)
 }
 
-/// Completes a batch's copies. The store cannot supply the keys of those that fail (S5).
+/// Completes a batch's copies. The store cannot supply the keys of those that fail
+/// (STORE-SALVAGE-5).
 fn fill_copies(store: &mut Survivor, batch: &mut EngineBatch) -> Result<(), EngineError> {
     let view = store.engine.snapshot();
     let read = |key: &[u8]| match view.get(key) {

@@ -57,7 +57,7 @@ impl Survivor {
         let (view, mut replicas) = (engine.snapshot(), BTreeMap::new());
         for state in RangeState::load_all(&*view)? {
             let range = state.descriptor.id();
-            // A removed replica may be partly deleted (R2 of `store::removal`).
+            // A removed replica may be partly deleted (REMOVAL-2).
             let is_whole = match &log {
                 Ok(log) => {
                     let floor = log.state(range)?.map_or(0, |group| group.replica_floor);

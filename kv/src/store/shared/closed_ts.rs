@@ -84,7 +84,7 @@ impl ClosedTsReceiver {
         let follows = known.number.0 == number.0 && known.number.1 + 1 == number.1;
         // A delayed message would undo later updates.
         let is_late = known.number.0 == number.0 && number.1 <= known.number.1;
-        // After a gap, a range may have become active unnoticed (P2 of `store::closed_ts`).
+        // After a gap, a range may have become active unnoticed (CLOSED-TS-2).
         if is_late || !(news.begins || follows) {
             return false;
         }
@@ -132,13 +132,13 @@ impl Shared {
         self.quiet_closed.notify_one();
     }
 
-    /// Returns the highest timestamp safe for follower reads here (P1 of `store::closed_ts`).
+    /// Returns the highest timestamp safe for follower reads here (CLOSED-TS-1).
     pub(crate) fn closed_through(&self, published: &Published) -> Timestamp {
         let announced = published.lease.as_ref().and_then(|lease| {
             let closed_ts_receiver = self.closed_ts_receiver();
             let closed = closed_ts_receiver.by_node.get(&NodeId(lease.node_id))?;
             // A replica that is behind a position may lack writes below the timestamp
-            // (P1 of `store::closed_ts`).
+            // (CLOSED-TS-1).
             let is_there = |place: &LogPosition| {
                 place.sequence == lease.sequence && place.lease_index <= published.lease_index
             };

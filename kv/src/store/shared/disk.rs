@@ -60,7 +60,7 @@ impl Disk {
         (!state.is_multiple_of(ROUND)).then_some(state / ROUND)
     }
 
-    /// Returns true while the disk is stalled (D1 of `store::stall`).
+    /// Returns true while the disk is stalled (STALL-1).
     pub(crate) fn is_suspected(&self) -> bool {
         self.suspected.load(Ordering::Relaxed)
     }

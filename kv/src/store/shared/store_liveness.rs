@@ -38,7 +38,7 @@ pub(crate) struct StoreLiveness {
     had: ReceivedSupport,
     /// Withdrawals not yet reported to the core.
     ended: Vec<WithdrawnSupport>,
-    /// No support extends beyond it (B1 of `store::clock_bound`). Set when the store starts.
+    /// No support extends beyond it (CLOCK-BOUND-1). Set when the store starts.
     limit: Option<Timestamp>,
 }
 
@@ -76,7 +76,7 @@ impl StoreLiveness {
         let given = self.given.entry(node).or_default();
         let old = given.promise;
         // A restart or a lapse starts a new epoch. Followers fortified under the old one are
-        // released, so a leader must not count them again (Q1 of `store::store_liveness`).
+        // released, so a leader must not count them again (STORE-LIVENESS-1).
         if given.incarnation != incarnation || now >= old.until || old.number == 0 {
             if old.number != 0 {
                 self.ended.push(WithdrawnSupport { node, promise: old });
@@ -139,7 +139,7 @@ impl ReceivedSupport {
     }
 
     /// Returns true if `node` gives support under an epoch not in `fortified`: it missed
-    /// fortification or has since been away (Q6 of `store::store_liveness`).
+    /// fortification or has since been away (STORE-LIVENESS-6).
     pub(crate) fn is_news(
         &self,
         node: NodeId,
@@ -151,7 +151,7 @@ impl ReceivedSupport {
     }
 
     /// Returns the end of quorum support from the `fortified` nodes and epochs
-    /// (Q1 of `store::store_liveness`). `own` is this node's support for itself.
+    /// (STORE-LIVENESS-1). `own` is this node's support for itself.
     pub(crate) fn lasts(
         &self,
         fortified: &[(NodeId, u64)],

@@ -46,7 +46,7 @@ pub struct Published {
 }
 
 impl Published {
-    /// Returns true if the range is frozen for a merge (M3 of `range::merge`).
+    /// Returns true if the range is frozen for a merge (MERGE-3).
     pub(crate) fn is_frozen(&self) -> bool {
         matches!(self.merging, Some(Merging::Frozen(_)))
     }

@@ -30,7 +30,7 @@ pub(crate) struct Views {
 }
 
 impl Views {
-    /// Stores a view and evicts old ones, which pin garbage (V4 of `store::consistency`).
+    /// Stores a view and evicts old ones, which pin garbage (CONSISTENCY-4).
     pub(crate) fn keep(
         &mut self,
         range: RangeId,

@@ -1,4 +1,4 @@
-//! Replaces a replica's data with a staged snapshot, in resumable batches (S3).
+//! Replaces a replica's data with a staged snapshot, in resumable batches (STORE-SNAPSHOT-3).
 
 use std::ops::Range;
 
@@ -113,7 +113,7 @@ impl Install {
             return Ok(true);
         }
         // Mark completion before deleting the parts, since an unfinished installation needs all of
-        // them (S3).
+        // them (STORE-SNAPSHOT-3).
         if !self.note.is_done {
             self.note.is_done = true;
             let mut batch = EngineBatch::default();

@@ -67,7 +67,7 @@ async fn run_slot(sender: &Sender, is_large: bool) {
                 true
             }
             // A lost block fails only this transfer. Any other engine error stops the store
-            // (I3 of `kv::store`).
+            // (KV-STORE-3).
             Err(SnapshotSendError::Engine(error)) if error.is_confined() => {
                 tracing::info!(%range, replica = %to, why = %error, "a snapshot was not sent");
                 false
@@ -193,7 +193,8 @@ async fn call(
     })
 }
 
-/// Retries a part until it is accepted or refused, so that a link failure costs one part (S9).
+/// Retries a part until it is accepted or refused, so that a link failure costs one part
+/// (STORE-SNAPSHOT-9).
 async fn deliver(env: &Env, order: &SnapshotRequest, part: SnapshotPart) -> Result<(), String> {
     let began = env.clock.monotonic();
     loop {
@@ -209,7 +210,8 @@ async fn deliver(env: &Env, order: &SnapshotRequest, part: SnapshotPart) -> Resu
     }
 }
 
-/// Sends the last part once, and waits while the receiver reports that it is installing (S12).
+/// Sends the last part once, and waits while the receiver reports that it is installing
+/// (STORE-SNAPSHOT-12).
 async fn install(
     env: &Env,
     order: &SnapshotRequest,

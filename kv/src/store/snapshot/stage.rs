@@ -104,7 +104,8 @@ impl Staging {
             && !(self.ahead.contains(&part.number) || self.is_whole || part.is_probe)
     }
 
-    /// Returns true for a repeated part (S9), and for a probe of a running installation (S12).
+    /// Returns true for a repeated part (STORE-SNAPSHOT-9), and for a probe of a running
+    /// installation (STORE-SNAPSHOT-12).
     pub(crate) fn has(&self, part: &SnapshotPart) -> bool {
         part.snapshot == self.snapshot
             && (part.number < self.next || self.ahead.contains(&part.number))
@@ -166,8 +167,8 @@ impl Staging {
     }
 }
 
-/// Rejects a snapshot that overlaps another replica (S6) or is not newer than its target. A
-/// damaged target also takes one at its own index.
+/// Rejects a snapshot that overlaps another replica (STORE-SNAPSHOT-6) or is not newer than its
+/// target. A damaged target also takes one at its own index.
 pub(crate) fn check<'s>(
     head: &SnapshotHead,
     replica: ReplicaId,

@@ -188,7 +188,7 @@ fn load_that_keeps_shifting_moves_ever_fewer_leases() {
     assert!(last * 2 <= first, "{minutes:?}");
 }
 
-/// Without cooldowns or noise, only B1 and B2 of `placement::balance` end the moves.
+/// Without cooldowns or noise, only BALANCE-1 and BALANCE-2 end the moves.
 #[test]
 fn any_constant_load_converges_within_the_zone_configuration() {
     for seed in 0..40 {

@@ -367,7 +367,7 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
     store.core.notices().unwrap();
     assert_eq!(store.core.turn().unwrap().expect("an order").apply.len(), 1);
     // Replacing it now would apply the log reset to p7, which has no data
-    // (U7 of `core::uninitialised`).
+    // (UNINITIALISED-7).
     assert_eq!(receive_for(&mut store, 7), "p6 without data, term 6, installing");
 }
 
@@ -456,7 +456,7 @@ fn proposer_runs_the_turn_inline_under_light_load() {
     propose(1);
     assert!(driver_lock.take_turn());
     assert_eq!(committed(), 1, "without the loop");
-    // An inline turn that would block is left to the loop (D2 of `store::driver`).
+    // An inline turn that would block is left to the loop (STORE-DRIVER-2).
     disk.set_stalled(Some(Stall::All));
     propose(1);
     assert!(!driver_lock.take_turn());
@@ -464,7 +464,7 @@ fn proposer_runs_the_turn_inline_under_light_load() {
     disk.set_stalled(None);
     wake_loop();
     assert_eq!(committed(), 1, "the loop has done the rest");
-    // Under load, the loop runs all turns (D4 of `store::driver`).
+    // Under load, the loop runs all turns (STORE-DRIVER-4).
     propose(4);
     assert!(!driver_lock.take_turn());
     wake_loop();

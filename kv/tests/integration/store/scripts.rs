@@ -186,7 +186,7 @@ impl RangeObserver for Watcher {
                 let with = summary.as_ref().map(|summary| summary.0.escape_ascii().to_string());
                 let with = with.map_or_else(String::new, |with| format!(", with {with}"));
                 let (range, number) = (descriptor.id(), lease.sequence);
-                // The lease must not be published yet (I2 of `kv::store`).
+                // The lease must not be published yet (KV-STORE-2).
                 let handle = self.running.lock().unwrap().get(&self.node).cloned();
                 let shown = handle.and_then(|handle| handle.shared().published(range));
                 let is_shown = shown.is_some_and(|shown| shown.lease.as_ref() == Some(lease));

@@ -331,7 +331,7 @@ struct Connection<T, S> {
     values: ValueFormat,
     /// Result formats of bound portals. Cleared with the portals at transaction end.
     formats: PortalFormats,
-    /// An error has happened: everything up to Sync is skipped (I3).
+    /// An error has happened: everything up to Sync is skipped (PG-3).
     skipping: bool,
     /// Messages retained for a retry.
     pipeline: Pipeline,

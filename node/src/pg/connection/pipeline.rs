@@ -1,10 +1,11 @@
 //! Pipeline retries: replays all messages since the last ReadyForQuery, provided no response has
 //! been sent.
 //!
-//! - L1. Messages are retained from a point with no open transaction, up to [`MAX_PIPELINE_BYTES`].
-//!   The session decides whether their effects can be undone.
-//! - L2. Statements prepared by the pipeline are closed before a replay. An earlier statement that
-//!   the client closed, or replaced with another unnamed one, cannot be restored.
+//! - CONNECTION-PIPELINE-1. Messages are retained from a point with no open transaction, up to
+//!   [`MAX_PIPELINE_BYTES`]. The session decides whether their effects can be undone.
+//! - CONNECTION-PIPELINE-2. Statements prepared by the pipeline are closed before a replay. An
+//!   earlier statement that the client closed, or replaced with another unnamed one, cannot be
+//!   restored.
 
 use sql::error::{SqlError, SqlResult};
 use sql::session::MAX_SCOPE_ATTEMPTS;

@@ -4,8 +4,8 @@
 //! socket. Here the sender polls both futures itself, so a message normally reaches the socket
 //! without a thread switch. Owning the futures also lets a node close a connection immediately.
 //!
-//! - I1. One thread polls at a time, and no thread waits for another.
-//! - I2. No wake-up is lost: the polling thread handles it, or else [`Driver::run`] does.
+//! - RPC-DRIVER-1. One thread polls at a time, and no thread waits for another.
+//! - RPC-DRIVER-2. No wake-up is lost: the polling thread handles it, or else [`Driver::run`] does.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -14,11 +14,11 @@
 //! Waiting nodes poll their peers and adopt that membership, so a crash on either side of `init`
 //! needs no repair.
 //!
-//! - I1. One node creates the cluster. Concurrent `init` requests reach that node, which serializes
-//!   them.
-//! - I2. The membership records store IDs. A node that lost its store joins under a new node ID;
-//!   under the old one it could vote twice.
-//! - I3. The set of founders never changes, so every founder derives the same initial ranges,
+//! - SETUP-1. One node creates the cluster. Concurrent `init` requests reach that node, which
+//!   serializes them.
+//! - SETUP-2. The membership records store IDs. A node that lost its store joins under a new node
+//!   ID; under the old one it could vote twice.
+//! - SETUP-3. The set of founders never changes, so every founder derives the same initial ranges,
 //!   however late it starts. Later nodes start empty and receive replicas from peers.
 //!
 //! A new store joins an existing cluster through any member (`join`), and the meta range's
@@ -186,7 +186,7 @@ impl Membership {
         Membership { cluster_id: self.cluster_id, members, joined, version: self.version }
     }
 
-    /// Forgets a removed node, unless it is a founder (I3).
+    /// Forgets a removed node, unless it is a founder (SETUP-3).
     pub fn forget(&mut self, node: NodeId) -> bool {
         self.joined.remove(&node).is_some()
     }

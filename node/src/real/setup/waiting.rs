@@ -94,7 +94,7 @@ struct Service {
     connector: Option<Connector>,
     /// Sends the membership to the task that persists it.
     found: mpsc::Sender<(Membership, oneshot::Sender<bool>)>,
-    /// The membership, once created here. The lock serializes `init` requests (I1).
+    /// The membership, once created here. The lock serializes `init` requests (SETUP-1).
     founding: Arc<Mutex<Option<Membership>>>,
 }
 

@@ -1,10 +1,13 @@
 //! Splits encoded frames into checksummed gRPC messages (chunks) and reassembles them.
 //!
-//! - I1. Chunks are verified before decoding. Corruption that TCP misses closes the link and never
-//!   reaches a Raft log. Each checksum continues the previous one, so a lost chunk is detected too.
-//! - I2. Only a verified chunk shows that the peer is live. A large frame on a slow network keeps
-//!   its link open, while a corrupt HTTP/2 or gRPC length that swallows later traffic does not.
-//! - I3. The reader assembles at most one maximum-size frame, or a few KiB before the handshake.
+//! - FRAME-1. Chunks are verified before decoding. Corruption that TCP misses closes the link and
+//!   never reaches a Raft log. Each checksum continues the previous one, so a lost chunk is
+//!   detected too.
+//! - FRAME-2. Only a verified chunk shows that the peer is live. A large frame on a slow network
+//!   keeps its link open, while a corrupt HTTP/2 or gRPC length that swallows later traffic does
+//!   not.
+//! - FRAME-3. The reader assembles at most one maximum-size frame, or a few KiB before the
+//!   handshake.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -64,7 +67,7 @@ pub(super) struct FrameReader {
     last_received: Arc<LastReceived>,
 }
 
-/// What a link has received that shows the peer to be live (I2).
+/// What a link has received that shows the peer to be live (FRAME-2).
 #[derive(Default)]
 pub(super) struct LastReceived(Mutex<Signs>);
 

@@ -142,7 +142,7 @@ async fn keep_alive(
             !peers_pause.is_zero() && (own_pause.is_none() || is_used || awaits_answer);
         if ends_pause {
             peers_pause = Duration::ZERO;
-            // The peer is only now asked to end its silence (K2 of `node::liveness`).
+            // The peer is only now asked to end its silence (LIVENESS-2).
             if signs.at.is_none() {
                 silence = Duration::ZERO;
             }

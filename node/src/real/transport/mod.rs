@@ -19,19 +19,21 @@
 //! Each link is one tonic stream on its own connection, because streams that share a connection
 //! also share its socket buffers and packet losses. The same port serves setup and administration.
 //!
-//! - I1. Raft messages on one link arrive in order. A failed link drops its queue: Raft
+//! - TRANSPORT-1. Raft messages on one link arrive in order. A failed link drops its queue: Raft
 //!   retransmits, and stale messages are useless.
-//! - I2. `NotSent` means that no part of the request was passed to tonic, or that the receiver
-//!   reported not executing it. Every other failure is `Unknown`.
-//! - I3. Every queue is bounded. Per peer: 64 MiB of appends and 4 MiB of other Raft messages. Per
-//!   call link: 4,096 calls in flight, 64 MiB of requests and 64 MiB of unsent replies. Being
-//!   served: 16,384 requests or 256 MiB, and as many urgent ones.
-//! - I4. Calls to a silent peer fail ([`crate::liveness`]), and new ones fail immediately. The same
-//!   holds for a peer with a stalled disk, which closes and refuses call links until it recovers.
-//! - I5. Stopping the scope stops the links, the listener and all accepted connections.
-//! - I6. With TLS, each end checks that the other's certificate names the cluster and the node ID
-//!   of the link before it uses or reveals any state. Without TLS, peers are not authenticated.
-//! - I7. A removed node cannot open a link, and its open links are closed.
+//! - TRANSPORT-2. `NotSent` means that no part of the request was passed to tonic, or that the
+//!   receiver reported not executing it. Every other failure is `Unknown`.
+//! - TRANSPORT-3. Every queue is bounded. Per peer: 64 MiB of appends and 4 MiB of other Raft
+//!   messages. Per call link: 4,096 calls in flight, 64 MiB of requests and 64 MiB of unsent
+//!   replies. Being served: 16,384 requests or 256 MiB, and as many urgent ones.
+//! - TRANSPORT-4. Calls to a silent peer fail ([`crate::liveness`]), and new ones fail immediately.
+//!   The same holds for a peer with a stalled disk, which closes and refuses call links until it
+//!   recovers.
+//! - TRANSPORT-5. Stopping the scope stops the links, the listener and all accepted connections.
+//! - TRANSPORT-6. With TLS, each end checks that the other's certificate names the cluster and the
+//!   node ID of the link before it uses or reveals any state. Without TLS, peers are not
+//!   authenticated.
+//! - TRANSPORT-7. A removed node cannot open a link, and its open links are closed.
 
 mod calls;
 mod delay;
@@ -282,7 +284,7 @@ impl RealTransport {
         *self.shared.known.write().unwrap_or_else(PoisonError::into_inner) = Some(membership);
     }
 
-    /// Closes and refuses the links of a node that was removed from the cluster (I7).
+    /// Closes and refuses the links of a node that was removed from the cluster (TRANSPORT-7).
     pub fn revoke(&self, node: NodeId) {
         self.shared.revoked.write().unwrap_or_else(PoisonError::into_inner).insert(node);
         self.shared.advertised.last.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);

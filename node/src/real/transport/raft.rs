@@ -1,9 +1,9 @@
 //! The two non-blocking Raft links to a peer.
 //!
-//! - I1. Heartbeats, votes and acknowledgements have their own connection, so appends cannot delay
-//!   them.
-//! - I2. Queues are bounded in bytes. Without space or a connection, messages are dropped and Raft
-//!   retransmits.
+//! - TRANSPORT-RAFT-1. Heartbeats, votes and acknowledgements have their own connection, so appends
+//!   cannot delay them.
+//! - TRANSPORT-RAFT-2. Queues are bounded in bytes. Without space or a connection, messages are
+//!   dropped and Raft retransmits.
 
 use std::sync::{Arc, PoisonError, RwLock};
 

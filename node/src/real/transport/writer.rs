@@ -4,12 +4,12 @@
 //! frame is normally written at once. In a burst of concurrent calls or replies, it waits until the
 //! link's thread has run its other ready tasks, and leaves with the frames that they have queued.
 //!
-//! - I1. Frames are sent in queue order.
-//! - I2. A write never waits for another sender or the peer. The connection's task does large
-//!   writes.
-//! - I3. The queue is bounded in bytes. An empty queue accepts a frame of any size.
-//! - I4. Frames numbered at or above the result of [`FrameWriter::end`] are never sent. A frame
-//!   counts as possibly sent once tonic has taken its first chunk.
+//! - TRANSPORT-WRITER-1. Frames are sent in queue order.
+//! - TRANSPORT-WRITER-2. A write never waits for another sender or the peer. The connection's task
+//!   does large writes.
+//! - TRANSPORT-WRITER-3. The queue is bounded in bytes. An empty queue accepts a frame of any size.
+//! - TRANSPORT-WRITER-4. Frames numbered at or above the result of [`FrameWriter::end`] are never
+//!   sent. A frame counts as possibly sent once tonic has taken its first chunk.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -177,7 +177,8 @@ impl FrameWriter {
         self.state().queued
     }
 
-    /// Discards the queue. Returns the number of the first frame known to be unsent (I4).
+    /// Discards the queue. Returns the number of the first frame known to be unsent
+    /// (TRANSPORT-WRITER-4).
     pub(super) fn end(&self) -> u64 {
         let mut state = self.state();
         state.is_ended = true;

@@ -263,8 +263,7 @@ async fn a_query_that_arrives_after_termination_does_not_run() {
     assert_eq!(tags(&client.answers().await), "E:57P01");
 }
 
-/// Shutdown waits for Sync (I5 of `node::pg`).
-/// Otherwise a driver reports only 57P01 for a committed statement.
+/// Shutdown waits for Sync (PG-5). Otherwise a driver reports only 57P01 for a committed statement.
 #[tokio::test]
 async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
     let server = server(Limits::recommended());
@@ -277,7 +276,7 @@ async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
     assert_eq!(tags(&busy.answers().await), "E:57P01");
 }
 
-/// Tests pipeline retries (L1 of `connection::pipeline`). Unknown outcomes are never retried.
+/// Tests pipeline retries (CONNECTION-PIPELINE-1). Unknown outcomes are never retried.
 #[tokio::test]
 async fn pipeline_is_retried_until_output_is_sent() {
     let server = server(Limits::recommended());

@@ -1,11 +1,11 @@
 //! Partitioning and inheritance. A partitioned table stores no rows: each row is in the partition
 //! whose bound contains its key. An inheritance parent stores rows and also exposes its children's.
 //!
-//! - F1. A parent records its children and their bounds; a child records only its parents. Both
-//!   descriptors change together.
-//! - F2. Partitions are sorted by bound, with the default last, and do not overlap.
-//! - F3. Bounds use the order of keys ([`SqlType::compare_keys`]), which placed the stored rows and
-//!   must never change.
+//! - FAMILY-1. A parent records its children and their bounds; a child records only its parents.
+//!   Both descriptors change together.
+//! - FAMILY-2. Partitions are sorted by bound, with the default last, and do not overlap.
+//! - FAMILY-3. Bounds use the order of keys ([`SqlType::compare_keys`]), which placed the stored
+//!   rows and must never change.
 
 use std::cmp::Ordering;
 
@@ -207,7 +207,7 @@ impl Partitioning {
         }
     }
 
-    /// Compares bounds in partition order, with the default last (F2).
+    /// Compares bounds in partition order, with the default last (FAMILY-2).
     pub fn order(&self, a: &Bound, b: &Bound) -> Ordering {
         let least = |values: &[Datum], ty: SqlType| -> Option<Datum> {
             let values = values.iter().filter(|value| !value.is_null());

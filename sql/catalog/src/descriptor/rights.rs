@@ -1,9 +1,9 @@
 //! Object ownership and access control lists (ACLs).
 //!
-//! - R1. The owner controls an object and grants privileges on it. An object without an explicit
-//!   ACL has its kind's defaults ([`Securable::of_everybody`]).
-//! - R2. Each grant records a grantee and a grantor. REVOKE removes the revoking role's grants and
-//!   those that depend on them.
+//! - RIGHTS-1. The owner controls an object and grants privileges on it. An object without an
+//!   explicit ACL has its kind's defaults ([`Securable::of_everybody`]).
+//! - RIGHTS-2. Each grant records a grantee and a grantor. REVOKE removes the revoking role's
+//!   grants and those that depend on them.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,12 +1,12 @@
 //! Roles, memberships and effective privileges.
 //!
-//! - A1. One descriptor ([`ROLES`]) holds roles, memberships, and schema and database privileges.
-//!   Sessions lease it, so a revocation is in effect once it commits.
-//! - A2. With INHERIT, a role has the privileges of the roles it belongs to. It can always SET ROLE
-//!   to them. A superuser has all privileges.
-//! - A3. The bootstrap role is not stored, except for its login settings.
-//! - A4. A session views the descriptor relative to its database ([`Roles::seen_from`]). Other
-//!   databases' entries are in `elsewhere`.
+//! - DESCRIPTOR-ROLES-1. One descriptor ([`ROLES`]) holds roles, memberships, and schema and
+//!   database privileges. Sessions lease it, so a revocation is in effect once it commits.
+//! - DESCRIPTOR-ROLES-2. With INHERIT, a role has the privileges of the roles it belongs to. It can
+//!   always SET ROLE to them. A superuser has all privileges.
+//! - DESCRIPTOR-ROLES-3. The bootstrap role is not stored, except for its login settings.
+//! - DESCRIPTOR-ROLES-4. A session views the descriptor relative to its database
+//!   ([`Roles::seen_from`]). Other databases' entries are in `elsewhere`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,7 +141,7 @@ pub struct Roles {
     pub defaults: Vec<DefaultRights>,
     /// Languages with a non-default ACL, by name.
     pub languages: BTreeMap<String, Rights>,
-    /// The database that the previous four fields describe (A4).
+    /// The database that the previous four fields describe (DESCRIPTOR-ROLES-4).
     pub here: DatabaseId,
     /// Explicit entries for other databases.
     pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
@@ -165,7 +165,7 @@ pub struct DatabaseRights {
 }
 
 impl Roles {
-    /// Returns a copy with `database` as the current database (A4).
+    /// Returns a copy with `database` as the current database (DESCRIPTOR-ROLES-4).
     pub fn seen_from(&self, database: &Database) -> Roles {
         let mut roles = self.clone();
         if database.id == self.here {

@@ -1,8 +1,8 @@
 //! User-defined functions and procedures.
 //!
-//! - G1. All overloads of a name share one descriptor, so a lookup finds every candidate and is
-//!   invalidated when one is added.
-//! - G2. Callers see a routine as a [`Function`], like a built-in one.
+//! - ROUTINE-1. All overloads of a name share one descriptor, so a lookup finds every candidate and
+//!   is invalidated when one is added.
+//! - ROUTINE-2. Callers see a routine as a [`Function`], like a built-in one.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Trigger descriptors.
 //!
-//! - T1. A table's descriptor holds its triggers sorted by name, which is the firing order. Writers
-//!   need no other lookup.
-//! - T2. A row trigger on a partitioned table is cloned to each partition, with its own OID and the
-//!   original as its parent.
+//! - DESCRIPTOR-TRIGGER-1. A table's descriptor holds its triggers sorted by name, which is the
+//!   firing order. Writers need no other lookup.
+//! - DESCRIPTOR-TRIGGER-2. A row trigger on a partitioned table is cloned to each partition, with
+//!   its own OID and the original as its parent.
 
 use super::{ColumnId, Deferral, TableDescriptor};
 use crate::function::Callable;
@@ -189,7 +189,7 @@ impl TriggerDescriptor {
 }
 
 impl TableDescriptor {
-    /// Inserts or replaces a trigger, keeping name order (T1).
+    /// Inserts or replaces a trigger, keeping name order (DESCRIPTOR-TRIGGER-1).
     pub fn put_trigger(&mut self, trigger: TriggerDescriptor) {
         self.triggers.retain(|known| known.oid != trigger.oid);
         let at = self.triggers.partition_point(|known| known.name < trigger.name);

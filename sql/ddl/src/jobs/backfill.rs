@@ -6,22 +6,23 @@
 //!             lock, version n + 2   index readable or constraint valid; dropped on failure
 //! ```
 //!
-//! - U1. No commit after the first step uses the previous version: its leases have ended, and
-//!   unleased transactions read the descriptor. Each row either exists when the job starts or is
-//!   handled by its writer.
-//! - U2. An index entry is written by a transaction that has locked its row, or whose commit depends
-//!   on its read of the row. The entry is therefore current, and overwrites no concurrent update.
-//!   It also stores the row's expression values, unless the statement has (H3 of `index_values`).
-//! - U3. Another row's entry under a unique key is current, and so a true duplicate. Writers delete
-//!   only their own rows' entries from an index being built (`sql_exec::write`).
-//! - U4. Validation reads all rows at one timestamp after the first step. With a timestamp per
-//!   batch, a key update could move a row behind the scan, and such an update does not check
+//! - BACKFILL-1. No commit after the first step uses the previous version: its leases have ended,
+//!   and unleased transactions read the descriptor. Each row either exists when the job starts or
+//!   is handled by its writer.
+//! - BACKFILL-2. An index entry is written by a transaction that has locked its row, or whose
+//!   commit depends on its read of the row. The entry is therefore current, and overwrites no
+//!   concurrent update. It also stores the row's expression values, unless the statement has
+//!   (INDEX-VALUES-3).
+//! - BACKFILL-3. Another row's entry under a unique key is current, and so a true duplicate.
+//!   Writers delete only their own rows' entries from an index being built (`sql_exec::write`).
+//! - BACKFILL-4. Validation reads all rows at one timestamp after the first step. With a timestamp
+//!   per batch, a key update could move a row behind the scan, and such an update does not check
 //!   unchanged foreign keys.
-//! - U5. A job that makes a row reference a key locks that key, like any writer. Deletes at READ
-//!   COMMITTED rely solely on this lock.
-//! - U6. The scan reads after the first step, regardless of the runner's clock. An unleased commit
-//!   on the old version may still be in flight; the scan either sees its row or pushes it past that
-//!   step, where it fails.
+//! - BACKFILL-5. A job that makes a row reference a key locks that key, like any writer. Deletes at
+//!   READ COMMITTED rely solely on this lock.
+//! - BACKFILL-6. The scan reads after the first step, regardless of the runner's clock. An unleased
+//!   commit on the old version may still be in flight; the scan either sees its row or pushes it
+//!   past that step, where it fails.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +90,8 @@ pub(super) async fn table_of_job(catalog: &mut Catalog<'_>, job: &Job) -> SqlRes
     catalog.table_by_id(job.place().id).await
 }
 
-/// Locks and reads rows for an index, without waiting for those that others have locked (U2).
+/// Locks and reads rows for an index, without waiting for those that others have locked
+/// (BACKFILL-2).
 async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
     let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
     let mut found = txn.get_many_locked(keys, skip).await.or_sql()?;
@@ -103,8 +105,8 @@ async fn read_beside_locks(txn: &mut Txn, keys: &[Bytes]) -> SqlResult<Vec<Optio
     Ok(found)
 }
 
-/// Backfills the next batch for an index or transition (U2). After a failed step it `waits` for all
-/// row locks, because writers could otherwise fail every attempt.
+/// Backfills the next batch for an index or transition (BACKFILL-2). After a failed step it `waits`
+/// for all row locks, because writers could otherwise fail every attempt.
 #[txn::boxed]
 pub async fn write_batch(
     cx: &mut DataEditor<'_>,
@@ -113,7 +115,7 @@ pub async fn write_batch(
     waits: bool,
 ) -> SqlResult<Progress> {
     let table = table_of_job(&mut Catalog::of(cx), job).await?.ok_or_else(|| gone(job))?;
-    // The job's table version is committed at this read timestamp, so scan no earlier (U6).
+    // The job's table version is committed at this read timestamp, so scan no earlier (BACKFILL-6).
     cx.session.engine.env.clock.reach(cx.open.txn.read_ts()).await;
     // Scan in a separate transaction, so concurrent inserts into the span do not conflict.
     let mut beside = cx.session.engine.db.begin(TxnOptions::default());
@@ -199,7 +201,7 @@ pub(super) async fn check_next_form(
     Ok(())
 }
 
-/// Fails with 23503 if a row violates a foreign key of the new schema (U4, U5).
+/// Fails with 23503 if a row violates a foreign key of the new schema (BACKFILL-4, BACKFILL-5).
 async fn check_next_keys(
     cx: &mut DataEditor<'_>,
     table: &Table,
@@ -226,7 +228,7 @@ async fn all_satisfy(
         .is_empty())
 }
 
-/// Writes the entries of rows that are locked (U3).
+/// Writes the entries of rows that are locked (BACKFILL-3).
 async fn put_entries(
     cx: &mut CatalogEditor<'_>,
     table: &Table,
@@ -282,7 +284,7 @@ async fn validate_at_once(
     Ok(Progress { rows: rows.cast_unsigned(), is_through: true, ..job.progress.clone() })
 }
 
-/// Validates the next batch. The transaction must read at the job's fixed timestamp (U4).
+/// Validates the next batch. The transaction must read at the job's fixed timestamp (BACKFILL-4).
 #[txn::boxed]
 pub async fn validate_batch(
     cx: &mut DataEditor<'_>,

@@ -54,7 +54,7 @@ fn set_if_active(job: &mut Job, status: Status) -> bool {
 }
 
 /// Changes a job's status; `change` returns false if that is not allowed. Fences the current
-/// runner (J2 of `sql_schema::jobs`). Any new runner starts on this node.
+/// runner (JOBS-2). Any new runner starts on this node.
 async fn steer(
     cx: &mut CatalogEditor<'_>,
     id: u64,

@@ -3,12 +3,12 @@
 //! Each part sorts and ingests the entries of its own rows, so the runs of different parts overlap.
 //! Further rounds read the index back.
 //!
-//! - V1. A repeated part writes equal entries, which the leaseholders accept. A late one cannot
-//!   undo a round of changes, because its writes are fenced at the snapshot.
-//! - V2. The scan succeeds only if the index has exactly the entries that the parts produced, by
-//!   count and checksum. A unique key in two parts therefore fails it.
-//! - V3. Parts with one load ID have no row in common, so leaseholders need not compare their
-//!   entries with each other. A repeated round may be cut differently, and so gets a new ID.
+//! - DIVIDED-SCAN-1. A repeated part writes equal entries, which the leaseholders accept. A late
+//!   one cannot undo a round of changes, because its writes are fenced at the snapshot.
+//! - DIVIDED-SCAN-2. The scan succeeds only if the index has exactly the entries that the parts
+//!   produced, by count and checksum. A unique key in two parts therefore fails it.
+//! - DIVIDED-SCAN-3. Parts with one load ID have no row in common, so leaseholders need not compare
+//!   their entries with each other. A repeated round may be cut differently, and so gets a new ID.
 //!
 //! Which part meets an error depends on timing. The build therefore reports none that the rows
 //! cause, and starts over on one node, which finds the first.
@@ -47,7 +47,7 @@ struct Builder<'a, 'c> {
     cx: &'a mut CatalogEditor<'c>,
     work: Work,
     at: Timestamp,
-    /// See V3.
+    /// See DIVIDED-SCAN-3.
     load: Option<u64>,
     table: Table,
     staged_table: Table,
@@ -222,7 +222,7 @@ impl DividedScan {
     }
 
     /// Scans the next rows, or else checks the index. Returns the timestamp of the entries once they
-    /// are complete. A failed step can be repeated (V1).
+    /// are complete. A failed step can be repeated (DIVIDED-SCAN-1).
     pub(super) async fn step(
         &mut self,
         cx: &mut CatalogEditor<'_>,
@@ -231,7 +231,8 @@ impl DividedScan {
         if !self.unread.is_empty() {
             let (at, unread) = (self.arguments.at, self.unread.clone());
             let env = &cx.session.engine.env;
-            // The parts of an unfinished round may have written entries that others repeat (V3).
+            // The parts of an unfinished round may have written entries that others repeat
+            // (DIVIDED-SCAN-3).
             let load = self.load.take().unwrap_or_else(|| env.rng.next_u64());
             self.arguments.load = Some(load);
             let (totals, unread) = self.round(cx, job, (Work::IndexScan, at), unread).await?;

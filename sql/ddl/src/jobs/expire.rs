@@ -2,7 +2,7 @@
 //!
 //! A separate transaction finds the expired rows, so live rows are neither locked nor validated.
 //!
-//! - X1. A row is deleted only if it is still expired under its lock.
+//! - EXPIRE-1. A row is deleted only if it is still expired under its lock.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
@@ -86,8 +86,8 @@ fn filter(input: Node, predicate: Expr) -> Node {
     Node::Filter(node::Filter { input: Box::new(input), predicate })
 }
 
-/// Deletes rows by primary key (X1), which SQL text cannot do for a hidden key. Locked rows are
-/// left to the next run.
+/// Deletes rows by primary key (EXPIRE-1), which SQL text cannot do for a hidden key. Locked rows
+/// are left to the next run.
 async fn delete(
     cx: &mut DataEditor<'_>,
     table: &Table,

@@ -11,12 +11,12 @@
 //! Writers never touch the staged indexes, and the job locks no rows. Other nodes share the scan of
 //! an index build (`divided_scan`).
 //!
-//! - I1. Between steps, the staged indexes hold exactly the entries of the scanned rows at one
-//!   timestamp. A repeated unique key is therefore a true duplicate.
-//! - I2. The first snapshot follows version n + 1, so every later write is in the log. TRUNCATE
-//!   instead deletes the log, including a token that the job checks.
-//! - I3. The last round reads above a fence (B7 of `sql_schema::schema_lock`), so no write commits
-//!   between it and the publication.
+//! - REBUILD-1. Between steps, the staged indexes hold exactly the entries of the scanned rows at
+//!   one timestamp. A repeated unique key is therefore a true duplicate.
+//! - REBUILD-2. The first snapshot follows version n + 1, so every later write is in the log.
+//!   TRUNCATE instead deletes the log, including a token that the job checks.
+//! - REBUILD-3. The last round reads above a fence (SCHEMA-LOCK-7), so no write commits between it
+//!   and the publication.
 //!
 //! The state lives in the runner's memory, and a new runner starts over. Writers also maintain the
 //! original indexes, so `backfill` can take over whenever ingestion is impossible or keeps failing.
@@ -176,7 +176,7 @@ impl Rebuild {
         let (engine, span) =
             (cx.session.engine, row::index_span(table.place(), table.primary_id()));
         let (_, unfilled) = self.unfilled.get_or_insert((table.clone(), Some(Pages::new(span))));
-        // Rows that are written after this timestamp have their values (U6 of `backfill`).
+        // Rows that are written after this timestamp have their values (BACKFILL-6).
         engine.env.clock.reach(cx.open.txn.read_ts()).await;
         for _ in 0..STEP_PAGES {
             let Some(mut rest) = unfilled.clone() else { return Ok(true) };
@@ -200,7 +200,7 @@ struct Build {
     table: Table,
     recipe: Recipe,
     staging: Arc<Staging>,
-    /// The prefix of the change log, and the token that is stored under this key (I2).
+    /// The prefix of the change log, and the token that is stored under this key (REBUILD-2).
     log: Bytes,
     token: Bytes,
     /// The snapshot that the staged indexes reflect. It also holds back garbage collection.
@@ -215,7 +215,7 @@ struct Build {
     failures: u32,
     rows: u64,
     rounds_left: u32,
-    /// I1 holds. False after a step has failed halfway.
+    /// REBUILD-1 holds. False after a step has failed halfway.
     is_intact: bool,
 }
 
@@ -411,7 +411,7 @@ impl Build {
         Ok(())
     }
 
-    /// Runs the last round (I3) and completes the job, unless the build must be abandoned.
+    /// Runs the last round (REBUILD-3) and completes the job, unless the build must be abandoned.
     async fn publish(&mut self, cx: &mut DataEditor<'_>, job: &mut Job) -> SqlResult<()> {
         let adds_only_an_index = matches!(job.task, Some(Task::Index(_)))
             && !self.staging.replaced.contains(&self.table.primary_id());

@@ -10,16 +10,17 @@
 //!
 //! Each action thus has one implementation, shared with small tables and transaction blocks.
 //! Columns keep their numbers and indexes their OIDs, so references stay valid. Two table versions
-//! are never in use together (`sql_schema::lease`), so the intermediate states of F1's online
-//! schema change (Rae et al., 2013) are unnecessary.
+//! are never in use together (`sql_schema::lease`), so the intermediate states of TRANSITION-1's
+//! online schema change (Rae et al., 2013) are unnecessary.
 //!
-//! - F1. No other change to the table is allowed during a transition (55006). The statement's other
-//!   dependencies may change, so the job fails unless the final run yields the original plan.
-//! - F2. A shadow column (`Carrier`) has the same value in any session and at any time, apart from
-//!   volatile functions. A default is computed once per row and kept by later writes.
-//! - F3. A row has either all of its shadow values and new index entries or none, as its mark
-//!   records. A writer adds them all under the row lock, so no unmarked row moves behind the scan
-//!   and no writer deletes another row's entry.
+//! - TRANSITION-1. No other change to the table is allowed during a transition (55006). The
+//!   statement's other dependencies may change, so the job fails unless the final run yields the
+//!   original plan.
+//! - TRANSITION-2. A shadow column (`Carrier`) has the same value in any session and at any time,
+//!   apart from volatile functions. A default is computed once per row and kept by later writes.
+//! - TRANSITION-3. A row has either all of its shadow values and new index entries or none, as its
+//!   mark records. A writer adds them all under the row lock, so no unmarked row moves behind the
+//!   scan and no writer deletes another row's entry.
 //!
 //! These cases run in the statement's transaction instead: tables with children or an index build,
 //! conversions that depend on session state beyond the time zone, new values for a referenced
@@ -52,8 +53,8 @@ fn is_transitional(table: &TableDescriptor, column: ColumnId) -> bool {
     column == MARK || table.layout.shadow_column(column).is_some()
 }
 
-/// Returns whether the completed backfill satisfies `form` (F1), ignoring names, index IDs and
-/// OIDs.
+/// Returns whether the completed backfill satisfies `form` (TRANSITION-1), ignoring names, index
+/// IDs and OIDs.
 fn is_as_planned(table: &TableDescriptor, form: &TransitionPlan) -> bool {
     let (Some(done), Some(wanted)) = (&table.layout.transition, &form.during.layout.transition)
     else {
@@ -156,7 +157,7 @@ async fn begin_transition(
     let writes = transition.mark.is_some();
     let left = Alteration { writes, validates: !writes || !foreign_keys.is_empty(), text };
     let job = online::create_job(cx, &old, &old.name, Task::Transition(left), true).await?;
-    // Rows that gain a reference must lock its key (U5 of `backfill`), which needs batches.
+    // Rows that gain a reference must lock its key (BACKFILL-5), which needs batches.
     if writes && foreign_keys.is_empty() {
         online::offer_ingestion(cx, &mut during, job).await?;
     }

@@ -297,7 +297,7 @@ async fn check_no_database(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<
     Err(SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")))
 }
 
-/// Waits until the database has no sessions (P1 of `sql_schema::presence`), or fails with 55006.
+/// Waits until the database has no sessions (PRESENCE-1), or fails with 55006.
 async fn wait_until_unused(
     cx: &mut CatalogEditor<'_>,
     database: &Database,

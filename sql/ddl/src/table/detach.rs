@@ -1,9 +1,8 @@
 //! DETACH PARTITION.
 //!
-//! CONCURRENTLY is two transactions, and neither blocks the parent's users (G5 of
-//! `sql_schema::store::children`). If the second does not commit, the partition stays hidden until
-//! FINALIZE or another DETACH. Before cluster version 3 there is only the second, which then needs
-//! a moment without users.
+//! CONCURRENTLY is two transactions, and neither blocks the parent's users (CHILDREN-5). If the
+//! second does not commit, the partition stays hidden until FINALIZE or another DETACH. Before
+//! cluster version 3 there is only the second, which then needs a moment without users.
 
 use sql_catalog::descriptor::family::Bound;
 use sql_catalog::partition;

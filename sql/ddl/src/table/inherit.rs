@@ -1,8 +1,8 @@
 //! Table inheritance and the propagation of changes to descendants.
 //!
-//! - H1. A table has all its parents' columns and checks under the same names, except NO INHERIT
-//!   checks. Purely inherited ones are dropped with the parent's.
-//! - H2. A column change therefore applies to all descendants or fails. A child cannot alter
+//! - INHERIT-1. A table has all its parents' columns and checks under the same names, except NO
+//!   INHERIT checks. Purely inherited ones are dropped with the parent's.
+//! - INHERIT-2. A column change therefore applies to all descendants or fails. A child cannot alter
 //!   inherited definitions.
 
 use sql_catalog::descriptor::family::Child;
@@ -95,7 +95,7 @@ pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = Constra
     })
 }
 
-/// Fails with 42804 unless `child` has the columns and checks of `parent` (H1).
+/// Fails with 42804 unless `child` has the columns and checks of `parent` (INHERIT-1).
 pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> SqlResult<()> {
     if let Some(trigger) =
         child.triggers.iter().find(|trigger| trigger.is_row && trigger.has_tables())
@@ -329,7 +329,7 @@ pub(super) async fn enter_child(
 ) -> SqlResult<()> {
     let old = Catalog::of(cx).table_by_id(parent).await?;
     let old = old.ok_or_else(|| SqlError::internal("parent not found"))?;
-    // The open users of a table without children do not look for one (G3 of `store::children`).
+    // The open users of a table without children do not look for one (CHILDREN-3).
     let held = cx.open.catalog.locked_level(parent);
     let held = held.filter(|held| *held > Level::Structure && !old.has_family());
     if held.is_some() {
@@ -426,7 +426,8 @@ pub(crate) async fn leave_parents(
     Catalog::of(cx).update(&old, table)
 }
 
-/// Fails with 42P16 if an action alters an inherited definition or must include children (H2).
+/// Fails with 42P16 if an action alters an inherited definition or must include children
+/// (INHERIT-2).
 pub(super) async fn check_family(
     cx: &mut DataEditor<'_>,
     table: &Table,

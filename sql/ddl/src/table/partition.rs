@@ -443,7 +443,7 @@ pub(super) async fn check_none_leaving(
 }
 
 /// Keeps writers from a default partition that is about to become narrower, and from its own
-/// partitions. New versions stop the writers that have no lease (G4 of `store::children`).
+/// partitions. New versions stop the writers that have no lease (CHILDREN-4).
 async fn narrow_default(cx: &mut CatalogEditor<'_>, default: TableId) -> SqlResult<()> {
     let outer = cx.open.catalog.set_change_level(Level::Writes);
     let mut pending = vec![default];
@@ -467,7 +467,7 @@ async fn begin_change_of_new_partition(
         for below in Catalog::of(cx).tables_below(id).await? {
             let old = cx.begin_change(below).await?;
             // A new version stops a direct writer that has given up its lease, and has none on
-            // the parent (Q2 of `sql_statement::context::pruned`).
+            // the parent (PRUNED-2).
             if !cx.open.txn.mutation(Mutant::ParentBoundUnchecked) {
                 Catalog::of(cx).update(&old, (*old).clone())?;
             }

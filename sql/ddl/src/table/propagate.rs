@@ -1,9 +1,9 @@
 //! Propagates checks to descendants, and indexes, foreign keys and triggers to partitions.
 //!
-//! - A1. A partition's copy names its `parent` and can be dropped only with it.
-//! - A2. A foreign key from a partitioned table has one back-reference, and referencing rows are
-//!   found through the parent. A key to a partitioned table has one in every partition, where the
-//!   rows live.
+//! - PROPAGATE-1. A partition's copy names its `parent` and can be dropped only with it.
+//! - PROPAGATE-2. A foreign key from a partitioned table has one back-reference, and referencing
+//!   rows are found through the parent. A key to a partitioned table has one in every partition,
+//!   where the rows live.
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};

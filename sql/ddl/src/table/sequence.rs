@@ -219,8 +219,8 @@ pub(super) async fn change_sequence(
         sequence.owner = owner;
     }
     let place = Place::new(cx.session.engine.database.place(id), &before);
-    // Even an unchanged state must lose its mark (S2 of `sql_schema::sequence`). A lost one stays
-    // lost until it is restarted (S3 of `sql_schema::sequence`).
+    // Even an unchanged state must lose its mark (SEQUENCE-2). A lost one stays lost until it is
+    // restarted (SEQUENCE-3).
     if stored.state.is_some() || next != state {
         sequence::put(&mut cx.open.txn, place, next).or_sql()?;
     }

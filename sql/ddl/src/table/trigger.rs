@@ -1,5 +1,5 @@
-//! CREATE, ALTER and DROP of triggers. A trigger is a part of its table's descriptor (T1 and T2 of
-//! `sql_catalog::descriptor::trigger`).
+//! CREATE, ALTER and DROP of triggers. A trigger is a part of its table's descriptor
+//! (DESCRIPTOR-TRIGGER-1 and DESCRIPTOR-TRIGGER-2).
 
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::{Privileges, Securable};

@@ -1,14 +1,15 @@
 //! Columnar batches of rows, passed between operators.
 //!
-//! - B1. A batch has 1 to [`MAX_ROWS`] rows. A stream ends with `None`, never with an empty batch.
-//!   Only the result of a [`RowBuffer`], which stays inside its operator, may have any size.
-//! - B2. A column's Arrow type depends only on the slot's SQL type, except for `numeric` (see
-//!   [`mod@column`]). A value of another type is reported as an internal error, not converted.
+//! - EXEC-BATCH-1. A batch has 1 to [`MAX_ROWS`] rows. A stream ends with `None`, never with an
+//!   empty batch. Only the result of a [`RowBuffer`], which stays inside its operator, may have any
+//!   size.
+//! - EXEC-BATCH-2. A column's Arrow type depends only on the slot's SQL type, except for `numeric`
+//!   (see [`mod@column`]). A value of another type is reported as an internal error, not converted.
 //! - B3a. A batch is full when it reaches the row limit or the byte limit. Memory beyond a small
 //!   allowance is reserved before values are copied in, and is held while any part of the batch
 //!   lives.
-//! - B3. Vectorized evaluation (`eval::vector`) gives the same results as row-by-row evaluation,
-//!   and falls back to it where it cannot.
+//! - EXEC-BATCH-3. Vectorized evaluation (`eval::vector`) gives the same results as row-by-row
+//!   evaluation, and falls back to it where it cannot.
 
 pub(crate) mod column;
 mod gather;

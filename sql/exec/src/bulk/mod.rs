@@ -4,9 +4,9 @@
 //! (`sql_schema::staging`). Nobody else reads or writes its span, so entries need no locks. The
 //! indexes of a table in use take sorted runs of intents instead (`sorted_writer`).
 //!
-//! - B1. A writer reports the duplicate that row-by-row insertion would have met first.
-//! - B2. A writer succeeds only if the leaseholders acknowledged exactly the entries that its rows
-//!   produced, by count and checksum.
+//! - BULK-1. A writer reports the duplicate that row-by-row insertion would have met first.
+//! - BULK-2. A writer succeeds only if the leaseholders acknowledged exactly the entries that its
+//!   rows produced, by count and checksum.
 
 mod index_writer;
 mod inserter;

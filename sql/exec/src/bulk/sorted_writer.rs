@@ -3,11 +3,12 @@
 //! A leaseholder merges dense, sorted keys with a scan, but must look up scattered ones. Entries
 //! therefore wait in a sorter until the statement ends, unless they arrive in key order.
 //!
-//! - S1. Of several writes of a key, the last one counts.
-//! - S2. In a *checked* index, an entry whose key exists or was added before is a duplicate. The
-//!   writer reports the one that row-by-row insertion would have met first.
-//! - S3. The transaction does not see an entry before it is sent, and may see it from then on. The
-//!   caller must keep the statement from reading these indexes, or hide the writes from it.
+//! - SORTED-WRITER-1. Of several writes of a key, the last one counts.
+//! - SORTED-WRITER-2. In a *checked* index, an entry whose key exists or was added before is a
+//!   duplicate. The writer reports the one that row-by-row insertion would have met first.
+//! - SORTED-WRITER-3. The transaction does not see an entry before it is sent, and may see it from
+//!   then on. The caller must keep the statement from reading these indexes, or hide the writes
+//!   from it.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -40,7 +41,7 @@ struct Unsent {
     count: usize,
     /// The last key, for as long as all keys have ascended.
     ascending: Option<Vec<u8>>,
-    /// The earliest known duplicate (S2).
+    /// The earliest known duplicate (SORTED-WRITER-2).
     repeat: Option<Repeat>,
 }
 

@@ -64,7 +64,7 @@ pub async fn row_of_entry(
     row::decode_row(table, &row::without_large(&found)?)
 }
 
-/// The first row that repeats a unique key (B1).
+/// The first row that repeats a unique key (BULK-1).
 pub struct Duplicate {
     /// The violated index.
     pub index: IndexDescriptor,
@@ -227,8 +227,8 @@ impl BulkWriter {
         self.indexes.iter().any(|(_, writer)| writer.may_have_duplicate())
     }
 
-    /// Ingests the remaining entries and checks the acknowledged totals (B2). `source` reads the
-    /// row of a duplicate if the rows themselves are not staged.
+    /// Ingests the remaining entries and checks the acknowledged totals (BULK-2). `source` reads
+    /// the row of a duplicate if the rows themselves are not staged.
     #[txn::boxed]
     pub async fn finish(&mut self, source: &mut Txn, interrupt: &Interrupt) -> SqlResult<Written> {
         for (_, writer) in &mut self.indexes {
@@ -256,7 +256,7 @@ impl BulkWriter {
     }
 
     /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
-    /// added. The rows themselves are much larger, and are checked only as acknowledged (B2).
+    /// added. The rows themselves are much larger, and are checked only as acknowledged (BULK-2).
     #[txn::boxed]
     pub async fn verify(
         &mut self,

@@ -1,4 +1,4 @@
-//! Decides what a program can run (D1, D3), and resolves its scans.
+//! Decides what a program can run (DIRECT-1, DIRECT-3), and resolves its scans.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -81,7 +81,7 @@ impl Query {
     }
 }
 
-/// True if a plan's shape guarantees at most one row (D3).
+/// True if a plan's shape guarantees at most one row (DIRECT-3).
 pub(crate) fn has_one_row(mut node: &Node) -> bool {
     for _ in 0..MAX_STEPS {
         match node {
@@ -99,7 +99,8 @@ pub(crate) fn has_one_row(mut node: &Node) -> bool {
     false
 }
 
-/// True if a program yields a node's rows as its operator does (D4), given those of its inputs.
+/// True if a program yields a node's rows as its operator does (DIRECT-4), given those of its
+/// inputs.
 fn supports(node: &Node) -> bool {
     let can_sort = |keys: &[SortKey]| keys.iter().all(|key| is_comparable(key.expr.ty()));
     let can_group = |exprs: &[Expr]| exprs.iter().all(|expr| is_comparable(expr.ty()));

@@ -1,4 +1,4 @@
-//! The reads that a program cannot make at once (D5).
+//! The reads that a program cannot make at once (DIRECT-5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -21,7 +21,7 @@ use crate::lookup_cache::{LookupCache, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult, address};
 
 /// The bytes that a short query may hold. Any statement may hold as many without
-/// charging the node (M3 of `sql_values::memory`), so a short query reserves none.
+/// charging the node (MEMORY-3), so a short query reserves none.
 pub const MAX_SHORT_BYTES: usize = 256 << 10;
 /// The most work units of a pass, which cannot yield.
 const MAX_WORK: usize = 12_000;
@@ -39,7 +39,7 @@ pub struct Inputs<'a> {
 
 /// Why a pass has no result.
 pub(super) enum Stop {
-    /// It needs the results of reads that it has asked for (D5).
+    /// It needs the results of reads that it has asked for (DIRECT-5).
     Blocked,
     /// The rows are too many or too large.
     Many,
@@ -83,8 +83,8 @@ impl Demand {
     }
 }
 
-/// Lets a loop continue past a blocked step, to find the reads of the later ones (D5). What it
-/// computes from then on is incomplete, so it must return through [`Waits::end`].
+/// Lets a loop continue past a blocked step, to find the reads of the later ones (DIRECT-5). What
+/// it computes from then on is incomplete, so it must return through [`Waits::end`].
 pub(super) struct Waits {
     is_whole: bool,
     is_blocked: bool,

@@ -3,20 +3,20 @@
 //! A plan is compiled at its first execution and keeps its [`Program`], so every user of a cached
 //! plan shares it.
 //!
-//! - D1. A query runs as a [`ShortQuery`] if it has no side effects, and [`compile`] accepts all its
-//!   nodes and expressions.
-//! - D2. A short query holds its rows until it ends. It can therefore give up at any point, and the
-//!   plan then runs on operators. It gives up if the rows turn out to be many, and if an expression
-//!   fails, because the operators may not evaluate that row.
-//! - D3. Steps with side effects can neither give up nor be repeated. A program has them only if
-//!   its shape guarantees at most one row: Filter and Project over a point scan or a one-row Values,
-//!   optionally under INSERT, UPDATE or DELETE.
-//! - D4. Rows and their order are the same as with batches. All paths share the evaluator, the
-//!   encoding of spans and the write code.
-//! - D5. A pass over a query never waits. It notes each read that this node cannot answer, and
-//!   continues with all that does not depend on the result. One round then makes these reads
+//! - DIRECT-1. A query runs as a [`ShortQuery`] if it has no side effects, and [`compile`] accepts
+//!   all its nodes and expressions.
+//! - DIRECT-2. A short query holds its rows until it ends. It can therefore give up at any point,
+//!   and the plan then runs on operators. It gives up if the rows turn out to be many, and if an
+//!   expression fails, because the operators may not evaluate that row.
+//! - DIRECT-3. Steps with side effects can neither give up nor be repeated. A program has them only
+//!   if its shape guarantees at most one row: Filter and Project over a point scan or a one-row
+//!   Values, optionally under INSERT, UPDATE or DELETE.
+//! - DIRECT-4. Rows and their order are the same as with batches. All paths share the evaluator,
+//!   the encoding of spans and the write code.
+//! - DIRECT-5. A pass over a query never waits. It notes each read that this node cannot answer,
+//!   and continues with all that does not depend on the result. One round then makes these reads
 //!   together, and the next pass starts over. Only a pass that needs no round returns rows.
-//! - D6. A plan that is no short query still runs its subqueries as such.
+//! - DIRECT-6. A plan that is no short query still runs its subqueries as such.
 
 mod compile;
 mod fetch;
@@ -57,7 +57,7 @@ use crate::write::input_of;
 
 /// What every execution of a plan would otherwise derive from it again.
 pub(crate) struct Program {
-    /// The root yields or writes at most one row (D3).
+    /// The root yields or writes at most one row (DIRECT-3).
     pub(crate) is_single_row: bool,
     /// That plan has no condition or subquery that could see the statement's snapshot.
     pub(crate) is_single_read: bool,
@@ -106,13 +106,13 @@ impl Program {
         })
     }
 
-    /// Returns the compiled parts of the program's plan (D6).
+    /// Returns the compiled parts of the program's plan (DIRECT-6).
     pub(crate) fn parts(&self, plan: &Plan) -> Option<Arc<dyn Subprograms>> {
         self.parts.get_or_init(|| Parts::of(&plan.root, &self.ctes)).clone()
     }
 }
 
-/// One attempt to run a query as its program (D1).
+/// One attempt to run a query as its program (DIRECT-1).
 pub struct ShortQuery<'p> {
     program: &'p Program,
     query: &'p Query,
@@ -144,7 +144,7 @@ impl<'p> ShortQuery<'p> {
     }
 
     /// Returns the rows, and passes the use of each index to `count`. It may stop after `wanted`
-    /// rows. Returns `None` if it gives up (D2).
+    /// rows. Returns `None` if it gives up (DIRECT-2).
     pub async fn run(
         self,
         txn: &mut Txn,

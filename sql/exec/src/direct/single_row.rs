@@ -1,4 +1,4 @@
-//! Runs the steps of a program that lock, write or call functions, once and for one row (D3).
+//! Runs the steps of a program that lock, write or call functions, once and for one row (DIRECT-3).
 
 use sql_plan::{Effects, Node, node};
 use sql_rows::Row;

@@ -1,5 +1,5 @@
 //! The compiled parts of a plan that does not run as one query: its subqueries, the inner plans of
-//! its Applies, and its recursions (D6).
+//! its Applies, and its recursions (DIRECT-6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

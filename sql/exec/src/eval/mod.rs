@@ -2,14 +2,14 @@
 //!
 //! Invariants:
 //!
-//! - V1. Evaluation is synchronous and does no I/O. If it needs an uncached subquery result, it
+//! - EVAL-1. Evaluation is synchronous and does no I/O. If it needs an uncached subquery result, it
 //!   returns [`Stop::Subquery`]. The driver ([`subquery`]) runs the subquery and restarts the
 //!   evaluation. Lazy evaluation therefore has one implementation, and subqueries in untaken
-//!   branches never run. Asynchronous calls ([`request`]) work the same way. A restart
-//!   re-evaluates everything except volatile calls, whose values are cached.
-//! - V2. AND, OR, CASE and COALESCE short-circuit from left to right. A call evaluates all its
+//!   branches never run. Asynchronous calls ([`request`]) work the same way. A restart re-evaluates
+//!   everything except volatile calls, whose values are cached.
+//! - EVAL-2. AND, OR, CASE and COALESCE short-circuit from left to right. A call evaluates all its
 //!   arguments, even if the function is strict and one is NULL.
-//! - V3. Strict functions are never called with a NULL.
+//! - EVAL-3. Strict functions are never called with a NULL.
 
 mod array;
 mod call;

@@ -1,10 +1,10 @@
 //! Asynchronous calls, such as sequence operations, advisory locks and user-defined functions. The
 //! driver executes each once per row.
 //!
-//! - A1. A result is cached per row under the call's address (as for subqueries,
-//!   Q2 of `eval::subquery`), so a restarted evaluation does not repeat the call.
-//! - A2. A row's calls run from left to right, also across expressions (`op::parts` evaluates those
-//!   row by row), so `currval` returns the value of the preceding `nextval`.
+//! - REQUEST-1. A result is cached per row under the call's address (as for subqueries,
+//!   SUBQUERY-2), so a restarted evaluation does not repeat the call.
+//! - REQUEST-2. A row's calls run from left to right, also across expressions (`op::parts`
+//!   evaluates those row by row), so `currval` returns the value of the preceding `nextval`.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Runs subqueries in expressions on demand and caches their results.
 //!
-//! - Q1. A correlated subquery's result is valid for one row. An uncorrelated subquery runs once
-//!   per execution, unless it is a [`SubqueryKind::Any`].
-//! - Q2. Results are keyed by the address of the plan, which neither moves nor changes during
-//!   execution. A subquery shared by several assignments to a row is keyed by its number.
+//! - SUBQUERY-1. A correlated subquery's result is valid for one row. An uncorrelated subquery runs
+//!   once per execution, unless it is a [`SubqueryKind::Any`].
+//! - SUBQUERY-2. Results are keyed by the address of the plan, which neither moves nor changes
+//!   during execution. A subquery shared by several assignments to a row is keyed by its number.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

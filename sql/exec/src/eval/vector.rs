@@ -1,11 +1,12 @@
 //! Vectorized expression evaluation.
 //!
-//! - K1. A kernel gives the same result as its scalar function, or declines the batch.
-//! - K2. If anything fails or declines, the whole expression is re-evaluated row by row, which
-//!   reports the first real error, if any. Volatile expressions are only evaluated row by row.
-//! - K3. Each subexpression has a mask of the rows for which short-circuit evaluation would reach
-//!   it. Its results for other rows are unspecified. Subexpressions without a kernel are evaluated
-//!   row by row, for the rows in the mask only.
+//! - EVAL-VECTOR-1. A kernel gives the same result as its scalar function, or declines the batch.
+//! - EVAL-VECTOR-2. If anything fails or declines, the whole expression is re-evaluated row by row,
+//!   which reports the first real error, if any. Volatile expressions are only evaluated row by
+//!   row.
+//! - EVAL-VECTOR-3. Each subexpression has a mask of the rows for which short-circuit evaluation
+//!   would reach it. Its results for other rows are unspecified. Subexpressions without a kernel
+//!   are evaluated row by row, for the rows in the mask only.
 //!
 //! An intermediate result has one value per row, or a single value that stands for all rows.
 
@@ -92,7 +93,7 @@ impl Run<'_> {
 }
 
 /// Accounts for a column under construction as scratch memory, releasing each row's temporaries
-/// (M2 of [`sql_values::memory`]).
+/// (MEMORY-2).
 struct ColumnMemory<'a> {
     pool: &'a Pool,
     before: usize,

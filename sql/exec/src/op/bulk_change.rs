@@ -3,13 +3,14 @@
 //! The statement starts row by row. Once it has proved large, it starts over with a plain scan, and
 //! sends its writes as sorted runs. A DELETE decodes only the columns of the filter and the keys.
 //!
-//! - K1. This applies only to a retryable single-statement transaction. The commit validates the
-//!   scan at every isolation level. After a conflict, the statement is retried with locks.
-//! - K2. The filter reads only its own row, and the scan has passed every deleted row. The
-//!   deletions therefore need not be hidden from the statement. Updates are hidden, because the
+//! - BULK-CHANGE-1. This applies only to a retryable single-statement transaction. The commit
+//!   validates the scan at every isolation level. After a conflict, the statement is retried with
+//!   locks.
+//! - BULK-CHANGE-2. The filter reads only its own row, and the scan has passed every deleted row.
+//!   The deletions therefore need not be hidden from the statement. Updates are hidden, because the
 //!   scan may meet their new index entries.
-//! - K3. An update changes no unique key. It therefore reads no key of an index, and need not wait
-//!   for FOR KEY SHARE.
+//! - BULK-CHANGE-3. An update changes no unique key. It therefore reads no key of an index, and
+//!   need not wait for FOR KEY SHARE.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Node, node};
@@ -32,7 +33,7 @@ fn is_pure(node: &Node) -> bool {
     is_pure
 }
 
-/// Returns a statement's input if it is a scan that may start over without locks (K1).
+/// Returns a statement's input if it is a scan that may start over without locks (BULK-CHANGE-1).
 fn repeatable_scan<'n>(
     table: &TableDescriptor,
     input: &'n Node,

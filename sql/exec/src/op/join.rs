@@ -6,17 +6,18 @@
 //!  probe input ──▶ a batch ───┴──▶ batches of row pairs ──▶ condition ──▶ rows
 //! ```
 //!
-//! - J1. The build input, normally the right one, is buffered and the probe input is streamed. A
-//!   key with a NULL matches nothing.
-//! - J2. Output is ordered by probe row, then by build row. Build rows that are emitted without a
-//!   partner come last. This also holds when the join spills, and the planner relies on it.
-//! - J3. The condition is evaluated over batches of pairs. Semi and anti joins need only one match
-//!   per left row, so each row tries one candidate, then two more, and so on. If a batch fails, its
-//!   pairs are re-evaluated one by one, up to each row's first match.
-//! - J4. A join that drops unmatched probe rows offers its integer keys to the probe input's scan.
-//! - J5. An anti join over a SKIP LOCKED scan reads its build input only when a probe row has a key.
-//!   A queue consumer wants few rows, and most jobs belong to no group that could block them.
-//! - J6. Without a probe row, the build input has no side effects and raises no error about its
+//! - JOIN-1. The build input, normally the right one, is buffered and the probe input is streamed.
+//!   A key with a NULL matches nothing.
+//! - JOIN-2. Output is ordered by probe row, then by build row. Build rows that are emitted without
+//!   a partner come last. This also holds when the join spills, and the planner relies on it.
+//! - JOIN-3. The condition is evaluated over batches of pairs. Semi and anti joins need only one
+//!   match per left row, so each row tries one candidate, then two more, and so on. If a batch
+//!   fails, its pairs are re-evaluated one by one, up to each row's first match.
+//! - JOIN-4. A join that drops unmatched probe rows offers its integer keys to the probe input's
+//!   scan.
+//! - JOIN-5. An anti join over a SKIP LOCKED scan reads its build input only when a probe row has a
+//!   key. A queue consumer wants few rows, and most jobs belong to no group that could block them.
+//! - JOIN-6. Without a probe row, the build input has no side effects and raises no error about its
 //!   data. The exception is a cross join, which applications use to take a lock or change a setting
 //!   before a table is read.
 
@@ -53,7 +54,7 @@ pub(crate) struct Join {
 }
 
 enum State {
-    /// All probe rows so far had a NULL key (J5).
+    /// All probe rows so far had a NULL key (JOIN-5).
     Deferred,
     Start,
     Probing(Box<Table>, Option<Box<Probe>>),
@@ -143,7 +144,7 @@ impl Join {
         }
     }
 
-    /// Builds the table, unless that would have effects that no probe row needs (J6).
+    /// Builds the table, unless that would have effects that no probe row needs (JOIN-6).
     async fn start(&mut self, sides: &Sides<'_>, run: &mut Run<'_>) -> SqlResult<State> {
         let probes_first = run.shared.pace.reads_singly(sides.build)
             && is_only_for_probes(sides)
@@ -156,7 +157,8 @@ impl Join {
     }
 
     /// Returns the build input's next rows. The probe input cannot always run first, because it
-    /// uses their keys (J4), so it is asked after an error whether any row needed them (J6).
+    /// uses their keys (JOIN-4), so it is asked after an error whether any row needed them
+    /// (JOIN-6).
     async fn build_batch(
         &mut self,
         input: &mut Op,

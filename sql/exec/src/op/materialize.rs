@@ -1,10 +1,10 @@
 //! Materialize: memoizes the rows of its input.
 //!
-//! - K1. Rows are produced on demand, so the cache may hold only a prefix. A reader that needs more
-//!   reruns the input and skips that prefix (O4 of `op`: row order is deterministic).
-//! - K2. Cache keys must be identical, not just equal: 1.0 differs from 1.00.
-//! - K3. The cache is limited to a fraction of the statement's memory. Rows that do not fit are
-//!   recomputed, without an error.
+//! - MATERIALIZE-1. Rows are produced on demand, so the cache may hold only a prefix. A reader that
+//!   needs more reruns the input and skips that prefix (OP-4: row order is deterministic).
+//! - MATERIALIZE-2. Cache keys must be identical, not just equal: 1.0 differs from 1.00.
+//! - MATERIALIZE-3. The cache is limited to a fraction of the statement's memory. Rows that do not
+//!   fit are recomputed, without an error.
 
 use bytes::BytesMut;
 use sql_plan::node;

@@ -4,11 +4,11 @@
 //! portal can therefore store the shared, immutable plan beside the state without a borrow between
 //! them, and Apply restarts its inner plan by creating a new state.
 //!
-//! - O1. An operator is used only with the node that it was opened for.
-//! - O2. An operator is not called again after it ends or fails.
-//! - O3. Buffered rows and batches of long values are charged to the statement's memory (see
+//! - OP-1. An operator is used only with the node that it was opened for.
+//! - OP-2. An operator is not called again after it ends or fails.
+//! - OP-3. Buffered rows and batches of long values are charged to the statement's memory (see
 //!   [`sql_values::memory`]). Operators that buffer their input spill it ([`crate::spill`]).
-//! - O4. Output order depends only on the plan and the data. Hash tables are read in insertion
+//! - OP-4. Output order depends only on the plan and the data. Hash tables are read in insertion
 //!   order.
 
 mod aggregate;

@@ -129,7 +129,7 @@ pub(super) fn announce_nextval(mut expr: &Expr, rows: usize, run: &Run<'_>) {
     }
 }
 
-/// Evaluates row by row up to a size limit, preserving call order (A2 of `eval::request`).
+/// Evaluates row by row up to a size limit, preserving call order (REQUEST-2).
 async fn rows_of<'e>(
     batch: &Batch,
     exprs: impl Iterator<Item = &'e Expr>,

@@ -1,5 +1,5 @@
 //! Tests a row of a join again after one of the stored rows behind it has changed
-//! (C1 of `read::recheck`).
+//! (RECHECK-1).
 //!
 //! The new version is paired with the same rows of the other tables. Usually no column has changed
 //! that the join uses, and the new values replace the old ones. Otherwise the join runs again, with
@@ -245,7 +245,7 @@ fn key_in(row: &Row, scan: &node::Scan, origins: &[Vec<Origin<'_>>]) -> Option<V
     Some(key)
 }
 
-/// False if a source's row cannot keep its partner under another key (C3 of `read::recheck`).
+/// False if a source's row cannot keep its partner under another key (RECHECK-3).
 pub(super) fn may_follow(node: &node::LockSources, source: &node::LockSource) -> bool {
     // A row can change its partition and keep its primary key.
     if !source.table.family.parents.is_empty() {

@@ -1,17 +1,17 @@
 //! Scans stored tables through the primary index, or through a secondary index with row lookups.
 //!
-//! - S0. A page costs one or two requests regardless of its size, because point reads, short
+//! - OP-SCAN-0. A page costs one or two requests regardless of its size, because point reads, short
 //!   spans and row lookups are batched. An index-only scan needs no row lookups.
-//! - S1. Pages grow from 16, 32 or 128 to 4,096 entries while they stay under 4 MiB. Without a
-//!   filter, a page never exceeds the remaining limit.
-//! - S2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also locks
-//!   those that its filter drops.
-//! - S3. A reverse scan reads spans from last to first, each from its end, so it can stop early
-//!   too.
-//! - S4. The buckets of a hash-sharded index are merged, so its entries arrive in column order,
-//!   unless the consumer ignores the order.
-//! - S5. Between pages, a long scan may leave part of a span to [`crate::pushdown`].
-//! - S6. An index search replaces the span of a table scan with the keys of its candidates.
+//! - OP-SCAN-1. Pages grow from 16, 32 or 128 to 4,096 entries while they stay under 4 MiB. Without
+//!   a filter, a page never exceeds the remaining limit.
+//! - OP-SCAN-2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also
+//!   locks those that its filter drops.
+//! - OP-SCAN-3. A reverse scan reads spans from last to first, each from its end, so it can stop
+//!   early too.
+//! - OP-SCAN-4. The buckets of a hash-sharded index are merged, so its entries arrive in column
+//!   order, unless the consumer ignores the order.
+//! - OP-SCAN-5. Between pages, a long scan may leave part of a span to [`crate::pushdown`].
+//! - OP-SCAN-6. An index search replaces the span of a table scan with the keys of its candidates.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;

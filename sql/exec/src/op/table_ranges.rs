@@ -1,9 +1,11 @@
 //! `meridian_table_ranges`: divides a table into predicates that follow its ranges and their segments.
 //!
-//! - T1. Every possible row satisfies exactly one predicate, whatever splits or writes follow.
-//! - T2. A bound is the key of a row in the transaction's snapshot. A range's own boundary could
-//!   show a deleted row, or one that is newer than the role's privileges.
-//! - T3. A predicate is a union of spans of the primary index, so a query reads only its rows.
+//! - TABLE-RANGES-1. Every possible row satisfies exactly one predicate, whatever splits or writes
+//!   follow.
+//! - TABLE-RANGES-2. A bound is the key of a row in the transaction's snapshot. A range's own
+//!   boundary could show a deleted row, or one that is newer than the role's privileges.
+//! - TABLE-RANGES-3. A predicate is a union of spans of the primary index, so a query reads only
+//!   its rows.
 
 mod predicate;
 
@@ -43,7 +45,8 @@ pub(super) async fn rows(args: &[Datum], run: &mut Run<'_>) -> SqlResult<SetRows
         oids.push(format!("{oid}::oid"));
     }
     if has_family {
-        // This covers partitions and children that are added later (T1). Any node can serve it.
+        // This covers partitions and children that are added later (TABLE-RANGES-1). Any node can
+        // serve it.
         let span = row::table_span(table(*id, run)?.place());
         let node = run.txn.range_status(span.start).await.or_sql()?.lease_holder;
         let rest = format!("(tableoid NOT IN ({}))", oids.join(", "));

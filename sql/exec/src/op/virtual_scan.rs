@@ -1,8 +1,9 @@
 //! Scans a system table or a sequence. All rows are generated at once, except for large objects.
 //!
-//! - V1. The projection and equality filters are pushed down to the generator, because most catalog
-//!   queries concern one table out of many. The scan still applies its filter.
-//! - V2. A scan that is repeated for many outer rows generates its rows once and hashes them.
+//! - VIRTUAL-SCAN-1. The projection and equality filters are pushed down to the generator, because
+//!   most catalog queries concern one table out of many. The scan still applies its filter.
+//! - VIRTUAL-SCAN-2. A scan that is repeated for many outer rows generates its rows once and hashes
+//!   them.
 
 use std::ops::Range;
 

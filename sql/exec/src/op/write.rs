@@ -126,7 +126,7 @@ impl Write {
                     end = Ok(false);
                     break;
                 }
-                // Write the earlier rows first: their errors take precedence (W4 of `write`).
+                // Write the earlier rows first: their errors take precedence (WRITE-4).
                 Err(error) => {
                     end = Err(error);
                     break;
@@ -228,7 +228,7 @@ fn defer_indexes(node: &Node, run: &mut Run<'_>) {
     if run.shared.has_ctes || run.shared.pending.is_touched() || run.shared.pending.has_entries() {
         return;
     }
-    // Only a DELETE checks no unique key (W2 of `write`).
+    // Only a DELETE checks no unique key (WRITE-2).
     let is_unread = |index: &&IndexDescriptor| {
         let is_checked = index.unique && !matches!(node, Node::Delete(_));
         index.is_ordered() && !index.is_exclusion() && !is_checked && !table.holds_rows(index)

@@ -1,4 +1,4 @@
-//! The transmitted form of types and expressions (D1 of `pushdown`).
+//! The transmitted form of types and expressions (PUSHDOWN-1).
 
 use bytes::Bytes;
 use sql_catalog::function::{Body, Function, Registry, Volatility};

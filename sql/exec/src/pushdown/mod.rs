@@ -1,12 +1,13 @@
 //! Runs filters, projections, joins and partial aggregates where the rows are stored
 //! ([`txn::processor`], `docs/internals/pushdown.md`).
 //!
-//! - D1. A program needs no catalog or session. It has only built-in types, immutable built-in
-//!   functions, and constants that the gateway has evaluated.
-//! - D2. A program that fails or exceeds its budget declines. The gateway then evaluates those rows
-//!   itself, so errors and cancellation behave as they do without pushdown.
-//! - D3. Results arrive in key order, and only aggregates that merge exactly are split. Neither the
-//!   rows nor their order depend on chunk or range boundaries, except in a vector search.
+//! - PUSHDOWN-1. A program needs no catalog or session. It has only built-in types, immutable
+//!   built-in functions, and constants that the gateway has evaluated.
+//! - PUSHDOWN-2. A program that fails or exceeds its budget declines. The gateway then evaluates
+//!   those rows itself, so errors and cancellation behave as they do without pushdown.
+//! - PUSHDOWN-3. Results arrive in key order, and only aggregates that merge exactly are split.
+//!   Neither the rows nor their order depend on chunk or range boundaries, except in a vector
+//!   search.
 
 mod aggregation;
 mod columns;

@@ -1,7 +1,7 @@
 //! Joins with a small side, and the projections between them, below a partial aggregate.
 //!
 //! The gateway builds each join as usual, and then sends its build rows with the program. A task
-//! returns pairs in the order of the gateway's join (J2 of `op::join`), so groups keep their order.
+//! returns pairs in the order of the gateway's join (JOIN-2), so groups keep their order.
 
 use arrow_array::{Array, ArrayRef};
 use bytes::Bytes;

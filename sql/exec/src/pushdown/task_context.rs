@@ -28,7 +28,7 @@ impl TaskContext {
         TaskContext { functions, pool: Pool::new(TASK_BYTES), sets: LookupCache::new() }
     }
 
-    /// Runs one bounded step. Any error declines (D2 of `pushdown`).
+    /// Runs one bounded step. Any error declines (PUSHDOWN-2).
     pub(super) fn run<T>(&self, step: impl FnOnce(&Evaluator<'_>) -> SqlResult<T>) -> Option<T> {
         self.pool.set_scratch(0);
         let interrupt = Interrupt::bounded(STEP_WORK);

@@ -1,5 +1,5 @@
 //! The locking read of an UPDATE that need not wait until the row's last commit is durable
-//! (B1 of `coordinator::provisional`).
+//! (TXN-PROVISIONAL-1).
 //!
 //! The statement must write only its row, have no other effect and return no rows. If it then
 //! changes both the provisional and the durable row, the client receives `UPDATE 1` whichever of

@@ -44,7 +44,7 @@ pub(crate) async fn seen_keys(
     run: &mut Run<'_>,
 ) -> Result<Vec<Option<Bytes>>, TxnError> {
     match lock.strength {
-        // Only this lock must know whether it waits (C5 of `read::recheck`).
+        // Only this lock must know whether it waits (RECHECK-5).
         LockStrength::KeyShare => Box::pin(keys(seen, lock, run)).await,
         _ => run.txn.get_many_locked(seen, store::txn_lock(lock)).await,
     }

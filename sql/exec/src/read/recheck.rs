@@ -1,15 +1,16 @@
 //! Tests locked rows again that have changed since a READ COMMITTED statement's snapshot.
 //!
-//! - C1. A statement uses a row only if its snapshot has the row, and both that version and the
-//!   locked one satisfy its conditions. Other tables and subqueries stay at the snapshot.
-//! - C2. A scan tests its own spans and filter. If a column has changed by which a node above
-//!   selects rows, that node would test only the new version. The snapshot then advances instead,
-//!   or the statement restarts.
-//! - C3. A row that has moved to another primary key or partition restarts the statement (`moves`).
-//! - C4. A `ctid` that the statement has read stands for one version, but encodes only the key. A
-//!   newer version therefore restarts the statement.
-//! - C5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version of such
-//!   a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
+//! - RECHECK-1. A statement uses a row only if its snapshot has the row, and both that version and
+//!   the locked one satisfy its conditions. Other tables and subqueries stay at the snapshot.
+//! - RECHECK-2. A scan tests its own spans and filter. If a column has changed by which a node
+//!   above selects rows, that node would test only the new version. The snapshot then advances
+//!   instead, or the statement restarts.
+//! - RECHECK-3. A row that has moved to another primary key or partition restarts the statement
+//!   (`moves`).
+//! - RECHECK-4. A `ctid` that the statement has read stands for one version, but encodes only the
+//!   key. A newer version therefore restarts the statement.
+//! - RECHECK-5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version
+//!   of such a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -35,7 +36,8 @@ pub(crate) fn keys_of(rows: &Rows) -> Vec<Bytes> {
     rows.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect()
 }
 
-/// Returns those of a scan's locked rows that the statement uses (C1). The scan has no filter.
+/// Returns those of a scan's locked rows that the statement uses (RECHECK-1). The scan has no
+/// filter.
 pub(crate) async fn page(scan: &node::Scan, rows: Rows, run: &mut Run<'_>) -> SqlResult<Rows> {
     if rows.is_empty() || !run.txn.is_snapshot_behind() {
         return Ok(rows);
@@ -64,7 +66,7 @@ pub(crate) async fn page(scan: &node::Scan, rows: Rows, run: &mut Run<'_>) -> Sq
     Ok(kept.finish())
 }
 
-/// Returns whether a scan's spans still have a row that they had in its old version (C2).
+/// Returns whether a scan's spans still have a row that they had in its old version (RECHECK-2).
 pub(crate) async fn follows(
     scan: &node::Scan,
     (old, new): (&[u8], &[u8]),
@@ -98,7 +100,7 @@ async fn is_in_spans(scan: &node::Scan, row: &Row, run: &mut Run<'_>) -> SqlResu
     }))
 }
 
-/// Returns whether the statement uses the old version of a row that has changed (C5).
+/// Returns whether the statement uses the old version of a row that has changed (RECHECK-5).
 pub(crate) fn keeps_old(
     table: &TableDescriptor,
     lock: sql_plan::RowLock,
@@ -114,7 +116,7 @@ pub(crate) fn keeps_old(
     Ok(!store::changes_key(table, &keys(old)?, &keys(new)?))
 }
 
-/// Call before using a newer version of a row than the snapshot has (C4).
+/// Call before using a newer version of a row than the snapshot has (RECHECK-4).
 pub(crate) fn accept_newer(lock: Option<sql_plan::RowLock>, run: &Run<'_>) -> SqlResult<()> {
     let waits = lock.is_some_and(|lock| lock.policy != WaitPolicy::Skip);
     match waits && run.shared.rereads_ctid && !run.shared.is_streaming() {

@@ -5,11 +5,11 @@
 //!  index prefix ‖ column ‖ term ‖ 01 01 ‖ primary key  ─▶  01 [vector code]
 //! ```
 //!
-//! - N1. A row's entries depend on that row alone. Writers therefore share no keys, and builds,
-//!   splits and restores treat them like any other entries.
-//! - N2. A row that satisfies a condition has the terms that the condition's [`Query`] asks for.
-//!   Other rows may have them too, because terms are hashed and truncated, unless the condition
-//!   [`is_exact`].
+//! - EXEC-SEARCH-1. A row's entries depend on that row alone. Writers therefore share no keys, and
+//!   builds, splits and restores treat them like any other entries.
+//! - EXEC-SEARCH-2. A row that satisfies a condition has the terms that the condition's [`Query`]
+//!   asks for. Other rows may have them too, because terms are hashed and truncated, unless the
+//!   condition [`is_exact`].
 
 mod exact;
 mod extents;

@@ -1,11 +1,11 @@
 //! Buffers, sorts and hash tables that move to temporary files when they outgrow `work_mem`. They
 //! work on batches and need no transaction.
 //!
-//! - S1. Spilling changes neither the rows nor their order. An operator that partitions its input
-//!   first numbers the rows, and finally sorts its output by those numbers.
-//! - S2. Every pass over a partition completes at least one batch, so an operator makes progress
-//!   with any `work_mem`.
-//! - S3. Each file belongs to one [`Spool`] and is deleted with it, also after an error or a
+//! - SPILL-1. Spilling changes neither the rows nor their order. An operator that partitions its
+//!   input first numbers the rows, and finally sorts its output by those numbers.
+//! - SPILL-2. Every pass over a partition completes at least one batch, so an operator makes
+//!   progress with any `work_mem`.
+//! - SPILL-3. Each file belongs to one [`Spool`] and is deleted with it, also after an error or a
 //!   cancellation.
 
 pub(crate) mod codec;

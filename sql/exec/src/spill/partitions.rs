@@ -14,7 +14,7 @@ use crate::key_index::mix;
 /// The number of partitions that one pass writes.
 const FAN_OUT: usize = 16;
 
-/// Numbers the rows of an input, so that their order can be restored (S1 of `spill`).
+/// Numbers the rows of an input, so that their order can be restored (SPILL-1).
 #[derive(Default)]
 pub(crate) struct RowNumbers(pub(crate) i64);
 

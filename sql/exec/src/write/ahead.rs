@@ -14,7 +14,7 @@ use super::lock::WRITE;
 use crate::context::Run;
 use crate::store;
 
-/// Larger batches share their round trips anyway, and may need no locks (W2 of `write`).
+/// Larger batches share their round trips anyway, and may need no locks (WRITE-2).
 const MAX_ROWS: usize = 31;
 const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, ..WRITE };
 

@@ -4,9 +4,10 @@
 //! writes with a deletion of the span, and of the secondary indexes if the whole table is deleted
 //! ([`txn::db::Txn::delete_spans`]).
 //!
-//! - E1. This applies only to a retryable single-statement transaction. Nothing else can follow in
-//!   the transaction, and if the commit fails, the statement is retried row by row.
-//! - E2. The count is a transactional read, so at commit the span still holds exactly these rows.
+//! - DELETE-RANGE-1. This applies only to a retryable single-statement transaction. Nothing else
+//!   can follow in the transaction, and if the commit fails, the statement is retried row by row.
+//! - DELETE-RANGE-2. The count is a transactional read, so at commit the span still holds exactly
+//!   these rows.
 
 use bytes::Bytes;
 use sql_plan::Node;
@@ -39,7 +40,7 @@ pub(crate) async fn try_delete_range(
         return Ok(false);
     }
     let Some((rows, others)) = whole_spans(run, node).await? else { return Ok(false) };
-    // The commit does not validate the reads of a statement's snapshot (E2).
+    // The commit does not validate the reads of a statement's snapshot (DELETE-RANGE-2).
     let was_used = run.txn.use_snapshot(false);
     let count = count_rows(run, rows.clone()).await;
     run.txn.use_snapshot(was_used);

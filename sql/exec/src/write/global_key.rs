@@ -2,13 +2,14 @@
 //!
 //! Each partition has an ordinary unique index, its *part* of the key.
 //!
-//! - U1. A writer of a new value reads it in all other parts, and its commit validates those reads
-//!   at every isolation level. Of two writers of one value, the later one therefore fails.
-//! - U2. A writer that should not fail with 40001 first locks the value in all parts, in key order.
-//!   Other writers then wait for it. Locks cannot replace U1: a released lock does not keep an older
-//!   transaction from committing below its holder.
-//! - U3. The statement counts as a writer of the parent and of all partitions, so no part joins the
-//!   key or moves while its transaction is open.
+//! - GLOBAL-KEY-1. A writer of a new value reads it in all other parts, and its commit validates
+//!   those reads at every isolation level. Of two writers of one value, the later one therefore
+//!   fails.
+//! - GLOBAL-KEY-2. A writer that should not fail with 40001 first locks the value in all parts, in
+//!   key order. Other writers then wait for it. Locks cannot replace GLOBAL-KEY-1: a released lock
+//!   does not keep an older transaction from committing below its holder.
+//! - GLOBAL-KEY-3. The statement counts as a writer of the parent and of all partitions, so no part
+//!   joins the key or moves while its transaction is open.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
@@ -61,7 +62,7 @@ pub(super) fn claims<'k>(
     Ok(claims)
 }
 
-/// Locks the values in all parts, at READ COMMITTED or after a failed attempt (U2).
+/// Locks the values in all parts, at READ COMMITTED or after a failed attempt (GLOBAL-KEY-2).
 pub(super) async fn lock(
     claims: &[Claim<'_>],
     if_taken: IfTaken,
@@ -81,9 +82,9 @@ pub(super) async fn lock(
     run.prefetch(values, if_taken).await
 }
 
-/// Reads the values in the other parts, unless the batch has done so (U1).
+/// Reads the values in the other parts, unless the batch has done so (GLOBAL-KEY-1).
 pub(super) async fn read(claims: &[Claim<'_>], run: &mut Run<'_>) -> SqlResult<()> {
-    // A value that is taken is not written, and its row may be unlocked (Q3 of `write::unique`).
+    // A value that is taken is not written, and its row may be unlocked (UNIQUE-3).
     let is_free = |it: &&Claim<'_>| !it.others.iter().any(|key| run.is_taken(key));
     let mut keys: Vec<Bytes> = claims
         .iter()

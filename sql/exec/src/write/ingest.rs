@@ -59,7 +59,8 @@ async fn make_room(phase: &mut Phase, run: &mut Run<'_>) -> SqlResult<()> {
     }
 }
 
-/// Records the key of a row that is added, changed or removed in the table's change logs (W11).
+/// Records the key of a row that is added, changed or removed in the table's change logs
+/// (WRITE-11).
 pub(super) fn log_change(
     run: &mut Run<'_>,
     table: &TableDescriptor,

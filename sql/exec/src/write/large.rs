@@ -1,4 +1,4 @@
-//! Writes and deletes large values with their rows (L2 of `sql_rows::row::value::large`).
+//! Writes and deletes large values with their rows (LARGE-2).
 //!
 //! Operators pass decoded rows, so the writer learns of a row's old values from the record of
 //! `crate::large`. That may list those of several versions: deleting an absent chunk is harmless.

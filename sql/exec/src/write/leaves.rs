@@ -1,9 +1,9 @@
 //! Writes to partitioned and inherited tables. Each row is routed to its leaf table and converted
 //! to that table's layout.
 //!
-//! - L1. Assignments, conditions and RETURNING refer to the statement's target table. Constraints
-//!   come from the leaf table.
-//! - L2. An UPDATE that changes a row's partition deletes and reinserts the row. Referencing
+//! - LEAVES-1. Assignments, conditions and RETURNING refer to the statement's target table.
+//!   Constraints come from the leaf table.
+//! - LEAVES-2. An UPDATE that changes a row's partition deletes and reinserts the row. Referencing
 //!   foreign keys treat it as the same row (`ChangeLog::moved`).
 
 use sql_catalog::descriptor::TableDescriptor;

@@ -1,11 +1,12 @@
 //! Locks and reads keys before they are written.
 //!
-//! - L1. An update locks its row FOR NO KEY UPDATE, which admits foreign key checks. If the row then
-//!   loses the value of a key, it is locked FOR UPDATE before its batch ends.
-//! - L2. The holder of FOR KEY SHARE may go on to update the row, so a wait under the weaker lock
-//!   could deadlock. A statement that can restart releases its locks before that wait.
-//! - L3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless an
-//!   unlocked read shows that its keys will stay. That read covers upserts, and updates without joins.
+//! - LOCK-1. An update locks its row FOR NO KEY UPDATE, which admits foreign key checks. If the row
+//!   then loses the value of a key, it is locked FOR UPDATE before its batch ends.
+//! - LOCK-2. The holder of FOR KEY SHARE may go on to update the row, so a wait under the weaker
+//!   lock could deadlock. A statement that can restart releases its locks before that wait.
+//! - LOCK-3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless an
+//!   unlocked read shows that its keys will stay. That read covers upserts, and updates without
+//!   joins.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -25,13 +26,14 @@ use crate::store;
 /// The lock of a write that removes no key.
 pub(super) const WRITE: RowLock =
     RowLock { strength: LockStrength::NoKeyUpdate, ..RowLock::UPDATE };
-/// After this many attempts, a statement follows L3 instead of L2, so that it makes progress.
+/// After this many attempts, a statement follows LOCK-3 instead of LOCK-2, so that it makes
+/// progress.
 const MAX_YIELDING_ATTEMPTS: u32 = 3;
 /// Keys per prefetch. Bounded because values are charged to the pool only after they arrive.
 pub(super) const PREFETCHED_KEYS: usize = 1_000;
 /// Minimum number of keys for which one span read replaces per-key locking reads.
 const ABSENT_KEYS: usize = 32;
-/// The most rows that an update reads in advance (L3).
+/// The most rows that an update reads in advance (LOCK-3).
 const PREVIEWED_ROWS: usize = 256;
 
 /// True if `count` sorted keys from `first` to `last` end in consecutive integers.
@@ -51,7 +53,7 @@ fn updated_tables(node: &Node) -> Option<(&TableDescriptor, Option<&Leaves>)> {
     }
 }
 
-/// True if a write may need the stronger lock of L1, unless only a trigger changes the key.
+/// True if a write may need the stronger lock of LOCK-1, unless only a trigger changes the key.
 pub(crate) fn assigns_keys(node: &Node) -> bool {
     names_keys(node) || updated_tables(node).is_some_and(|(_, leaves)| leaves.is_some())
 }
@@ -102,19 +104,19 @@ fn key_assignments<'s>(
 }
 
 impl Run<'_> {
-    /// Returns the savepoint to which the statement may release its locks (L2).
+    /// Returns the savepoint to which the statement may release its locks (LOCK-2).
     fn restart_point(&self) -> Option<txn::db::Savepoint> {
         self.shared.start.filter(|_| {
             !self.shared.has_output && self.txn.failed_attempts() < MAX_YIELDING_ATTEMPTS
         })
     }
 
-    /// True if L3 applies to a write.
+    /// True if LOCK-3 applies to a write.
     pub(super) fn must_choose_lock(&self, node: &Node) -> bool {
         self.restart_point().is_none() && names_keys(node)
     }
 
-    /// Enforces L3, before the write reads its input.
+    /// Enforces LOCK-3, before the write reads its input.
     pub(super) async fn choose_lock(&mut self, node: &Node) -> SqlResult<()> {
         if let Node::Update(update) = node
             && self.will_keep_keys(update).await?
@@ -169,7 +171,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Enforces L3 for one batch of an upsert.
+    /// Enforces LOCK-3 for one batch of an upsert.
     pub(super) async fn choose_upsert_lock(
         &mut self,
         table: &TableDescriptor,
@@ -232,7 +234,7 @@ impl Run<'_> {
         true
     }
 
-    /// Enforces L1 and L2 for the rows that have lost a key since the last call.
+    /// Enforces LOCK-1 and LOCK-2 for the rows that have lost a key since the last call.
     pub(super) async fn lock_rekeyed(&mut self) -> SqlResult<()> {
         if self.shared.rekeyed.is_empty() {
             return Ok(());
@@ -272,7 +274,7 @@ impl Run<'_> {
         if self.txn.mutation(Mutant::UniqueKeyUnlocked) {
             return self.txn.get_many(keys).await;
         }
-        // These may be the rows of an upsert (L3).
+        // These may be the rows of an upsert (LOCK-3).
         let is_raised = lock.strength == WRITE.strength && !self.shared.strongly_locked.is_empty();
         let lock =
             if is_raised { RowLock { strength: LockStrength::Update, ..lock } } else { lock };

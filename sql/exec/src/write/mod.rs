@@ -1,28 +1,29 @@
 //! INSERT, UPDATE, DELETE, MERGE.
 //!
-//! - W1. Writes are buffered in [`crate::pending::Pending`] and applied to the transaction when the
-//!   statement ends. A statement therefore never reads its own writes (the Halloween problem,
-//!   data-modifying WITH queries), and a failed statement writes nothing. A large statement flushes
-//!   its buffer early. Its reads then stay pinned to the earlier state ([`txn::db::Txn::pin`]), and
-//!   a savepoint undoes the writes on failure.
-//! - W2. Only uniqueness checks consult [`crate::pending::Pending`]. They see the statement's own
-//!   writes, including flushed ones, and otherwise use a locking read, which blocks other writers
-//!   of the key. A retryable statement skips the locks for an empty span of new keys and for a
-//!   single uncontended row. If a conflict arises before the commit, it retries with locks.
-//! - W3. A statement writes each row at most once. As in PostgreSQL, a second update or delete is
-//!   skipped, and ON CONFLICT DO UPDATE raises an error.
-//! - W4. Rows are checked in order: NOT NULL, CHECK by name, then uniqueness in the table's index
-//!   order. The first failure is reported.
-//! - W5. The keys for a batch's uniqueness checks (W2) are locked and read together before its
-//!   first row is processed ([`prefetch`]). This changes only when they are locked.
-//! - W6. Writes to a partitioned or inherited table go to its leaf tables ([`leaves`]).
-//! - W7. A DELETE of a whole span may become a range tombstone ([`delete_range`]), if it is the
-//!   transaction's only statement.
-//! - W8. An index has exactly the entries of the rows' current values.
-//! - W9. An update may claim a unique key from a row that it has not reached yet. The conflict is
-//!   checked at the end of the statement, so `SET n = n + 1` does not depend on row order.
-//! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
-//! - W11. Every path that writes a row records its key in the table's change logs ([`ingest`]).
+//! - WRITE-1. Writes are buffered in [`crate::pending::Pending`] and applied to the transaction
+//!   when the statement ends. A statement therefore never reads its own writes (the Halloween
+//!   problem, data-modifying WITH queries), and a failed statement writes nothing. A large
+//!   statement flushes its buffer early. Its reads then stay pinned to the earlier state
+//!   ([`txn::db::Txn::pin`]), and a savepoint undoes the writes on failure.
+//! - WRITE-2. Only uniqueness checks consult [`crate::pending::Pending`]. They see the statement's
+//!   own writes, including flushed ones, and otherwise use a locking read, which blocks other
+//!   writers of the key. A retryable statement skips the locks for an empty span of new keys and
+//!   for a single uncontended row. If a conflict arises before the commit, it retries with locks.
+//! - WRITE-3. A statement writes each row at most once. As in PostgreSQL, a second update or delete
+//!   is skipped, and ON CONFLICT DO UPDATE raises an error.
+//! - WRITE-4. Rows are checked in order: NOT NULL, CHECK by name, then uniqueness in the table's
+//!   index order. The first failure is reported.
+//! - WRITE-5. The keys for a batch's uniqueness checks (WRITE-2) are locked and read together
+//!   before its first row is processed ([`prefetch`]). This changes only when they are locked.
+//! - WRITE-6. Writes to a partitioned or inherited table go to its leaf tables ([`leaves`]).
+//! - WRITE-7. A DELETE of a whole span may become a range tombstone ([`delete_range`]), if it is
+//!   the transaction's only statement.
+//! - WRITE-8. An index has exactly the entries of the rows' current values.
+//! - WRITE-9. An update may claim a unique key from a row that it has not reached yet. The conflict
+//!   is checked at the end of the statement, so `SET n = n + 1` does not depend on row order.
+//! - WRITE-10. Every path that writes a row fires or queues its triggers ([`trigger`]).
+//! - WRITE-11. Every path that writes a row records its key in the table's change logs
+//!   ([`ingest`]).
 
 mod ahead;
 mod constraint;

@@ -29,7 +29,7 @@ enum EntryState {
     Duplicate,
 }
 
-/// The updated row that has claimed a primary key from its holder (W9), if any.
+/// The updated row that has claimed a primary key from its holder (WRITE-9), if any.
 #[derive(Default)]
 struct Successor {
     row: Option<Row>,
@@ -173,7 +173,7 @@ impl Run<'_> {
         {
             return Ok(());
         }
-        // Q1 of `write::unique`.
+        // UNIQUE-1.
         if !self.stores_writes_soon()
             && !table.holds_rows(index)
             && store::is_exclusive(table, index, old)
@@ -279,7 +279,7 @@ impl Run<'_> {
                 if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                     let error = self.duplicate(table, index, new);
                     // The statement will not release a key that it wrote itself, so do not defer
-                    // the check (W9).
+                    // the check (WRITE-9).
                     if self.shared.pending.contains(&after.key) {
                         return Err(error);
                     }

@@ -1,8 +1,8 @@
-//! Predicts the keys of a batch's uniqueness checks (W2), to lock and read them together.
+//! Predicts the keys of a batch's uniqueness checks (WRITE-2), to lock and read them together.
 //!
-//! - F1. Prediction is best effort. A missed key is read on demand, and an unneeded key stays
-//!   locked until the transaction ends. Row errors are ignored here and recur when the row is
-//!   written.
+//! - WRITE-PREFETCH-1. Prediction is best effort. A missed key is read on demand, and an unneeded
+//!   key stays locked until the transaction ends. Row errors are ignored here and recur when the
+//!   row is written.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -114,7 +114,7 @@ async fn prefetch_placed(
     run.prefetch(keys, if_taken).await
 }
 
-/// Finds rows that an earlier flush has written, so that none is written twice (W3).
+/// Finds rows that an earlier flush has written, so that none is written twice (WRITE-3).
 async fn prefetch_written(
     run: &mut Run<'_>,
     table: &TableDescriptor,

@@ -10,13 +10,13 @@ use crate::exclusion::ExclusionCheck;
 use crate::search;
 
 /// Replaces the entries of `old` with those of `new`, and leaves the common ones alone. Keeps those
-/// of a `successor`, the row that has taken over the primary key of `old` (W9).
+/// of a `successor`, the row that has taken over the primary key of `old` (WRITE-9).
 pub(super) fn replace(
     run: &mut Run<'_>,
     (table, index): (&TableDescriptor, &IndexDescriptor),
     [old, new, successor]: [Option<&[Datum]>; 3],
 ) -> SqlResult<()> {
-    // C5 of `exclusion`.
+    // EXCLUSION-5.
     let locks_removed = index.is_exclusion() && !run.stores_writes_soon();
     let mut removes = true;
     if let (Some(old), Some(new)) = (old, new) {

@@ -1,13 +1,15 @@
 //! Trigger execution.
 //!
-//! - G1. The plan lists the triggers to fire ([`sql_plan::WriteRules::fires`]), from the descriptor
-//!   of the table that stores the row. Every row write calls [`Run::before`] and [`Run::after`].
-//! - G2. BEFORE and INSTEAD OF triggers run as each row is processed. AFTER triggers are queued
-//!   ([`crate::changes`]) until the statement ends.
-//! - G3. As in PostgreSQL, a trigger sees the statement's earlier writes, and the statement does
-//!   not see the trigger's. Exposing the writes discards prefetched keys, so it is done only for
-//!   functions that use the statement's tables ([`crate::BufferedWrites`]).
-//! - G4. Modifying a row that a trigger or function has already changed fails with 27000.
+//! - WRITE-TRIGGER-1. The plan lists the triggers to fire ([`sql_plan::WriteRules::fires`]), from
+//!   the descriptor of the table that stores the row. Every row write calls [`Run::before`] and
+//!   [`Run::after`].
+//! - WRITE-TRIGGER-2. BEFORE and INSTEAD OF triggers run as each row is processed. AFTER triggers
+//!   are queued ([`crate::changes`]) until the statement ends.
+//! - WRITE-TRIGGER-3. As in PostgreSQL, a trigger sees the statement's earlier writes, and the
+//!   statement does not see the trigger's. Exposing the writes discards prefetched keys, so it is
+//!   done only for functions that use the statement's tables ([`crate::BufferedWrites`]).
+//! - WRITE-TRIGGER-4. Modifying a row that a trigger or function has already changed fails
+//!   with 27000.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
@@ -256,7 +258,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Fails with 27000 if a trigger or function has already changed the row (G4).
+    /// Fails with 27000 if a trigger or function has already changed the row (WRITE-TRIGGER-4).
     pub(super) async fn check_untouched(
         &mut self,
         table: &TableDescriptor,

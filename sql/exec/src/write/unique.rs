@@ -1,15 +1,15 @@
-//! Claims the unique keys of new and changed rows (W2 of `write`).
+//! Claims the unique keys of new and changed rows (WRITE-2).
 //!
-//! - Q1. A statement locks the unique entries that it removes, so that their next writer waits. The
-//!   row's lock cannot serve, because it may be only that of a query. A statement that is about to
-//!   commit, or stores its writes as intents, needs no such lock.
-//! - Q2. An upsert does not wait for a row while it holds that row's entry, which would deadlock with
-//!   a removal. It locks both tentatively and without waiting. If that fails, it claims the keys one
-//!   by one, each row before its entry.
-//! - Q3. DO NOTHING keeps no lock for a row that it skips. The exception is a primary key above READ
-//!   COMMITTED, if the role may lock that row anyway and the server cannot retry. The row is then in
-//!   the read set, and any update of it would reach the client as 40001. If the wait for that lock
-//!   deadlocks, a plain read of the row decides instead.
+//! - UNIQUE-1. A statement locks the unique entries that it removes, so that their next writer
+//!   waits. The row's lock cannot serve, because it may be only that of a query. A statement that
+//!   is about to commit, or stores its writes as intents, needs no such lock.
+//! - UNIQUE-2. An upsert does not wait for a row while it holds that row's entry, which would
+//!   deadlock with a removal. It locks both tentatively and without waiting. If that fails, it
+//!   claims the keys one by one, each row before its entry.
+//! - UNIQUE-3. DO NOTHING keeps no lock for a row that it skips. The exception is a primary key
+//!   above READ COMMITTED, if the role may lock that row anyway and the server cannot retry. The
+//!   row is then in the read set, and any update of it would reach the client as 40001. If the wait
+//!   for that lock deadlocks, a plain read of the row decides instead.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -102,7 +102,7 @@ impl Run<'_> {
         self.shared.pending.known(&key.key).is_some_and(Option::is_some)
     }
 
-    /// True if the key stays locked when it is taken (Q3).
+    /// True if the key stays locked when it is taken (UNIQUE-3).
     fn stays_locked(&self, key: &UniqueKey<'_>, if_taken: IfTaken) -> bool {
         if_taken != IfTaken::Skip
             || key.is_primary()
@@ -112,7 +112,7 @@ impl Run<'_> {
                 && !self.shared.hides_rows
     }
 
-    /// True if an ordinary locking read satisfies Q1 to Q3.
+    /// True if an ordinary locking read satisfies UNIQUE-1 to UNIQUE-3.
     fn needs_only_lock(&self, key: &UniqueKey<'_>, if_taken: IfTaken) -> bool {
         (key.is_primary() || if_taken == IfTaken::Fail)
             && self.stays_locked(key, if_taken)
@@ -120,7 +120,7 @@ impl Run<'_> {
             || self.txn.mutation(Mutant::UniqueKeyUnlocked)
     }
 
-    /// True if other writers will meet intents for the removed entries, or the commit (Q1).
+    /// True if other writers will meet intents for the removed entries, or the commit (UNIQUE-1).
     pub(super) fn stores_writes_soon(&self) -> bool {
         self.ctx.may_repeat || self.shared.pending.has_written_through()
     }
@@ -140,7 +140,7 @@ impl Run<'_> {
             if claimed.is_ok() || !self.txn.take_survived_deadlock() {
                 return claimed;
             }
-            // Q3. A deadlock over a free key recurs below.
+            // UNIQUE-3. A deadlock over a free key recurs below.
             let values = self.txn.get_many(&optional).await.or_sql()?;
             for (key, value) in optional.iter().zip(values).filter(|it| it.1.is_some()) {
                 self.shared.pending.know(key, value)?;
@@ -186,7 +186,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Decides at least one row. Returns false, without effect, if that needs a wait (Q2).
+    /// Decides at least one row. Returns false, without effect, if that needs a wait (UNIQUE-2).
     async fn try_claim(&mut self, rows: &[RowKeys<'_>], if_taken: IfTaken) -> SqlResult<bool> {
         let mut keys: Vec<Bytes> = rows.iter().flatten().map(|it| it.key.clone()).collect();
         if self.are_absent(&keys).await? {
@@ -244,7 +244,7 @@ impl Run<'_> {
         }
     }
 
-    /// Records the taken keys for which DO NOTHING skips rows, and releases the locks (Q3).
+    /// Records the taken keys for which DO NOTHING skips rows, and releases the locks (UNIQUE-3).
     async fn skip(
         &mut self,
         taken: Vec<(Bytes, Option<Bytes>)>,
@@ -282,7 +282,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Locks a key, for an upsert after the row that has it (Q2). Returns the key's value.
+    /// Locks a key, for an upsert after the row that has it (UNIQUE-2). Returns the key's value.
     async fn lock_in_order(
         &mut self,
         key: &UniqueKey<'_>,

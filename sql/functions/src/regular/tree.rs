@@ -2,12 +2,14 @@
 //!
 //! Each part prefers longer or shorter matches, by PostgreSQL's rules:
 //!
-//! - P1. A quantifier is greedy or lazy, except that `{n}` keeps its operand's preference.
-//! - P2. A sequence takes the first preference among its items. Alternatives are greedy.
-//! - P3. Earlier parts choose first. Adjacent items form one part, which chooses as a whole, unless
-//!   one of them captures, refers back, or has the opposite preference.
-//! - P4. A repeated group captures its last repetition. With a minimum of one or more, the earlier
-//!   repetitions form one part.
+//! - REGULAR-TREE-1. A quantifier is greedy or lazy, except that `{n}` keeps its operand's
+//!   preference.
+//! - REGULAR-TREE-2. A sequence takes the first preference among its items. Alternatives are
+//!   greedy.
+//! - REGULAR-TREE-3. Earlier parts choose first. Adjacent items form one part, which chooses as a
+//!   whole, unless one of them captures, refers back, or has the opposite preference.
+//! - REGULAR-TREE-4. A repeated group captures its last repetition. With a minimum of one or more,
+//!   the earlier repetitions form one part.
 
 use std::ops::Range;
 
@@ -31,7 +33,7 @@ impl Traits {
         Traits { is_greedy, ..Traits::default() }
     }
 
-    /// Returns the traits of a sequence (P2).
+    /// Returns the traits of a sequence (REGULAR-TREE-2).
     fn then(self, next: Traits) -> Traits {
         let conflicts = matches!((self.is_greedy, next.is_greedy), (Some(a), Some(b)) if a != b);
         Traits {
@@ -91,7 +93,7 @@ pub(super) struct Tree {
 const ONCE: Quantifier = Quantifier { min: 1, max: 1, is_greedy: None };
 
 impl Tree {
-    /// Divides a pattern. Adds nodes for the earlier repetitions of groups (P4).
+    /// Divides a pattern. Adds nodes for the earlier repetitions of groups (REGULAR-TREE-4).
     pub(super) fn of(pattern: &mut Pattern) -> Tree {
         let mut builder = Builder { pattern, parts: Vec::new() };
         let root = builder.atom(builder.pattern.root);
@@ -189,7 +191,7 @@ impl Builder<'_> {
         self.add(Shape::Pair(earlier, body), traits)
     }
 
-    /// Divides a sequence (P3).
+    /// Divides a sequence (REGULAR-TREE-3).
     fn sequence(&mut self, items: &[NodeId]) -> PartId {
         let (mut parts, mut run, mut traits) = (Vec::new(), Vec::new(), Traits::default());
         for item in items {

@@ -200,7 +200,7 @@ fn on_small_stack(run: impl FnOnce() + Send) {
 }
 
 /// The deepest syntax trees can be cloned, compared, printed, spanned and dropped within the stack
-/// that `grow_stack` provides (S3 of `sql_values::stack`).
+/// that `grow_stack` provides (STACK-3).
 #[test]
 fn the_deepest_syntax_trees_fit_the_stack() {
     let text = format!("1{}", " + a".repeat(20_900));

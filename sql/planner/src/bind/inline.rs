@@ -1,10 +1,11 @@
 //! Inlining of SQL functions whose body is a single SELECT.
 //!
-//! - L1. Inlining preserves how often an argument is evaluated, unless it is cheap and
+//! - INLINE-1. Inlining preserves how often an argument is evaluated, unless it is cheap and
 //!   non-volatile.
-//! - L2. An inlined body reads at the calling statement's snapshot, so only non-volatile functions
-//!   may be inlined if they read tables.
-//! - L3. A function that cannot be inlined is called normally and reports its errors at run time.
+//! - INLINE-2. An inlined body reads at the calling statement's snapshot, so only non-volatile
+//!   functions may be inlined if they read tables.
+//! - INLINE-3. A function that cannot be inlined is called normally and reports its errors at run
+//!   time.
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableId;
@@ -216,7 +217,7 @@ fn count(part: &Expr, uses: &mut [usize]) {
     }
 }
 
-/// Returns whether each argument is used once, or is safe to drop or duplicate (L1).
+/// Returns whether each argument is used once, or is safe to drop or duplicate (INLINE-1).
 fn may_replace(args: &[Expr], uses: &[usize]) -> bool {
     // The body could hide an operand with one of its own, or move it into a subquery.
     if args.iter().any(|arg| arg.any(&mut |part| matches!(part, Expr::Operand(_)))) {

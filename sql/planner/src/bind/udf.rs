@@ -1,9 +1,9 @@
 //! Lookup of user-defined functions, and binding of their bodies.
 //!
-//! - W1. A call binds against the signature. The body is bound at execution, with the arguments as
-//!   parameters, so functions can recurse and see the current table definitions.
-//! - W2. The body can refer to an argument as `name` or `function.name`, unless a column has that
-//!   name. In PL/pgSQL, [`VariableConflict`] decides between a variable and a column.
+//! - UDF-1. A call binds against the signature. The body is bound at execution, with the arguments
+//!   as parameters, so functions can recurse and see the current table definitions.
+//! - UDF-2. The body can refer to an argument as `name` or `function.name`, unless a column has
+//!   that name. In PL/pgSQL, [`VariableConflict`] decides between a variable and a column.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -215,7 +215,7 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint).at_if(position))
     }
 
-    /// Resolves a name in a function body as an argument or one of its fields (W2).
+    /// Resolves a name in a function body as an argument or one of its fields (UDF-2).
     pub(super) fn resolve_argument(
         &mut self,
         table: Option<&str>,

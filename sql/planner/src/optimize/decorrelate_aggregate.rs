@@ -10,13 +10,15 @@
 //!                                                Scan i
 //! ```
 //!
-//! - G1. The correlation must consist only of equalities, and only they are pulled out. A NULL key
-//!   matches no group, just as it matched no inner row.
-//! - G2. An unmatched outer row gets the empty-input result: NULL, or zero for `count`, which is
-//!   otherwise never NULL. Expressions over the aggregates run above the join, only for outer rows.
-//! - G3. Unreferenced groups are computed too, so no expression in them may fail.
-//! - G4. The subquery stays if a few outer rows can look up their inner rows by index, since most
-//!   groups would be unused.
+//! - DECORRELATE-AGGREGATE-1. The correlation must consist only of equalities, and only they are
+//!   pulled out. A NULL key matches no group, just as it matched no inner row.
+//! - DECORRELATE-AGGREGATE-2. An unmatched outer row gets the empty-input result: NULL, or zero for
+//!   `count`, which is otherwise never NULL. Expressions over the aggregates run above the join,
+//!   only for outer rows.
+//! - DECORRELATE-AGGREGATE-3. Unreferenced groups are computed too, so no expression in them may
+//!   fail.
+//! - DECORRELATE-AGGREGATE-4. The subquery stays if a few outer rows can look up their inner rows
+//!   by index, since most groups would be unused.
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SubqueryKind, node};

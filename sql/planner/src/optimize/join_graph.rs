@@ -6,9 +6,11 @@
 //!
 //! A relation that is not [reorderable](is_reorderable) is *pinned*, which constrains the search:
 //!
-//! - G1. A hash join with a pinned relation streams the side that was written first.
-//! - G2. A pinned relation is looked up only if it is one table, so a subquery with effects runs once.
-//! - G3. A join with a volatile condition is a graph of its own, in which both sides are pinned.
+//! - JOIN-GRAPH-1. A hash join with a pinned relation streams the side that was written first.
+//! - JOIN-GRAPH-2. A pinned relation is looked up only if it is one table, so a subquery with
+//!   effects runs once.
+//! - JOIN-GRAPH-3. A join with a volatile condition is a graph of its own, in which both sides are
+//!   pinned.
 
 use std::ops::Range;
 
@@ -223,7 +225,7 @@ impl Graph {
             if has_movable_exprs(&node) {
                 self.room -= 1;
             } else if self.room == MAX_JOINS {
-                // Its condition must see exactly the pairs of its own inputs (G3).
+                // Its condition must see exactly the pairs of its own inputs (JOIN-GRAPH-3).
                 (self.room, self.pinned) = (0, Set::MAX);
             } else {
                 expands = false;

@@ -42,7 +42,7 @@ impl Lookups {
         facts: &Facts<'_>,
     ) -> Option<Rc<Lookup>> {
         let target = &graph.relations[relation];
-        // G2 of `join_graph`.
+        // JOIN-GRAPH-2.
         if graph.pinned & (1 << relation) != 0 && !target.source.as_ref().is_some_and(is_table) {
             return None;
         }

@@ -179,7 +179,7 @@ impl Search<'_> {
         let is_commuted = kind == JoinKind::Inner
             && !self.has_driver(left.set)
             && right.set.trailing_zeros() < left.set.trailing_zeros();
-        // G1 of `join_graph`. The caller also tries the opposite order.
+        // JOIN-GRAPH-1. The caller also tries the opposite order.
         if !(is_pinned && is_commuted) {
             let cost = left.cost.hash_join(right.cost, has_keys, rows);
             add(Method::Hash(JoinMethod::BuildRight), cost);

@@ -14,8 +14,9 @@
 //! The rule caches such a plan by its outer values, and also any part that depends on fewer of them
 //! than its parent. It runs last, because no other rule handles [`node::Materialize`].
 //!
-//! - R1. Plans that lock, write or call volatile functions are not cached.
-//! - R2. Plain index lookups by outer values are not cached, since the values usually differ.
+//! - MEMOIZE-1. Plans that lock, write or call volatile functions are not cached.
+//! - MEMOIZE-2. Plain index lookups by outer values are not cached, since the values usually
+//!   differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,9 +36,9 @@ struct Source {
     outer: BTreeMap<(usize, usize), SqlType>,
     /// The work tables of enclosing recursions that it reads.
     rounds: BTreeSet<usize>,
-    /// True if it locks, writes or is volatile (R1).
+    /// True if it locks, writes or is volatile (MEMOIZE-1).
     has_effects: bool,
-    /// True if it costs more than an index lookup (R2).
+    /// True if it costs more than an index lookup (MEMOIZE-2).
     is_dear: bool,
 }
 

@@ -7,11 +7,11 @@
 //!                                Scan t (v), v not null
 //! ```
 //!
-//! - E1. The aggregate stays. It yields NULL for no row and the value for one row, so neither needs
-//!   a special case.
-//! - E2. Each aggregate gets its own scan, all at the transaction's read timestamp. If any lacks an
-//!   index, the rule does not apply.
-//! - E3. NULLs are excluded, by the span if they could sort first.
+//! - MIN-MAX-1. The aggregate stays. It yields NULL for no row and the value for one row, so
+//!   neither needs a special case.
+//! - MIN-MAX-2. Each aggregate gets its own scan, all at the transaction's read timestamp. If any
+//!   lacks an index, the rule does not apply.
+//! - MIN-MAX-3. NULLs are excluded, by the span if they could sort first.
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, node};

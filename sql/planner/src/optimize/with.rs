@@ -1,11 +1,11 @@
 //! CTE inlining. A CTE with one reference is inlined so that filters and limits reach it. An
 //! unreferenced CTE is removed.
 //!
-//! - I1. A CTE that writes, locks rows, is volatile or is declared MATERIALIZED runs once on its
-//!   own, if it is referenced or writes.
-//! - I2. A CTE is not inlined where it would run for each row or each recursive iteration, unless
-//!   it only renames a table or is declared NOT MATERIALIZED.
-//! - I3. NOT MATERIALIZED allows inlining at multiple references, within [`MAX_COPIED`].
+//! - WITH-1. A CTE that writes, locks rows, is volatile or is declared MATERIALIZED runs once on
+//!   its own, if it is referenced or writes.
+//! - WITH-2. A CTE is not inlined where it would run for each row or each recursive iteration,
+//!   unless it only renames a table or is declared NOT MATERIALIZED.
+//! - WITH-3. NOT MATERIALIZED allows inlining at multiple references, within [`MAX_COPIED`].
 
 use sql_plan::{Expr, Node, Plan, SubqueryKind, node};
 use sql_values::stack::grow_stack;

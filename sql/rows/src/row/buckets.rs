@@ -5,13 +5,14 @@
 //!  03 ‖ table ‖ index ‖ bucket ‖ columns [‖ primary key columns]
 //! ```
 //!
-//! - H1. The bucket depends only on the encoded key columns. Equal values encode equally
-//!   (I3 of `row`), so they share a bucket and a uniqueness check reads one key.
-//! - H2. Apart from the bucket, keys match those of an unsharded index. Scans merge the buckets in
-//!   that order (`op::scan`), so the planner can rely on index order without knowing about buckets.
-//! - H3. A partial index keeps the rows that satisfy its predicate in bucket 1, and the others in
-//!   bucket 2. A scan reads only the first if its conditions imply the predicate. The second keeps a
-//!   cached plan correct for all parameter values.
+//! - BUCKETS-1. The bucket depends only on the encoded key columns. Equal values encode equally
+//!   (ROW-3), so they share a bucket and a uniqueness check reads one key.
+//! - BUCKETS-2. Apart from the bucket, keys match those of an unsharded index. Scans merge the
+//!   buckets in that order (`op::scan`), so the planner can rely on index order without knowing
+//!   about buckets.
+//! - BUCKETS-3. A partial index keeps the rows that satisfy its predicate in bucket 1, and the
+//!   others in bucket 2. A scan reads only the first if its conditions imply the predicate. The
+//!   second keeps a cached plan correct for all parameter values.
 
 use std::ops::Range;
 

@@ -160,7 +160,7 @@ fn keys_are_ordered_as_their_values() {
                 assert_eq!(key_a.cmp(&key_b), expected, "{ty:?} {a:?} {b:?}");
                 let may_have_zeros = ty == SqlType::Uuid || (ty == SqlType::Bytea && descending);
                 assert!(may_have_zeros || !key_a.contains(&0), "{ty:?} {a:?} {key_a:x?}");
-                // A suffix does not affect the order (I2).
+                // A suffix does not affect the order (ROW-2).
                 let longer = [&key_a[..], &[0xff]].concat();
                 let shorter = [&key_b[..], &[0x00]].concat();
                 if expected.is_ne() {

@@ -1,8 +1,10 @@
 //! Schedule records. Each run of a schedule is a job (`jobs`).
 //!
-//! - H1. One transaction creates a run and advances the schedule, so each due time has one run.
-//! - H2. A run starts only after the previous one has ended. Times missed meanwhile yield one run.
-//! - H3. A statement may contain secrets. Only the schedule record holds its full text.
+//! - SCHEDULES-1. One transaction creates a run and advances the schedule, so each due time has one
+//!   run.
+//! - SCHEDULES-2. A run starts only after the previous one has ended. Times missed meanwhile yield
+//!   one run.
+//! - SCHEDULES-3. A statement may contain secrets. Only the schedule record holds its full text.
 
 mod cron;
 
@@ -43,7 +45,7 @@ pub struct Schedule {
     /// The cron expression.
     #[prost(string, tag = "3")]
     pub cron: String,
-    /// The statement to run (H3). Empty for TTL.
+    /// The statement to run (SCHEDULES-3). Empty for TTL.
     #[prost(string, tag = "4")]
     pub statement: String,
     /// The statement as it may be displayed. For TTL, [`resolve`] sets it.
@@ -158,7 +160,8 @@ pub async fn last_run(txn: &mut Txn, schedule: &Schedule) -> SqlResult<Option<Jo
     jobs::read_in(txn, JobKey { table: TableId(0), id }).await.or_sql()
 }
 
-/// Creates the job of a schedule that is due (H1, H2). `txn` must have read `schedule`.
+/// Creates the job of a schedule that is due (SCHEDULES-1, SCHEDULES-2). `txn` must have read
+/// `schedule`.
 pub async fn start_run(
     txn: &mut Txn,
     mut schedule: Schedule,

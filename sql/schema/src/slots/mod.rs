@@ -3,12 +3,12 @@
 //! A slot has three rows: its definition, its progress, and the heartbeat of its owner, which is a
 //! claim (`claim`). Backups copy none of them.
 //!
-//! - S1. Only a slot's owner moves or removes it. It checks its heartbeat in the same transaction
-//!   and commits before that expires, so it cannot overwrite a later owner.
-//! - S2. The position and its protection from garbage collection change in one transaction.
-//! - S3. The protection expires one retention after the position, and the slot is then *lost*. An
-//!   extension commits before the expiry, so a lost slot stays lost.
-//! - S4. A temporary slot exists exactly as long as its creator's claim.
+//! - SLOTS-1. Only a slot's owner moves or removes it. It checks its heartbeat in the same
+//!   transaction and commits before that expires, so it cannot overwrite a later owner.
+//! - SLOTS-2. The position and its protection from garbage collection change in one transaction.
+//! - SLOTS-3. The protection expires one retention after the position, and the slot is then *lost*.
+//!   An extension commits before the expiry, so a lost slot stays lost.
+//! - SLOTS-4. A temporary slot exists exactly as long as its creator's claim.
 
 mod record;
 

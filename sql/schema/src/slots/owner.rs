@@ -210,8 +210,8 @@ impl OwnedSlot {
         self.unstored.is_some() || self.slot.retained_until <= self.leases.env().clock.now()
     }
 
-    /// Stores the noted position. Fails with 55006 if the slot has another owner by now (S1 of
-    /// `slots`), and with 55000 if it is lost.
+    /// Stores the noted position. Fails with 55006 if the slot has another owner by now (SLOTS-1),
+    /// and with 55000 if it is lost.
     #[txn::boxed]
     pub async fn store(&mut self) -> SqlResult<()> {
         self.write(self.unstored, None).await
@@ -381,7 +381,7 @@ async fn take(
 }
 
 /// Reads the progress of a slot that `term` still owns, and makes the commit precede the claim's
-/// expiry (S1 of `slots`).
+/// expiry (SLOTS-1).
 async fn own_progress(
     txn: &mut Txn,
     term: &Term,
@@ -403,7 +403,7 @@ fn apply(txn: &mut Txn, progress: &mut Progress, to: Option<(Position, Duration)
     if progress.loss(txn.read_ts()).is_some() || !is_later {
         return false;
     }
-    // The protection must have no gap (S3 of `slots`).
+    // The protection must have no gap (SLOTS-3).
     txn.commit_before(CommitDeadline::new(Timestamp::from_raw(progress.retained_until)));
     progress.set_position(position);
     // Only the sweep shortens the retention, because this node may not know the setting yet.

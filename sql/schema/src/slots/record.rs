@@ -68,7 +68,7 @@ impl Progress {
         (self.start_after, self.oldest_read) = (start_after.raw(), oldest_read.raw());
     }
 
-    /// Returns why the slot is lost at a read timestamp, if it is (S3 of `slots`).
+    /// Returns why the slot is lost at a read timestamp, if it is (SLOTS-3).
     pub(super) fn loss(&self, read_ts: Timestamp) -> Option<Loss> {
         match self.is_invalidated {
             true => Some(Loss::Invalidated),
@@ -162,7 +162,7 @@ impl Slot {
         }
     }
 
-    /// True for a temporary slot whose owner is gone. Only its rows remain (S4 of `slots`).
+    /// True for a temporary slot whose owner is gone. Only its rows remain (SLOTS-4).
     pub(super) fn has_ended(&self) -> bool {
         self.is_temporary && self.active_pid.is_none()
     }

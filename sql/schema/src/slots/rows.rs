@@ -84,7 +84,7 @@ pub(super) fn put_definition(txn: &mut Txn, slot: &Slot) -> Result<(), TxnError>
     txn.put(keys::slot(SlotRow::Definition, &slot.name), codec::encode(&Definition::of(slot)))
 }
 
-/// Writes a slot's progress together with the protection that it describes (S2 of `slots`).
+/// Writes a slot's progress together with the protection that it describes (SLOTS-2).
 pub(super) fn put_progress(
     txn: &mut Txn,
     name: &str,

@@ -30,7 +30,7 @@ impl Committed {
         self.latest = self.latest.max(other.latest);
     }
 
-    /// Returns the changes, unless they all precede the summary's epoch (A2 of `statistics`).
+    /// Returns the changes, unless they all precede the summary's epoch (STATISTICS-2).
     pub(super) fn since(&self, summary: &Summary) -> RowChanges {
         if self.latest.raw() > summary.epoch { self.changes } else { RowChanges::default() }
     }

@@ -2,13 +2,16 @@
 //!
 //! Statistics are stored beside the descriptor, so that new ones need no schema change.
 //!
-//! - A1. Planning reads only the node's cache. A missing or old entry is loaded in the background.
-//! - A2. Each analysis or truncation starts a new epoch. A record never replaces one of a later
-//!   epoch, and changes that committed before an epoch are not counted in it.
-//! - A3. An automatic analysis reads at a timestamp that is normally closed, so it takes no locks
-//!   and pushes no writer.
-//! - A4. A node on which no statement runs finishes its queued work and then sends no requests.
-//! - A5. Until the cluster version allows stored statistics, each node keeps its own in memory.
+//! - STATISTICS-1. Planning reads only the node's cache. A missing or old entry is loaded in the
+//!   background.
+//! - STATISTICS-2. Each analysis or truncation starts a new epoch. A record never replaces one of a
+//!   later epoch, and changes that committed before an epoch are not counted in it.
+//! - STATISTICS-3. An automatic analysis reads at a timestamp that is normally closed, so it takes
+//!   no locks and pushes no writer.
+//! - STATISTICS-4. A node on which no statement runs finishes its queued work and then sends no
+//!   requests.
+//! - STATISTICS-5. Until the cluster version allows stored statistics, each node keeps its own in
+//!   memory.
 
 mod cache;
 mod details;

@@ -20,7 +20,7 @@ pub(super) const MIN_ROWS: u64 = 500;
 /// A table's size and the state of its refresh. Nodes poll it, so it is small.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Summary {
-    /// The raw timestamp of the last analysis or truncation (A2 of `statistics`).
+    /// The raw timestamp of the last analysis or truncation (STATISTICS-2).
     #[prost(uint64, tag = "1")]
     pub(super) epoch: u64,
     /// The rows that the last analysis counted. `None` before it, and after a truncation.

@@ -1,15 +1,15 @@
 //! How a transaction obtains the descriptor of a table that it reads or writes.
 //!
-//! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease
-//!   on each table that it writes. Without a lease, it reads the descriptor.
-//! - U2. A lease that starts after the snapshot is used only if the table had the same structure at
-//!   the snapshot, or did not exist and has no rows there. Writes that obey newer rules than the
-//!   snapshot's commit after the lease's start.
-//! - U3. Each statement checks the privileges committed when it first uses the table. They come
-//!   from the node's cache or, during a change, from a read outside the transaction.
-//! - U4. A new index does not wait for readers. A transaction uses a version with a further index
-//!   only if its snapshot has that index, which is empty before. A writer must maintain the index,
-//!   so it advances or fails. The same holds for a further child and for a changed domain.
+//! - ACQUIRE-1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes`
+//!   lease on each table that it writes. Without a lease, it reads the descriptor.
+//! - ACQUIRE-2. A lease that starts after the snapshot is used only if the table had the same
+//!   structure at the snapshot, or did not exist and has no rows there. Writes that obey newer
+//!   rules than the snapshot's commit after the lease's start.
+//! - ACQUIRE-3. Each statement checks the privileges committed when it first uses the table. They
+//!   come from the node's cache or, during a change, from a read outside the transaction.
+//! - ACQUIRE-4. A new index does not wait for readers. A transaction uses a version with a further
+//!   index only if its snapshot has that index, which is empty before. A writer must maintain the
+//!   index, so it advances or fails. The same holds for a further child and for a changed domain.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -265,7 +265,8 @@ impl TxnCatalog {
         let Some((lease, has_privileges)) = cached else { return false };
         let (version, is_childless) = (lease.table.version, generation(&lease.table) == 0);
         self.adopt(txn, lease, Some(version));
-        // `refresh_privileges` would find this very version (U3). A schema change may wait first.
+        // `refresh_privileges` would find this very version (ACQUIRE-3). A schema change may wait
+        // first.
         if has_privileges
             && !self.statement.changes_schema
             && let Some(used) = self.used.get_mut(&id)
@@ -291,7 +292,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Waits for a change that is under way and tries to lease the table (U2).
+    /// Waits for a change that is under way and tries to lease the table (ACQUIRE-2).
     async fn fetch_with_lease(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
         let key = keys::descriptor(self.database, id);
         let is_free = self.may_begin_later(txn);
@@ -416,7 +417,7 @@ impl TxnCatalog {
     }
 
     /// Takes a lease, and returns whether it had to wait for a change. Without a lease the next change
-    /// can abort the transaction, so READ COMMITTED tries harder (L8 of `sql_schema::lease`).
+    /// can abort the transaction, so READ COMMITTED tries harder (SCHEMA-LEASE-8).
     pub(super) async fn wait_for_lease(
         &self,
         txn: &mut Txn,
@@ -450,7 +451,8 @@ impl TxnCatalog {
         Ok((lease, has_waited))
     }
 
-    /// Keeps the indexes, foreign keys and triggers of a leased table unchanged until the commit (U1).
+    /// Keeps the indexes, foreign keys and triggers of a leased table unchanged until the commit
+    /// (ACQUIRE-1).
     async fn prepare_writes(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
             return Ok(());
@@ -534,7 +536,7 @@ impl TxnCatalog {
         Ok(lease)
     }
 
-    /// Brings the privileges of a table up to date, once per statement (U3).
+    /// Brings the privileges of a table up to date, once per statement (ACQUIRE-3).
     pub(super) async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
         let is_leased = used.lease.is_some();
@@ -647,8 +649,8 @@ impl TxnCatalog {
     }
 
     /// Makes the commit depend on the unleased table versions that a statement writes with, at
-    /// every isolation level (C1 of `sql_schema::store`). Fails with 40001 if LOCK TABLE has fenced
-    /// one of the `written` tables (B7 of `schema_lock`).
+    /// every isolation level (SCHEMA-STORE-1). Fails with 40001 if LOCK TABLE has fenced one of the
+    /// `written` tables (SCHEMA-LOCK-7).
     #[txn::boxed]
     pub async fn rely_on(
         &mut self,
@@ -658,7 +660,7 @@ impl TxnCatalog {
     ) -> SqlResult<()> {
         for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
             let is_written = written.contains(&id);
-            // The plan does without this table (N2 of `glance`).
+            // The plan does without this table (GLANCE-2).
             if !is_written && self.used.get(&id).is_some_and(|used| used.is_glanced) {
                 continue;
             }

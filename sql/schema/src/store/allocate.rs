@@ -7,7 +7,7 @@ use txn::db::Txn;
 use super::TxnCatalog;
 
 impl TxnCatalog {
-    /// Allocates IDs for objects that join those of a database (I3 of `ids`).
+    /// Allocates IDs for objects that join those of a database (IDS-3).
     #[txn::boxed]
     pub async fn allocate_in(
         &self,

@@ -2,7 +2,7 @@
 //!
 //! A query of `pg_catalog` *browses*: it sees the catalog of the transaction's snapshot, but the
 //! commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
-//! any other before a statement reads or writes its table (C1 of `sql_schema::store`).
+//! any other before a statement reads or writes its table (SCHEMA-STORE-1).
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::Descriptor;

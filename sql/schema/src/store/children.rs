@@ -3,22 +3,25 @@
 //! Such a change has level `Privileges`, so no transaction's lease vouches for the list of
 //! children. A query that missed a child would miss its rows.
 //!
-//! - G1. Before a plan runs, its list is compared with the one at the read timestamp. Under a
-//!   `Structure` lease the list's generation only rises, and so identifies it.
-//! - G2. A change that raises the generation also writes a marker key, which a query of all
+//! - CHILDREN-1. Before a plan runs, its list is compared with the one at the read timestamp. Under
+//!   a `Structure` lease the list's generation only rises, and so identifies it.
+//! - CHILDREN-2. A change that raises the generation also writes a marker key, which a query of all
 //!   children adds to its read set. The read timestamp therefore cannot pass the change unnoticed.
-//! - G3. The markers of all tables would send every refresh to the catalog's range. A first child
-//!   therefore drains the table's users once, and then lowers its schema lock. A transaction is
-//!   exempt from G1 and G2 if, while it held its lease, its node had a `Privileges` lease on a
-//!   version without children: no such change can have been past its drain then.
-//! - G4. A new partition narrows the default one, so the change drains the writers of that
+//! - CHILDREN-3. The markers of all tables would send every refresh to the catalog's range. A first
+//!   child therefore drains the table's users once, and then lowers its schema lock. A transaction
+//!   is exempt from CHILDREN-1 and CHILDREN-2 if, while it held its lease, its node had a
+//!   `Privileges` lease on a version without children: no such change can have been past its drain
+//!   then.
+//! - CHILDREN-4. A new partition narrows the default one, so the change drains the writers of that
 //!   partition and its descendants, and gives them new versions. A statement that may put a row
 //!   there first becomes such a writer, and then compares its parent with the committed one.
-//! - G5. A partition leaves in two transactions. The first marks it, which raises the generation and
-//!   hides it from new plans. Older plans hold a lease on the partition itself, so the second drains
-//!   only that. A plan of an older parent that finds the partition gone fails with 40001.
-//! - G6. A plan may find no rows in a partitioned partition, and then only glances at it. G1 and G2
-//!   apply all the same. Without a lease the generation can fall, so G1 compares the lists.
+//! - CHILDREN-5. A partition leaves in two transactions. The first marks it, which raises the
+//!   generation and hides it from new plans. Older plans hold a lease on the partition itself, so
+//!   the second drains only that. A plan of an older parent that finds the partition gone fails
+//!   with 40001.
+//! - CHILDREN-6. A plan may find no rows in a partitioned partition, and then only glances at it.
+//!   CHILDREN-1 and CHILDREN-2 apply all the same. Without a lease the generation can fall, so
+//!   CHILDREN-1 compares the lists.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +47,7 @@ fn is_exposed(used: &Used) -> bool {
     })
 }
 
-/// Whether `other` has no child, and no bound, that `known` lacks (G6).
+/// Whether `other` has no child, and no bound, that `known` lacks (CHILDREN-6).
 fn adds_no_child(known: &TableDescriptor, other: &Descriptor) -> bool {
     // Both lists are in the order of the bounds.
     let mut known = known.family.present();
@@ -52,7 +55,7 @@ fn adds_no_child(known: &TableDescriptor, other: &Descriptor) -> bool {
     others.all(|child| known.any(|it| it == child))
 }
 
-/// Writes the marker if a change has raised the generation (G2).
+/// Writes the marker if a change has raised the generation (CHILDREN-2).
 pub(super) fn mark_growth(txn: &mut Txn, old: &Descriptor, new: &Descriptor) -> SqlResult<()> {
     match generation(new) > generation(old) {
         true => txn.delete(keys::children(old.id)).or_sql(),
@@ -74,7 +77,8 @@ impl TxnCatalog {
         may_miss_children
     }
 
-    /// Fails with 40001 if one of a plan's tables has other children in the snapshot (G1, G2).
+    /// Fails with 40001 if one of a plan's tables has other children in the snapshot (CHILDREN-1,
+    /// CHILDREN-2).
     ///
     /// The plan covers all children of `pruned_parents`, although `tables` omits some.
     #[txn::boxed]
@@ -127,8 +131,9 @@ impl TxnCatalog {
         self.used.values_mut().filter(is_parent).for_each(|used| used.is_stale = true);
     }
 
-    /// Returns whether `parent` has no partition beyond those of generation `known` (G4). If it has,
-    /// tries to advance to a snapshot with them. The caller is a writer of the default partition.
+    /// Returns whether `parent` has no partition beyond those of generation `known` (CHILDREN-4).
+    /// If it has, tries to advance to a snapshot with them. The caller is a writer of the default
+    /// partition.
     #[txn::boxed]
     pub async fn keeps_default_bound(
         &mut self,

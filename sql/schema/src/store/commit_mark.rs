@@ -5,14 +5,16 @@
 //! therefore writes one more key. Each version of that key describes only the commit that wrote it.
 //! It lies in the catalog, because TRUNCATE must work when a full disk accepts only system keys.
 //!
-//! - M1. The mark is one of the transaction's writes, so every kind of rollback restores it.
-//! - M2. A replaced primary index keeps the transaction's writes until after the commit, and the
-//!   ingested rows of its successor are older than the commit. A reader can therefore separate the
-//!   writes before and after a rewrite from the rewrite itself.
-//! - M3. A rewrite in place mixes its rows with such writes. If there are any, the mark asks the
-//!   reader to send the table again. DDL avoids this for published tables.
-//! - M4. If a written table leaves a publication, the mark keeps the descriptors by which its writes
-//!   were published. A reader could not tell later writes from those, so they fail the commit.
+//! - COMMIT-MARK-1. The mark is one of the transaction's writes, so every kind of rollback restores
+//!   it.
+//! - COMMIT-MARK-2. A replaced primary index keeps the transaction's writes until after the commit,
+//!   and the ingested rows of its successor are older than the commit. A reader can therefore
+//!   separate the writes before and after a rewrite from the rewrite itself.
+//! - COMMIT-MARK-3. A rewrite in place mixes its rows with such writes. If there are any, the mark
+//!   asks the reader to send the table again. DDL avoids this for published tables.
+//! - COMMIT-MARK-4. If a written table leaves a publication, the mark keeps the descriptors by
+//!   which its writes were published. A reader could not tell later writes from those, so they fail
+//!   the commit.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -134,8 +136,8 @@ pub fn interpret(
     Ok(TableCommit { truncations: mark.truncations, parts })
 }
 
-/// Returns the descriptors by which a commit's writes are published (M4): the table, its ancestors
-/// and the publications. Returns none if the commit's own apply.
+/// Returns the descriptors by which a commit's writes are published (COMMIT-MARK-4): the table, its
+/// ancestors and the publications. Returns none if the commit's own apply.
 pub fn before_unpublishing(mark: &[u8]) -> SqlResult<Vec<Descriptor>> {
     codec::decode::<Mark>(mark)?.descriptors()
 }
@@ -149,7 +151,7 @@ pub enum Step {
     Load,
     /// Replaces the indexes by ingested ones with the same rows in a new form.
     Rewrite,
-    /// Writes all rows again under the same index IDs (M3).
+    /// Writes all rows again under the same index IDs (COMMIT-MARK-3).
     RewriteInPlace,
 }
 
@@ -227,7 +229,7 @@ pub(super) async fn record(txn: &mut Txn, table: &TableDescriptor, step: Step) -
 }
 
 /// Turns a rewrite in place into a truncation and inserts, because the transaction has also written
-/// rows of the table (M3).
+/// rows of the table (COMMIT-MARK-3).
 pub(super) async fn send_again(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<()> {
     let mut mark = Mark::own(txn, table).await?;
     let mut readings = mark.replaced.iter().map(Replaced::reading).chain([mark.reading()]);
@@ -258,7 +260,7 @@ pub(super) async fn unpublish(
     txn.put(key(table), codec::encode(&mark)).or_sql()
 }
 
-/// Fails with 0A000 if the table was written again after [`unpublish`] (M4).
+/// Fails with 0A000 if the table was written again after [`unpublish`] (COMMIT-MARK-4).
 pub(super) async fn check_writes(
     txn: &mut Txn,
     table: QualifiedTableId,

@@ -1,7 +1,7 @@
 //! Lets a read that is a whole transaction do without a catalog of its own.
 //!
 //! Such a read uses no lease, and so delays no change. It keeps its rows until it has confirmed that
-//! the node has shared the leases throughout (L12 of `sql_schema::lease`).
+//! the node has shared the leases throughout (SCHEMA-LEASE-12).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct CatalogEpoch {
     database: DatabaseId,
     tables: Vec<TableId>,
     period: Period,
-    /// The monotonic time until which the names count as absent (O1 of `absent_overloads`).
+    /// The monotonic time until which the names count as absent (ABSENT-OVERLOADS-1).
     absent_until: Option<Duration>,
 }
 

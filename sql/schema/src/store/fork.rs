@@ -53,7 +53,7 @@ impl TxnCatalog {
     }
 
     /// Merges a fork back, so that the commit depends on its descriptors too
-    /// (C1 of `sql_schema::store`).
+    /// (SCHEMA-STORE-1).
     pub fn join(&mut self, mut other: TxnCatalog) {
         if other.has_nested_change {
             return self.replace_with(other);

@@ -4,9 +4,9 @@
 //! A lease on each would make the statement and a change of any of them wait for each other. The
 //! statement therefore only *glances* at them: it browses the descriptor, for itself alone.
 //!
-//! - N1. A glance yields the descriptor at the snapshot. It takes no lease, waits for no schema lock
-//!   and adds nothing to the read set.
-//! - N2. Any other request for the descriptor acquires it (C1 of `sql_schema::store`).
+//! - GLANCE-1. A glance yields the descriptor at the snapshot. It takes no lease, waits for no
+//!   schema lock and adds nothing to the read set.
+//! - GLANCE-2. Any other request for the descriptor acquires it (SCHEMA-STORE-1).
 //!   `sql_statement::context::pruned` decides which ones a plan can do without.
 
 use std::collections::BTreeSet;
@@ -57,7 +57,7 @@ impl TxnCatalog {
         self.used.get(&id).is_some_and(|used| used.write_lease.is_some())
     }
 
-    /// Returns a descriptor without acquiring it, if that is possible (N1).
+    /// Returns a descriptor without acquiring it, if that is possible (GLANCE-1).
     #[txn::boxed]
     pub async fn glance(&mut self, txn: &mut Txn, id: TableId) -> Found {
         if !self.may_glance_at(id) {
@@ -130,7 +130,7 @@ impl TxnCatalog {
         (&self.looked_up() - before).into_iter().for_each(|id| self.release_looked_up(id));
     }
 
-    /// Keeps the running statement's writes from acquiring a browsed table (N1).
+    /// Keeps the running statement's writes from acquiring a browsed table (GLANCE-1).
     pub fn do_without(&mut self, id: TableId) {
         if let Some(used) = self.used.get_mut(&id) {
             used.is_glanced = used.is_browsed;

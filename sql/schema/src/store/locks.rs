@@ -116,8 +116,8 @@ impl UnlockedWait<'_> {
 }
 
 impl TxnCatalog {
-    /// Acquires a table's schema lock before a change (C2 of `sql_schema::store`). Fails if the
-    /// descriptor changed since it was loaded.
+    /// Acquires a table's schema lock before a change (SCHEMA-STORE-2). Fails if the descriptor
+    /// changed since it was loaded.
     #[txn::boxed]
     pub async fn begin_change(
         &mut self,
@@ -388,7 +388,8 @@ impl TxnCatalog {
         bytes.map(|bytes| codec::read_table(&bytes, txn.version())).transpose()
     }
 
-    /// Releases any lease on a table. If writes used it, the commit checks the descriptor (C1).
+    /// Releases any lease on a table. If writes used it, the commit checks the descriptor
+    /// (SCHEMA-STORE-1).
     pub fn do_without_lease(&mut self, txn: &mut Txn, id: TableId) {
         if self.used.get(&id).is_some_and(|used| used.lease.is_some()) {
             // Up to here the lease vouches for the descriptor, from here on the commit checks it.

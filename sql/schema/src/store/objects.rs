@@ -3,12 +3,13 @@
 //! As in PostgreSQL, a query keeps no such object alive. Only DDL does, which may store a
 //! dependency on it. The drop therefore has level `Writes`, and leaves `Structure` leases in place.
 //!
-//! - D1. DDL takes a `Writes` lease on each such object that it looks up, even if an earlier
+//! - OBJECTS-1. DDL takes a `Writes` lease on each such object that it looks up, even if an earlier
 //!   statement has leased it. A drop waits for that lease, so no dependency dangles.
-//! - D2. Any other statement looks for the committed version before it binds or calls the object.
-//!   Once the transaction has found it dropped, it stays absent, although the snapshot may have it.
-//! - D3. The lease on a dropped object cannot be renewed, and no longer limits the commit. No table
-//!   depends on the object, so no row does.
+//! - OBJECTS-2. Any other statement looks for the committed version before it binds or calls the
+//!   object. Once the transaction has found it dropped, it stays absent, although the snapshot may
+//!   have it.
+//! - OBJECTS-3. The lease on a dropped object cannot be renewed, and no longer limits the commit.
+//!   No table depends on the object, so no row does.
 
 use std::sync::Arc;
 
@@ -33,7 +34,8 @@ impl Used {
     }
 }
 
-/// Returns whether a lease is about to end at `now` because its object has been dropped (D3).
+/// Returns whether a lease is about to end at `now` because its object has been dropped
+/// (OBJECTS-3).
 pub(super) async fn is_void(leases: &Leases, lease: &Lease, now: Timestamp) -> SqlResult<bool> {
     let is_overdue = lease.end <= now.saturating_add(Kind::SCHEMA_LEASE.renew_below() / 2);
     if !is_overdue || lease.level != Level::Structure || !is_object(&lease.table) {
@@ -55,12 +57,12 @@ async fn delete_leases(txn: &mut Txn, object: QualifiedTableId) -> Result<(), Tx
 }
 
 impl TxnCatalog {
-    /// Returns whether the transaction has found that another one dropped this object (D2).
+    /// Returns whether the transaction has found that another one dropped this object (OBJECTS-2).
     pub fn was_dropped(&self, id: TableId) -> bool {
         !self.is_past && self.dropped.contains(&id)
     }
 
-    /// Forgets a leased object that has no committed descriptor any more (D2).
+    /// Forgets a leased object that has no committed descriptor any more (OBJECTS-2).
     pub(super) async fn note_drop(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         self.leases.relied_on_at(txn.read_ts());
         self.holder.holdings().leases.remove(&id.0);

@@ -4,11 +4,11 @@
 //! one by one. Most such changes leave each descriptor valid beside any version of the others. Two
 //! kinds do not, and a statement that meets both sides of them fails with 40001:
 //!
-//! - V1. Definitions store labels and composite constants as text, which a view or a function reads
-//!   with another descriptor's copy of the type. Before a statement binds anything, no descriptor
-//!   that it has acquired may have been respelled since, unless all of them have.
-//! - V2. A function that is renamed among overloads moves to another descriptor, and one that is
-//!   dropped leaves none. A definition from the other side of that change does not bind.
+//! - ONE-VERSION-1. Definitions store labels and composite constants as text, which a view or a
+//!   function reads with another descriptor's copy of the type. Before a statement binds anything,
+//!   no descriptor that it has acquired may have been respelled since, unless all of them have.
+//! - ONE-VERSION-2. A function that is renamed among overloads moves to another descriptor, and one
+//!   that is dropped leaves none. A definition from the other side of that change does not bind.
 
 use sql_catalog::descriptor::definition::{ObjectRef, references};
 use sql_catalog::descriptor::extension::types_in;
@@ -99,7 +99,8 @@ fn referenced_by(user: &Descriptor) -> Vec<ObjectRef> {
 }
 
 impl TxnCatalog {
-    /// Lists the descriptors that V1 concerns, if the statement could combine them wrongly.
+    /// Lists the descriptors that ONE-VERSION-1 concerns, if the statement could combine them
+    /// wrongly.
     fn acquired_with_spelling(&self) -> Vec<Acquired> {
         let is_acquired = |used: &&Used| {
             (!used.is_stale || used.is_rechecked)
@@ -119,7 +120,8 @@ impl TxnCatalog {
         .collect()
     }
 
-    /// Fails with 40001 if the statement has descriptors from both sides of a respelling (V1).
+    /// Fails with 40001 if the statement has descriptors from both sides of a respelling
+    /// (ONE-VERSION-1).
     #[txn::boxed]
     pub async fn check_one_version(&self, txn: &Txn) -> SqlResult<()> {
         let acquired = self.acquired_with_spelling();
@@ -145,7 +147,8 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Returns whether a concurrent move or drop may explain why a statement does not bind (V2).
+    /// Returns whether a concurrent move or drop may explain why a statement does not bind
+    /// (ONE-VERSION-2).
     pub fn has_broken_reference(&self) -> bool {
         let is_broken = |object: ObjectRef| {
             let group = self.known_by_id(object.descriptor);

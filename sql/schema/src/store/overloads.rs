@@ -18,8 +18,8 @@ impl TxnCatalog {
         self.leases.absent_overloads.applies_to(descriptor_name)
     }
 
-    /// Returns whether the node knows that no function has this descriptor name (O1 of
-    /// `absent_overloads`). The node's knowledge says nothing about the past or about the
+    /// Returns whether the node knows that no function has this descriptor name
+    /// (ABSENT-OVERLOADS-1). The node's knowledge says nothing about the past or about the
     /// transaction's own changes, and DDL must conflict with a concurrent creation.
     pub fn lacks_overloads(&self, schema: &str, name: &str) -> bool {
         if !self.overloads_built_in(name)
@@ -87,7 +87,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Returns the wait that must follow the commit, if any (O2 of `absent_overloads`).
+    /// Returns the wait that must follow the commit, if any (ABSENT-OVERLOADS-2).
     pub fn overload_wait(&self) -> Option<BoxFuture<'static, ()>> {
         let mut changed = self.changing.iter().filter_map(|id| self.known_by_id(*id));
         let must_wait = changed.any(|table| {

@@ -124,8 +124,8 @@ impl TxnCatalog {
         }
     }
 
-    /// Records the descriptors by which the table's writes so far are published (M4 of
-    /// `commit_mark`). Without any, those of the commit apply again.
+    /// Records the descriptors by which the table's writes so far are published (COMMIT-MARK-4).
+    /// Without any, those of the commit apply again.
     #[txn::boxed]
     pub async fn mark_unpublished(
         &mut self,
@@ -157,7 +157,7 @@ impl TxnCatalog {
     }
 
     /// Corrects the marks of tables that were rewritten in place and also written, and refuses
-    /// writes that no mark can describe (M3 and M4 of `commit_mark`).
+    /// writes that no mark can describe (COMMIT-MARK-3 and COMMIT-MARK-4).
     pub(super) async fn finish_commit_marks(&mut self, txn: &mut Txn) -> SqlResult<()> {
         for &id in &self.staged.marked {
             let writes = self.statistics.writes(id);

@@ -3,8 +3,8 @@
 //! Resolving a name takes a lease, before any privilege can be checked. A statement that then fails
 //! must not keep schema changes waiting, although a savepoint keeps its transaction open.
 //!
-//! - E1. Only what was first acquired after a mark is given up, together with all work since then.
-//!   No remaining write depends on it.
+//! - RELEASE-1. Only what was first acquired after a mark is given up, together with all work since
+//!   then. No remaining write depends on it.
 
 use sql_catalog::descriptor::TableId;
 use txn::db::{Isolation, Txn};
@@ -32,7 +32,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Gives up the leases that were taken since `mark` (E1).
+    /// Gives up the leases that were taken since `mark` (RELEASE-1).
     pub fn release_leases(&mut self, txn: &mut Txn, mark: LockMark) {
         let taken = self.used.iter().filter(|(_, used)| used.lease.is_some());
         let later = taken.filter(|(_, used)| {
@@ -64,7 +64,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Gives up the schema locks of the tables that were first used since `mark` (E1).
+    /// Gives up the schema locks of the tables that were first used since `mark` (RELEASE-1).
     ///
     /// The commit still depends on any rows that were read under those locks. This is therefore
     /// meant for denied statements, which have rarely read any.

@@ -1,7 +1,7 @@
 //! The catalog's part in a statement that runs on another node than its session.
 //!
 //! That node uses its own leases, for the statement only. The gateway then takes leases on the same
-//! versions, which protect the commit (C1 of `sql_schema::store`).
+//! versions, which protect the commit (SCHEMA-STORE-1).
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::ROLES;

@@ -3,16 +3,19 @@
 //! A transaction keeps its changes in memory and locks only their scopes (`role_scope`). The commit
 //! merges them into the latest version.
 //!
-//! - R1. A transaction holds a replicated lock on each scope that it has changed. It fails with
-//!   40001 if another transaction changed the scope first.
-//! - R2. Each statement sees the committed roles, with the transaction's own changes merged in.
-//! - R3. A transaction that stores a reference to a role locks that role FOR KEY SHARE, and then
-//!   finds that it still exists. DROP ROLE locks it FOR UPDATE, and then finds no reference.
-//! - R4. The descriptor is written under its schema lock, which drains the nodes' caches. The commit
-//!   takes that lock after it has stored its other writes, so it waits for no client meanwhile.
-//! - R5. Earlier releases take no scope locks. Until `Gate::ScopedLocks` opens, a change therefore
-//!   also takes the schema lock at once, and all DDL leases the descriptor for DROP ROLE to wait
-//!   for. Scope locks are taken either way, so the gate may open during a transaction.
+//! - STORE-ROLES-1. A transaction holds a replicated lock on each scope that it has changed. It
+//!   fails with 40001 if another transaction changed the scope first.
+//! - STORE-ROLES-2. Each statement sees the committed roles, with the transaction's own changes
+//!   merged in.
+//! - STORE-ROLES-3. A transaction that stores a reference to a role locks that role FOR KEY SHARE,
+//!   and then finds that it still exists. DROP ROLE locks it FOR UPDATE, and then finds no
+//!   reference.
+//! - STORE-ROLES-4. The descriptor is written under its schema lock, which drains the nodes'
+//!   caches. The commit takes that lock after it has stored its other writes, so it waits for no
+//!   client meanwhile.
+//! - STORE-ROLES-5. Earlier releases take no scope locks. Until `Gate::ScopedLocks` opens, a change
+//!   therefore also takes the schema lock at once, and all DDL leases the descriptor for DROP ROLE
+//!   to wait for. Scope locks are taken either way, so the gate may open during a transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,7 +94,7 @@ impl TxnCatalog {
         self.descriptor_by_id(txn, ROLES).await
     }
 
-    /// Returns the roles as the current statement sees them (R2).
+    /// Returns the roles as the current statement sees them (STORE-ROLES-2).
     pub(super) async fn current_roles(&mut self, txn: &mut Txn) -> Found {
         let used = self.used.get(&ROLES);
         if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
@@ -132,7 +135,7 @@ impl TxnCatalog {
         }
     }
 
-    /// Moves changes onto a later committed version (R1).
+    /// Moves changes onto a later committed version (STORE-ROLES-1).
     fn rebased(&self, edit: &Edit, committed: Option<Descriptor>) -> SqlResult<Edit> {
         let version = |table: &Option<Descriptor>| table.as_ref().map(|it| it.version);
         if version(&edit.base) == version(&committed) {
@@ -204,7 +207,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Records that the transaction may store a reference to a role (R3).
+    /// Records that the transaction may store a reference to a role (STORE-ROLES-3).
     pub fn name_role(&mut self, role: u32) {
         // The bootstrap role, the predefined roles and PUBLIC cannot be dropped.
         if TableId(role) >= FIRST_USER_TABLE && !self.role_changes.kept.contains(&role) {
@@ -212,8 +215,8 @@ impl TxnCatalog {
         }
     }
 
-    /// Keeps the named roles from being dropped (R3), or fails with 42704. A statement calls this
-    /// after its privilege checks.
+    /// Keeps the named roles from being dropped (STORE-ROLES-3), or fails with 42704. A statement
+    /// calls this after its privilege checks.
     #[txn::boxed]
     pub async fn keep_named_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
         let RoleChanges { named, kept, .. } = &self.role_changes;
@@ -235,8 +238,9 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Waits for the transactions that refer to a role, and keeps others from doing so (R3). Then
-    /// moves to the present and loads all descriptors of the session's database.
+    /// Waits for the transactions that refer to a role, and keeps others from doing so
+    /// (STORE-ROLES-3). Then moves to the present and loads all descriptors of the session's
+    /// database.
     #[txn::boxed]
     pub async fn begin_drop_of_role(
         &mut self,
@@ -270,7 +274,8 @@ impl TxnCatalog {
         txn: &mut Txn,
         mut visit: impl FnMut(Database, Vec<Descriptor>),
     ) -> SqlResult<()> {
-        // With R3 in force on all nodes, the commit need not depend on what the search has read.
+        // With STORE-ROLES-3 in force on all nodes, the commit need not depend on what the search
+        // has read.
         let is_scoped = is_scoped(txn);
         let all = if is_scoped { databases::browse(txn).await } else { databases::all(txn).await };
         for database in all? {
@@ -299,7 +304,8 @@ impl TxnCatalog {
         self.used.entry(ROLES).and_modify(|used| used.is_stale = true);
     }
 
-    /// Takes the schema lock of a descriptor that the commit writes (R4), and returns its level.
+    /// Takes the schema lock of a descriptor that the commit writes (STORE-ROLES-4), and returns
+    /// its level.
     pub(super) async fn lock_for_commit(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Level> {
         if let Some(entered) = self.entered.get(&id) {
             return Ok(entered.level);
@@ -315,7 +321,7 @@ impl TxnCatalog {
         Ok(level)
     }
 
-    /// Before the commit: merges the changes into the latest version and writes it (R4).
+    /// Before the commit: merges the changes into the latest version and writes it (STORE-ROLES-4).
     pub(super) async fn write_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
         self.keep_named_roles(txn).await?;
         let Some(edit) = self.role_changes.edit.take() else { return Ok(()) };

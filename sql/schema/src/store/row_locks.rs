@@ -2,12 +2,13 @@
 //!
 //! LOCK TABLE IN EXCLUSIVE MODE needs this.
 //!
-//! - X1. Such a change has level `RowLocks`. A change at `Writes` leaves that lease valid, because
-//!   CREATE INDEX must admit row locks.
-//! - X2. Before it locks rows, a transaction takes a lease at `RowLocks` or wider. It does so even
-//!   before `Gate::ScopedLocks`, which may open while it runs.
-//! - X3. The lease only makes the change wait. The row locks protect the rows by themselves, so a
-//!   transaction that gets no lease goes on, and the lease's end is no commit deadline.
+//! - ROW-LOCKS-1. Such a change has level `RowLocks`. A change at `Writes` leaves that lease valid,
+//!   because CREATE INDEX must admit row locks.
+//! - ROW-LOCKS-2. Before it locks rows, a transaction takes a lease at `RowLocks` or wider. It does
+//!   so even before `Gate::ScopedLocks`, which may open while it runs.
+//! - ROW-LOCKS-3. The lease only makes the change wait. The row locks protect the rows by
+//!   themselves, so a transaction that gets no lease goes on, and the lease's end is no commit
+//!   deadline.
 
 use sql_catalog::descriptor::TableId;
 use sql_rows::OrSql;
@@ -21,7 +22,7 @@ use crate::schema_lock;
 
 impl TxnCatalog {
     /// Returns whether a statement that locks rows of an acquired table must call
-    /// [`TxnCatalog::prepare_row_locks`] (X2).
+    /// [`TxnCatalog::prepare_row_locks`] (ROW-LOCKS-2).
     pub fn may_bar_row_locks(&self, id: TableId) -> bool {
         let is_covered = |used: &Used| used.lock_lease.is_some() || used.write_lease.is_some();
         self.used.get(&id).is_some_and(|used| !is_covered(used) && used.table.is_relation())

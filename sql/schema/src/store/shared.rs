@@ -1,8 +1,8 @@
 //! Acquires the tables of a cached plan at once, if nothing has changed.
 //!
 //! This is the outcome of `acquire` for a table whose lease the node shares at every level. A later
-//! statement of the transaction compares only the node's count of withdrawals (L12 of
-//! `sql_schema::lease`). Every other case is left to `acquire`, which may follow at any point.
+//! statement of the transaction compares only the node's count of withdrawals (SCHEMA-LEASE-12).
+//! Every other case is left to `acquire`, which may follow at any point.
 
 use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::Timestamp;
@@ -23,7 +23,7 @@ pub struct TableUse {
 }
 
 /// True if a table has neither parents nor children, and has never had a child. No other
-/// descriptor then decides which rows it has (G3 of `children`).
+/// descriptor then decides which rows it has (CHILDREN-3).
 pub(super) fn stands_alone(table: &Descriptor) -> bool {
     generation(table) == 0
         && table.relation().is_none_or(|it| !it.has_family() && it.family.parents.is_empty())

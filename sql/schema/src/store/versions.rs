@@ -19,7 +19,7 @@ impl TxnCatalog {
     /// True if the running statement has acquired this committed version of a descriptor, with that
     /// version's own privileges. Every statement for which this holds sees the same descriptor.
     pub fn sees_committed(&self, id: TableId, version: u64) -> bool {
-        // Newer privileges are merged into a copy, which no lease shares (U3 of `acquire`).
+        // Newer privileges are merged into a copy, which no lease shares (ACQUIRE-3).
         let is_unchanged = |used: &Used| {
             used.leases().any(|lease| std::ptr::eq::<Header>(&*lease.table, &*used.table))
         };

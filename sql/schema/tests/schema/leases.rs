@@ -62,7 +62,7 @@ async fn a_row_that_was_written_again_is_not_released() {
     assert_eq!(stored_lease(&world).await, None);
 }
 
-/// L11 of `sql_schema::lease`: a renewal's response arrives after a later lease was released.
+/// SCHEMA-LEASE-11: a renewal's response arrives after a later lease was released.
 #[tokio::test(start_paused = true)]
 async fn a_lease_whose_row_was_released_before_its_response_is_not_used() {
     let world = World::new().await;
@@ -77,7 +77,7 @@ async fn a_lease_whose_row_was_released_before_its_response_is_not_used() {
     world.lease(&world.here).await;
 }
 
-/// V1 of `sql_schema::survey`.
+/// SURVEY-1.
 #[tokio::test(start_paused = true)]
 async fn a_survey_rules_out_only_work_that_it_has_recently_missed() {
     let world = World::new().await;

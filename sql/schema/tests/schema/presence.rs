@@ -15,8 +15,7 @@ impl LocalSessions for NoSessions {
     fn terminate_in(&self, _: DatabaseId) {}
 }
 
-/// P2 of `sql_schema::presence`: the last session leaves after a commit that was pushed ahead of
-/// its node's clock.
+/// PRESENCE-2: the last session leaves after a commit that was pushed ahead of its node's clock.
 #[tokio::test(start_paused = true)]
 async fn a_database_is_not_unused_below_its_last_commit() {
     let (world, id) = (World::new().await, DatabaseId(7));

@@ -111,8 +111,7 @@ async fn a_change_that_lost_its_heartbeat_does_not_commit() {
     assert_eq!(world.begin().get(keys::heartbeat(world.id())).await.unwrap(), stored);
 }
 
-/// B5 of `sql_schema::schema_lock`: schema locks are compatible in both directions with builds that
-/// lack heartbeats.
+/// SCHEMA-LOCK-5: schema locks are compatible in both directions with builds that lack heartbeats.
 #[tokio::test(start_paused = true)]
 async fn locks_of_builds_without_heartbeats_are_kept() {
     let world = World::new().await;
@@ -248,8 +247,7 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     assert_eq!(table.version, Level::Structure.next_version(world.table.version));
 }
 
-/// B7 of `sql_schema::schema_lock`: a dead owner's fence is invalid, even while the next owner
-/// holds the schema lock.
+/// SCHEMA-LOCK-7: a dead owner's fence is invalid, even while the next owner holds the schema lock.
 #[tokio::test(start_paused = true)]
 async fn a_fence_counts_while_its_owner_has_the_lock() {
     let world = World::new().await;
@@ -277,8 +275,8 @@ async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
     is_fenced(&mut txn, world.id()).await.unwrap_err();
 }
 
-/// B8 of `sql_schema::schema_lock`: writers stay out while the owner of a schema lock that is shut
-/// for them waits for readers.
+/// SCHEMA-LOCK-8: writers stay out while the owner of a schema lock that is shut for them waits for
+/// readers.
 #[tokio::test(start_paused = true)]
 async fn raising_a_lock_keeps_it_shut_for_writers() {
     let world = World::new().await;

@@ -37,7 +37,7 @@ trait Run {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag>;
 
     /// Returns whether the statement ends or rewinds a failed block
-    /// (T2 of `sql_statement::context::transaction`).
+    /// (TRANSACTION-2).
     fn ends_failed_block(&self) -> bool {
         false
     }

@@ -1,8 +1,8 @@
 //! Executes one run of a schedule: a statement, or the deletion of a table's expired rows.
 //!
-//! - O1. A scheduled statement commits together with a mark in its job, and is never attempted
-//!   again once the mark is set.
-//! - O2. Only the latest attempt of the job's current runner can commit.
+//! - SCHEDULED-1. A scheduled statement commits together with a mark in its job, and is never
+//!   attempted again once the mark is set.
+//! - SCHEDULED-2. Only the latest attempt of the job's current runner can commit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const MAX_ATTEMPTS: u32 = 20;
 /// The retry delay, and the polling interval for jobs that the statement started.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Identifies the attempt that a session executes (O2).
+/// Identifies the attempt that a session executes (SCHEDULED-2).
 #[derive(Clone, Copy, PartialEq)]
 pub(in crate::session) struct Fence {
     key: JobKey,
@@ -40,7 +40,8 @@ impl Fence {
         Fence { key: job.key(), runner: job.runner, attempt: run_of(job).attempts }
     }
 
-    /// Adds the mark to the transaction that the session is about to commit (O1, O2).
+    /// Adds the mark to the transaction that the session is about to commit (SCHEDULED-1,
+    /// SCHEDULED-2).
     pub(in crate::session) async fn mark(self, session: &mut Session) -> SqlResult<()> {
         let is_skipped = session.mutation(Mutant::ScheduledCommitUnmarked);
         let State::Open(open) = &mut session.state else { return Ok(()) };

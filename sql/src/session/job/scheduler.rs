@@ -1,5 +1,5 @@
-//! Starts the runs of schedules that are due. Every node tries, and one succeeds (H1 of
-//! `sql_schema::schedules`). A node writes nothing until a run is due.
+//! Starts the runs of schedules that are due. Every node tries, and one succeeds (SCHEDULES-1). A
+//! node writes nothing until a run is due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -60,7 +60,8 @@ pub(super) fn stored(position: Position) -> slots::Position {
     }
 }
 
-/// Fails with 42501 unless `role` is a superuser or has REPLICATION, which is not inherited (L1).
+/// Fails with 42501 unless `role` is a superuser or has REPLICATION, which is not inherited
+/// (SESSION-REPLICATION-1).
 pub(super) async fn check_right(engine: &SqlEngine, role: u32, to: &str) -> SqlResult<()> {
     if role == BOOTSTRAP_ROLE {
         return Ok(());
@@ -122,7 +123,8 @@ impl SessionSlots {
         self.temporary.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts the calls that may have changed a slot. No retry may cross a change of it (L2).
+    /// Counts the calls that may have changed a slot. No retry may cross a change of it
+    /// (SESSION-REPLICATION-2).
     pub(in crate::session) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Relaxed)
     }

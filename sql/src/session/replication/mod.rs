@@ -6,13 +6,13 @@
 //!  command text ──▶ commands ──┴─▶ sender ─────┴─ sql_replication (decoding)
 //! ```
 //!
-//! - L1. Each use of a slot checks the REPLICATION attribute against the committed roles: that of
-//!   the current role for a function, and that of the login role for a command. A stream repeats the
-//!   check every second.
-//! - L2. A slot changes in transactions of its own. A statement that has changed one is therefore
-//!   never retried, which would drop the changes that its first attempt consumed.
-//! - L3. A keepalive carries only a position below which every transaction has been sent, because
-//!   consumers confirm it.
+//! - SESSION-REPLICATION-1. Each use of a slot checks the REPLICATION attribute against the
+//!   committed roles: that of the current role for a function, and that of the login role for a
+//!   command. A stream repeats the check every second.
+//! - SESSION-REPLICATION-2. A slot changes in transactions of its own. A statement that has changed
+//!   one is therefore never retried, which would drop the changes that its first attempt consumed.
+//! - SESSION-REPLICATION-3. A keepalive carries only a position below which every transaction has
+//!   been sent, because consumers confirm it.
 
 mod holdings;
 mod syntax;

@@ -82,7 +82,7 @@ pub(super) struct Sender {
     decoder: Option<Decoder>,
     /// What the consumer has confirmed.
     position: Position,
-    /// Every transaction that commits below this has been sent (L3).
+    /// Every transaction that commits below this has been sent (SESSION-REPLICATION-3).
     sent: Lsn,
     /// The position of the last message of the plugin.
     last_data: Lsn,

@@ -5,13 +5,16 @@
 //!  statement ends   ─▶ locks with no count are released before the client is answered
 //! ```
 //!
-//! - A1. A session holds a cluster lock while its count is nonzero. Reentrancy is tracked locally.
-//! - A2. A statement retry (T3 of `sql_statement::context::transaction`) undoes its count changes.
-//!   Locks are therefore released only at statement end, and kept across attempts. As in
-//!   PostgreSQL, an error does not undo session-level locking.
-//! - A3. Transaction-level locks end with the transaction or a rollback to an earlier savepoint.
-//! - A4. A session with locks commits before they can expire ([`txn::db::SessionLocks::lasts`]). If
-//!   it loses them it is terminated, because its client still believes it holds them.
+//! - ADVISORY-1. A session holds a cluster lock while its count is nonzero. Reentrancy is tracked
+//!   locally.
+//! - ADVISORY-2. A statement retry (TRANSACTION-3) undoes its count changes. Locks are therefore
+//!   released only at statement end, and kept across attempts. As in PostgreSQL, an error does not
+//!   undo session-level locking.
+//! - ADVISORY-3. Transaction-level locks end with the transaction or a rollback to an earlier
+//!   savepoint.
+//! - ADVISORY-4. A session with locks commits before they can expire
+//!   ([`txn::db::SessionLocks::lasts`]). If it loses them it is terminated, because its client
+//!   still believes it holds them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,7 +70,7 @@ struct State {
     cluster: Option<Arc<SessionLocks>>,
     /// Held cluster locks, with their IDs and counts.
     held: BTreeMap<Name, (u32, Counts)>,
-    /// The counts before the current statement, for retrying it (A2).
+    /// The counts before the current statement, for retrying it (ADVISORY-2).
     undo: BTreeMap<Name, Counts>,
     /// The statement changed a session-level lock, which rollback does not undo.
     is_changed: bool,
@@ -225,7 +228,7 @@ impl SessionAdvisory {
     }
 
     /// Undoes session-level locking and unlocking within a statement. Every lock that was held then
-    /// still is (A2).
+    /// still is (ADVISORY-2).
     pub(super) fn restore_session_counts(&self, earlier: &SessionCounts) {
         let wanted = |name: &Name| earlier.get(name).copied().unwrap_or(0);
         for (name, _) in self.session_counts().iter().filter(|(name, now)| **now != wanted(name)) {
@@ -233,8 +236,8 @@ impl SessionAdvisory {
         }
     }
 
-    /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline (A4).
-    /// Returns whether the session has ever asked for a lock.
+    /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline
+    /// (ADVISORY-4). Returns whether the session has ever asked for a lock.
     pub fn bind(&self, txn: &mut Txn, commits: bool) -> bool {
         let Some(state) = self.used_state() else { return false };
         txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
@@ -277,7 +280,7 @@ pub(crate) struct StatementAdvisory<'a> {
     /// The savepoint depth.
     pub(crate) depth: usize,
     pub(crate) waits: SessionWaits,
-    /// False in a plain role's historical read, whose importer would evade H1 of `history`.
+    /// False in a plain role's historical read, whose importer would evade CONTEXT-HISTORY-1.
     pub(crate) may_export: bool,
 }
 

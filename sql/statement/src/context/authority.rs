@@ -1,8 +1,8 @@
 //! Role resolution, and the privilege checks of statements without a plan.
 //!
-//! - W2. The current role follows from the login role, SET SESSION AUTHORIZATION and SET ROLE. Each
-//!   statement checks the permission again, so a setting alone grants nothing.
-//! - W3. If only the bootstrap role is involved, nothing is read or checked.
+//! - AUTHORITY-2. The current role follows from the login role, SET SESSION AUTHORIZATION and SET
+//!   ROLE. Each statement checks the permission again, so a setting alone grants nothing.
+//! - AUTHORITY-3. If only the bootstrap role is involved, nothing is read or checked.
 
 use std::sync::Arc;
 
@@ -275,7 +275,7 @@ impl SessionIdentity<'_> {
         present.session_role.as_deref().unwrap_or(self.connected.name())
     }
 
-    /// Returns whether only the bootstrap role is involved (W3).
+    /// Returns whether only the bootstrap role is involved (AUTHORITY-3).
     pub(crate) fn is_first(&self, present: &ParsedSettings) -> bool {
         self.connected.role == BOOTSTRAP_ROLE
             && self.definer.is_none()
@@ -374,7 +374,7 @@ impl StatementContext<'_> {
         Ok(usable)
     }
 
-    /// Resolves and authorizes the current role (W2).
+    /// Resolves and authorizes the current role (AUTHORITY-2).
     #[txn::boxed]
     pub async fn current_role(&mut self) -> SqlResult<CurrentRole> {
         let connected = self.session.identity.connected.role;

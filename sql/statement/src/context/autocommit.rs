@@ -1,10 +1,10 @@
 //! Repeats a short query that is a whole transaction, with a snapshot and nothing else.
 //!
-//! - A1. An ordinary execution that has passed every check issues a [`Permit`]. It stands for one
-//!   plan, the settings, and the versions of the plan's descriptors and of the roles. These are all
-//!   inputs of the checks (E1 to E3 of `epoch`), since a permit never leaves its session.
-//! - A2. A read under a permit has no side effects, and keeps its rows until the catalog has
-//!   confirmed the versions. If anything has changed, the statement runs in the ordinary way.
+//! - AUTOCOMMIT-1. An ordinary execution that has passed every check issues a [`Permit`]. It stands
+//!   for one plan, the settings, and the versions of the plan's descriptors and of the roles. These
+//!   are all inputs of the checks (EPOCH-1 to EPOCH-3), since a permit never leaves its session.
+//! - AUTOCOMMIT-2. A read under a permit has no side effects, and keeps its rows until the catalog
+//!   has confirmed the versions. If anything has changed, the statement runs in the ordinary way.
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
@@ -23,7 +23,7 @@ use super::transaction::{OpenTxn, of_txn};
 use super::{SessionContext, StatementContext, epoch, requirements, variants};
 use crate::boxed::pin_in_place;
 
-/// The proof that a session may run a plan, for as long as nothing changes (A1).
+/// The proof that a session may run a plan, for as long as nothing changes (AUTOCOMMIT-1).
 pub struct Permit {
     settings: SettingsEpoch,
     catalog: CatalogEpoch,

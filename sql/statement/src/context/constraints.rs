@@ -5,19 +5,21 @@
 //! CASCADE join the end of the queue, until it is empty. Deferred checks wait for the commit or SET
 //! CONSTRAINTS.
 //!
-//! - R1. A check tests the current rows, not the recorded change, so a stale record is harmless.
-//! - R2. Checks are reads of the transaction, so deleting a key and concurrently referencing it
-//!   cannot both serialize. The FOR KEY SHARE lock only turns that conflict into a wait. Below
-//!   SERIALIZABLE, the lock protects the key, and unlocked reads are validated at commit
-//!   (`Txn::rely`).
-//! - R3. Only checks are deferred. Referential actions and RESTRICT run at statement end.
-//! - R4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is therefore
-//!   written as an intent, and referencing rows are read at a later timestamp
-//!   (V5 of `coordinator::isolation`). If that is impossible, the commit validates that none
-//!   remain, even after an action.
-//! - R5. A key of a reference table is not locked, because that would leave the region. Both sides'
-//!   commits validate their checks instead, at every isolation level. A change of locality waits
-//!   for the table's readers, so both sides agree on the method.
+//! - CONSTRAINTS-1. A check tests the current rows, not the recorded change, so a stale record is
+//!   harmless.
+//! - CONSTRAINTS-2. Checks are reads of the transaction, so deleting a key and concurrently
+//!   referencing it cannot both serialize. The FOR KEY SHARE lock only turns that conflict into a
+//!   wait. Below SERIALIZABLE, the lock protects the key, and unlocked reads are validated at
+//!   commit (`Txn::rely`).
+//! - CONSTRAINTS-3. Only checks are deferred. Referential actions and RESTRICT run at statement
+//!   end.
+//! - CONSTRAINTS-4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is
+//!   therefore written as an intent, and referencing rows are read at a later timestamp
+//!   (ISOLATION-5). If that is impossible, the commit validates that none remain, even after an
+//!   action.
+//! - CONSTRAINTS-5. A key of a reference table is not locked, because that would leave the region.
+//!   Both sides' commits validate their checks instead, at every isolation level. A change of
+//!   locality waits for the table's readers, so both sides agree on the method.
 
 mod actions;
 
@@ -219,7 +221,7 @@ struct Link {
 }
 
 impl Link {
-    /// Returns false if references take no lock on their keys (R5).
+    /// Returns false if references take no lock on their keys (CONSTRAINTS-5).
     fn uses_locks(&self) -> bool {
         self.referred.table.locality() != TableLocality::Global
     }
@@ -424,7 +426,8 @@ impl StatementContext<'_> {
         Ok(())
     }
 
-    /// Returns true if no row unseen by later reads can commit a reference to a removed key (R4).
+    /// Returns true if no row unseen by later reads can commit a reference to a removed key
+    /// (CONSTRAINTS-4).
     async fn shut_out_referring(&mut self, link: &Link) -> SqlResult<bool> {
         let txn = &mut self.open.txn;
         match txn.isolation() {
@@ -494,8 +497,9 @@ impl StatementContext<'_> {
     /// Fails if rows still refer to removed keys after a referential action.
     async fn confirm_action(&mut self, link: &Link, gone: &[&Key]) -> SqlResult<()> {
         let Err(error) = self.forbid_referring(link, gone, false).await else { return Ok(()) };
-        // Without locks (R5), a reference may commit after the action's snapshot, and the repeated
-        // statement covers it. A row that a trigger or a default keeps remains in every attempt.
+        // Without locks (CONSTRAINTS-5), a reference may commit after the action's snapshot, and
+        // the repeated statement covers it. A row that a trigger or a default keeps remains in
+        // every attempt.
         let may_be_new = error.state == SqlState::FOREIGN_KEY_VIOLATION
             && (!link.uses_locks() || link.is_validated || self.may_miss_moved_rows())
             && self.open.can_repeat_statement()
@@ -640,8 +644,8 @@ impl StatementContext<'_> {
         Ok(())
     }
 
-    /// Returns whether a row still has a key that fails its check (R1). `is_own` says that the
-    /// transaction has written that row.
+    /// Returns whether a row still has a key that fails its check (CONSTRAINTS-1). `is_own` says
+    /// that the transaction has written that row.
     async fn still_refers(
         &mut self,
         link: &Link,
@@ -663,7 +667,8 @@ impl StatementContext<'_> {
         Ok(!Box::pin(self.look(&text, types, key)).await?.is_empty())
     }
 
-    /// Counts the rows of a query for referenced keys. With `validates`, the commit checks them (R5).
+    /// Counts the rows of a query for referenced keys. With `validates`, the commit checks them
+    /// (CONSTRAINTS-5).
     async fn count_referred(
         &mut self,
         text: &str,
@@ -693,7 +698,7 @@ impl StatementContext<'_> {
         found.map_or(Ok(()), |found| Err(check.violation(&found, is_new, &self.key_format())))
     }
 
-    /// Repeats the provisional exclusion checks (C4 of `sql_exec::exclusion`).
+    /// Repeats the provisional exclusion checks (EXCLUSION-4).
     async fn confirm_exclusions(&mut self) -> SqlResult<()> {
         for (then, queued) in std::mem::take(&mut self.open.constraints.unconfirmed) {
             let table = self.open.catalog.table_of_constraint(&mut self.open.txn, then.id).await?;
@@ -835,9 +840,9 @@ impl StatementContext<'_> {
     }
 
     /// Runs a query about keys that the transaction has locked or written as intents. A conflicting
-    /// writer either waits or came first (R4). At READ COMMITTED the query sees all such writers,
-    /// so the commit does not validate it; otherwise two transactions could not both write a table
-    /// that lacks a suitable index. Other levels validate it at commit (R2).
+    /// writer either waits or came first (CONSTRAINTS-4). At READ COMMITTED the query sees all such
+    /// writers, so the commit does not validate it; otherwise two transactions could not both write
+    /// a table that lacks a suitable index. Other levels validate it at commit (CONSTRAINTS-2).
     async fn ask_held(
         &mut self,
         text: &str,
@@ -860,8 +865,8 @@ impl StatementContext<'_> {
         let sees_all =
             self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
         let relied = self.open.txn.rely(!(sees_all && is_held));
-        // Under R4, an open writer's intents matter no more than its buffered writes. A wait for
-        // them would, without an index, be a wait for every writer of the table.
+        // Under CONSTRAINTS-4, an open writer's intents matter no more than its buffered writes. A
+        // wait for them would, without an index, be a wait for every writer of the table.
         let passes = sees_all && is_held && self.open.can_repeat_statement();
         let awaited = self.open.txn.await_writers(!passes);
         let bypassed = self.open.txn.bypass_snapshots(true);

@@ -1,14 +1,14 @@
 //! Remembers the checks of roles, privileges and policies that a session has made for a plan, so that
 //! a repeated execution compares one [`Epoch`] instead.
 //!
-//! - E1. Nothing announces a change. An epoch is computed from what the running statement sees: the
-//!   versions of the plan's descriptors and of the roles, and the identity of the parsed settings. A
-//!   commit cannot change a descriptor without raising its version, nor a SET the settings without
-//!   parsing them anew.
-//! - E2. A statement has no epoch if a version may not identify what it sees: in a transaction that
-//!   changes the catalog or reads the past, and without a lease. It then makes every check.
-//! - E3. Only a check that has passed is remembered, under the epoch that preceded it, and only if
-//!   the plan lists every descriptor that the check has read.
+//! - EPOCH-1. Nothing announces a change. An epoch is computed from what the running statement
+//!   sees: the versions of the plan's descriptors and of the roles, and the identity of the parsed
+//!   settings. A commit cannot change a descriptor without raising its version, nor a SET the
+//!   settings without parsing them anew.
+//! - EPOCH-2. A statement has no epoch if a version may not identify what it sees: in a transaction
+//!   that changes the catalog or reads the past, and without a lease. It then makes every check.
+//! - EPOCH-3. Only a check that has passed is remembered, under the epoch that preceded it, and
+//!   only if the plan lists every descriptor that the check has read.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -81,14 +81,14 @@ impl PassedChecks {
     }
 }
 
-/// Returns the statement's epoch for a plan that has run before, unless it has none (E2).
+/// Returns the statement's epoch for a plan that has run before, unless it has none (EPOCH-2).
 pub(super) async fn of(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Option<Epoch>> {
     let (identity, present) = (cx.session.identity, cx.session.settings.present());
     let catalog = &cx.open.catalog;
     let is_seen = |(id, version): &(TableId, u64)| {
         id.0 < FIRST_USER_OID || catalog.sees_committed(*id, *version)
     };
-    // The bootstrap role's checks cost less than an epoch (W3 of `authority`). A session with
+    // The bootstrap role's checks cost less than an epoch (AUTHORITY-3). A session with
     // `debug_plan_without` is the reference of a test.
     if identity.is_first(present)
         || present.without.is_some()
@@ -141,8 +141,8 @@ fn note(cx: &StatementContext<'_>, plan: &Plan, epoch: Epoch, change: impl FnOnc
     all.insert(address, passed);
 }
 
-/// True if the plan has a version for every descriptor that its checks read (E3). Who may use a
-/// temporary table depends on the session as well.
+/// True if the plan has a version for every descriptor that its checks read (EPOCH-3). Who may use
+/// a temporary table depends on the session as well.
 pub(super) fn lists_inputs(cx: &StatementContext<'_>, plan: &Plan) -> bool {
     let is_listed = |id: TableId| {
         id.0 < FIRST_USER_OID

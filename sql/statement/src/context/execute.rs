@@ -68,7 +68,7 @@ impl StatementContext<'_> {
     }
 
     /// Fails with 40001 if the schema leases cannot cover the read timestamp
-    /// (C4 of `sql_schema::store`).
+    /// (SCHEMA-STORE-4).
     pub(super) async fn check_leases(&mut self) -> SqlResult<()> {
         let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.newest_read_ts());
         match catalog.covers(read_ts) {

@@ -1,14 +1,15 @@
 //! Privileges of transactions that see old definitions.
 //!
-//! - H1. A historical read needs each privilege both at its time and now, and obeys the policies of
-//!   both times. A grant therefore reveals nothing that was removed before it.
-//! - H2. Only its owner may use an object that has since been dropped, or call a SECURITY DEFINER
-//!   function that has since been changed.
-//! - H3. A transaction that keeps a snapshot from before an object's last change of structure has
-//!   the privileges that both versions grant (`sql_schema::store`). It fails with 40001 if the
-//!   policies differ, or if it calls a function that H2 counts as dropped.
-//! - H4. A privilege that is newer than the snapshot reaches no relation that has been truncated or
-//!   restructured since. The statement fails with 40001.
+//! - CONTEXT-HISTORY-1. A historical read needs each privilege both at its time and now, and obeys
+//!   the policies of both times. A grant therefore reveals nothing that was removed before it.
+//! - CONTEXT-HISTORY-2. Only its owner may use an object that has since been dropped, or call a
+//!   SECURITY DEFINER function that has since been changed.
+//! - CONTEXT-HISTORY-3. A transaction that keeps a snapshot from before an object's last change of
+//!   structure has the privileges that both versions grant (`sql_schema::store`). It fails with
+//!   40001 if the policies differ, or if it calls a function that CONTEXT-HISTORY-2 counts as
+//!   dropped.
+//! - CONTEXT-HISTORY-4. A privilege that is newer than the snapshot reaches no relation that has
+//!   been truncated or restructured since. The statement fails with 40001.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,7 @@ pub(super) async fn authority_then(open: &mut OpenTxn, now: &Authority) -> SqlRe
 }
 
 /// Checks a requirement against an `old` descriptor, and returns the one against which the caller
-/// must check it too. Returns `None` for the former owner of a dropped object (H2).
+/// must check it too. Returns `None` for the former owner of a dropped object (CONTEXT-HISTORY-2).
 pub(super) async fn check(
     open: &mut OpenTxn,
     need: &RequiredPrivilege,
@@ -95,7 +96,7 @@ pub(super) async fn check(
     }
 }
 
-/// Checks H4 for a plan whose requirements `role` meets now.
+/// Checks CONTEXT-HISTORY-4 for a plan whose requirements `role` meets now.
 pub(super) async fn check_later_grants(
     open: &mut OpenTxn,
     plan: &Plan,
@@ -137,7 +138,7 @@ pub(super) async fn check_later_grants(
 }
 
 /// An old SECURITY DEFINER body could act in the present, for example by ending sessions, so a
-/// changed one counts as dropped (H2).
+/// changed one counts as dropped (CONTEXT-HISTORY-2).
 fn still_exists(oid: u32, old: &Descriptor, current: &Descriptor) -> bool {
     let (Some(then), Some(now)) = (old.routine(oid), current.routine(oid)) else { return false };
     let owner = |group: &Descriptor| group.rights.of_routine(oid).owner;
@@ -150,7 +151,7 @@ fn still_exists(oid: u32, old: &Descriptor, current: &Descriptor) -> bool {
 }
 
 /// True unless the role may see a column's statistics in the transaction's version of a table only
-/// by combining privileges of different times (H1).
+/// by combining privileges of different times (CONTEXT-HISTORY-1).
 pub(super) async fn may_see_statistics(
     open: &mut OpenTxn,
     old: &TableDescriptor,

@@ -9,13 +9,13 @@
 //! | publish the staged indexes | the table is still empty, and no other transaction uses it |
 //! | copy the entries as intents | otherwise |
 //!
-//! - L1. A pending load is applied before the transaction accesses its table, changes the schema or
-//!   commits.
-//! - L2. Publishing locks the table until the transaction ends. It therefore waits for the commit,
-//!   a schema change or ANALYZE, unless others cannot use the table anyway.
-//! - L3. Nothing reads the table's new rows while a load runs: statements with triggers, volatile
-//!   user-defined functions or constraints that query the table go row by row.
-//! - L4. Publishing reads that the table is empty, and the commit validates that read.
+//! - LOADS-1. A pending load is applied before the transaction accesses its table, changes the
+//!   schema or commits.
+//! - LOADS-2. Publishing locks the table until the transaction ends. It therefore waits for the
+//!   commit, a schema change or ANALYZE, unless others cannot use the table anyway.
+//! - LOADS-3. Nothing reads the table's new rows while a load runs: statements with triggers,
+//!   volatile user-defined functions or constraints that query the table go row by row.
+//! - LOADS-4. Publishing reads that the table is empty, and the commit validates that read.
 
 use std::sync::{Arc, OnceLock};
 
@@ -123,7 +123,7 @@ pub struct Loader {
 pub type LoadError = (Option<u64>, SqlError);
 
 impl Loader {
-    /// Returns a loader if the plan is an INSERT that allows ingestion (L3).
+    /// Returns a loader if the plan is an INSERT that allows ingestion (LOADS-3).
     pub fn of(cx: &StatementContext<'_>, plan: &Plan) -> Option<Loader> {
         let Node::Insert(insert) = &plan.root else { return None };
         let table = &insert.table;
@@ -272,7 +272,7 @@ async fn duplicate(
     Box::pin(cx.redact(error)).await
 }
 
-/// Applies the pending loads of the tables that `plan` may access (L1). The plan names the old
+/// Applies the pending loads of the tables that `plan` may access (LOADS-1). The plan names the old
 /// indexes, so the entries are copied.
 pub(super) async fn before_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
     let reads_any = plan.tables.iter().any(|(id, _)| runs_code(&cx.open.catalog, *id));
@@ -285,7 +285,7 @@ pub(super) async fn before_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> S
     Ok(())
 }
 
-/// Publishes the pending loads of tables that other transactions cannot use anyway (L2).
+/// Publishes the pending loads of tables that other transactions cannot use anyway (LOADS-2).
 #[txn::boxed]
 pub async fn after_statement(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     for (staging, _) in cx.open.catalog.staged.loads.clone() {
@@ -298,7 +298,7 @@ pub async fn after_statement(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     Ok(())
 }
 
-/// Applies all pending loads (L1). Call it between statements.
+/// Applies all pending loads (LOADS-1). Call it between statements.
 #[txn::boxed]
 pub async fn apply_loads(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     for (staging, ts) in cx.open.catalog.staged.loads.clone() {

@@ -1,7 +1,7 @@
 //! The statement context: plans and runs queries in the session's transaction. Sessions and schema
 //! changes build on it.
 //!
-//! - P1. A plan runs only in a transaction that sees the table versions it was built for.
+//! - CONTEXT-1. A plan runs only in a transaction that sees the table versions it was built for.
 
 pub mod advisory;
 pub mod authority;

@@ -1,5 +1,5 @@
 //! The variant of a plan that has only the partitions which its parameters select. Checking,
-//! compiling and running it takes no work for the others (Q1 of `pruned`).
+//! compiling and running it takes no work for the others (PRUNED-1).
 
 use std::sync::Arc;
 

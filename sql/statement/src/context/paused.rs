@@ -1,11 +1,11 @@
 //! Queries that compute their rows only as a cursor or a loop fetches them, while other statements
 //! run in between. This applies to those that lock rows or have other side effects.
 //!
-//! - Q1. A paused query sees the writes and, at READ COMMITTED, the commits that preceded it.
-//! - Q2. It runs with the session's own role, whichever function fetches from it. A query that a
-//!   function starts under another role therefore does not pause, and a function that fetches
-//!   under another role cannot choose the query's settings.
-//! - Q3. A schema change first completes all paused queries, whose plans it could invalidate.
+//! - PAUSED-1. A paused query sees the writes and, at READ COMMITTED, the commits that preceded it.
+//! - PAUSED-2. It runs with the session's own role, whichever function fetches from it. A query
+//!   that a function starts under another role therefore does not pause, and a function that
+//!   fetches under another role cannot choose the query's settings.
+//! - PAUSED-3. A schema change first completes all paused queries, whose plans it could invalidate.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::cursors::{PausedQuery, Rest};
 /// Rows that are fetched at a time.
 const BATCH_ROWS: usize = 1_000;
 
-/// Pauses an execution (Q1).
+/// Pauses an execution (PAUSED-1).
 #[txn::boxed]
 pub async fn pause(
     cx: &mut StatementContext<'_>,
@@ -52,7 +52,7 @@ pub(crate) async fn resolve_rest(cx: &mut StatementContext<'_>, rest: &Rest) -> 
     Ok(())
 }
 
-/// True if a function's query should be paused (Q2).
+/// True if a function's query should be paused (PAUSED-2).
 pub(super) fn applies(cx: &StatementContext<'_>, plan: &Plan) -> bool {
     cx.session.identity.definer.is_none()
         && !cx.calls.is_read_only
@@ -127,7 +127,7 @@ async fn fetch(
     rows
 }
 
-/// Completes the transaction's paused queries (Q3).
+/// Completes the transaction's paused queries (PAUSED-3).
 #[txn::boxed]
 pub async fn complete_all(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     let all = cx.open.call_state.lock().cursors.paused();

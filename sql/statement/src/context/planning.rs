@@ -135,7 +135,7 @@ impl StatementContext<'_> {
             && self.resolves_alike(plan).await?)
     }
 
-    /// Acquires the tables of a plan, and returns whether they are as the plan assumes (P1).
+    /// Acquires the tables of a plan, and returns whether they are as the plan assumes (CONTEXT-1).
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
         self.is_current_as(plan, false).await
     }

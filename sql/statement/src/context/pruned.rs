@@ -2,12 +2,12 @@
 //!
 //! A statement then neither waits for their changes nor delays them (`sql_schema::store::glance`).
 //!
-//! - Q1. A partition is left out only if the run neither scans nor writes it or a table below it,
-//!   and routes no row through it. The optimizer removes no scan because of the scanned table's own
-//!   constraints, so only the bounds in its ancestors matter. An ancestor that is left out too may
-//!   gain a partition unnoticed, which G6 of `sql_schema::store::children` covers.
-//! - Q2. A parent is left out only if it supplies nothing but the bound of a partition that the
-//!   transaction holds for writing. Any change of that bound drains the partition and gives it
+//! - PRUNED-1. A partition is left out only if the run neither scans nor writes it or a table below
+//!   it, and routes no row through it. The optimizer removes no scan because of the scanned table's
+//!   own constraints, so only the bounds in its ancestors matter. An ancestor that is left out too
+//!   may gain a partition unnoticed, which CHILDREN-6 covers.
+//! - PRUNED-2. A parent is left out only if it supplies nothing but the bound of a partition that
+//!   the transaction holds for writing. Any change of that bound drains the partition and gives it
 //!   a new version, unless it is a default one. The committed version must be the plan's.
 
 use std::cell::RefCell;
@@ -47,7 +47,7 @@ pub(super) struct Acquisition<'p> {
     selection: Selection<'p>,
     /// The partitions of the tables acquired so far.
     partitions: BTreeSet<TableId>,
-    /// The parent that Q2 may apply to, and its partition.
+    /// The parent that PRUNED-2 may apply to, and its partition.
     above: Option<(TableId, TableId)>,
     scanned: Option<BTreeSet<TableId>>,
     locked: Option<Locked>,
@@ -163,7 +163,7 @@ fn children(
     all.filter(move |id| only.is_none_or(|only| only.iter().any(|it| it.0 == *id)))
 }
 
-/// A plan that accesses the parent's rows depends on all of its partitions (Q2).
+/// A plan that accesses the parent's rows depends on all of its partitions (PRUNED-2).
 fn supplies_only_bound(plan: &Plan, parent: &TableDescriptor, child: TableId) -> bool {
     let is_bound = |id: TableId| plan.tables.iter().any(|(table, _)| *table == id);
     parent.family.bound_of(child).is_some()

@@ -38,7 +38,7 @@ impl Reached {
             | Node::Merge(node::Merge { rules, .. }) = node
             {
                 found.defaults_of.extend(&rules.default_of);
-                // U3 of `sql_exec::write::global_key`.
+                // GLOBAL-KEY-3.
                 if let Some(keys) = &rules.global_keys {
                     found
                         .tables
@@ -155,8 +155,8 @@ impl Reached {
         grow_stack(|| node.inputs(&mut |input, _| self.add_scanned(input, leaves, params)));
     }
 
-    /// Returns whether no default partition has become narrower than the plan assumes (G4 of
-    /// `sql_schema::store::children`). The transaction must be a writer of `tables` by now.
+    /// Returns whether no default partition has become narrower than the plan assumes (CHILDREN-4).
+    /// The transaction must be a writer of `tables` by now.
     pub(super) async fn keeps_defaults(
         &self,
         catalog: &mut TxnCatalog,

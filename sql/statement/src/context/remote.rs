@@ -4,11 +4,11 @@
 //! and settings (`gateway`). The `host` plans and runs it in the ordinary way, in a borrowed
 //! transaction (`coordinator::loan` of `txn`).
 //!
-//! - X1. The host checks privileges itself, as the session's role.
-//! - X2. Code that needs more of the session declines the call before it has any effect. Only drawn
-//!   sequence values remain, and the gateway uses them when it runs the statement.
-//! - X3. The gateway accepts an uncommitted result only if it has had leases, since the snapshot, on
-//!   the versions of all descriptors that the host has used.
+//! - REMOTE-1. The host checks privileges itself, as the session's role.
+//! - REMOTE-2. Code that needs more of the session declines the call before it has any effect. Only
+//!   drawn sequence values remain, and the gateway uses them when it runs the statement.
+//! - REMOTE-3. The gateway accepts an uncommitted result only if it has had leases, since the
+//!   snapshot, on the versions of all descriptors that the host has used.
 
 mod gateway;
 mod host;

@@ -1,7 +1,7 @@
 //! Decides how a READ COMMITTED statement protects the referenced keys that it removes.
 //!
-//! An intent (R4 of `context::constraints`) costs a round of consensus, and rules out a one-phase
-//! commit. A transaction that the server can retry has its commit validate the check instead, as at
+//! An intent (CONSTRAINTS-4) costs a round of consensus, and rules out a one-phase commit. A
+//! transaction that the server can retry has its commit validate the check instead, as at
 //! REPEATABLE READ. Its second attempt writes the intent.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};

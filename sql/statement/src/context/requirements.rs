@@ -1,7 +1,8 @@
 //! Checks the privileges that a plan requires.
 //!
-//! - Q1. A plan lists its required privileges, and no code can remove one. The executor accepts
-//!   only a plan that [`authorize`] has checked against the current grants, or in the same [`epoch`].
+//! - REQUIREMENTS-1. A plan lists its required privileges, and no code can remove one. The executor
+//!   accepts only a plan that [`authorize`] has checked against the current grants, or in the same
+//!   [`epoch`].
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use super::authority::denied_for;
 use super::exemption::Exemption;
 use super::{StatementContext, epoch, history, row_security, unattended};
 
-/// Checks a plan (Q1), failing with 42501. Also returns the current role's privileges, or `None`
-/// for a superuser.
+/// Checks a plan (REQUIREMENTS-1), failing with 42501. Also returns the current role's privileges,
+/// or `None` for a superuser.
 pub(super) async fn authorize<'p>(
     cx: &mut StatementContext<'_>,
     plan: &'p Plan,

@@ -1,11 +1,11 @@
 //! The restricted mode, in which code runs on behalf of a role in a session that is not that
 //! role's. It extends PostgreSQL's security-restricted operations.
 //!
-//! - N1. The code cannot change the role, create temporary objects, or run a statement that changes
-//!   the session, such as LISTEN (42501).
-//! - N2. Its settings, cursors, large object descriptors and session-level advisory locks end with
-//!   it. It cannot see the session's cursors and descriptors, or release its locks.
-//! - N3. The triggers that it queues fire as its role, also in this mode.
+//! - RESTRICTED-1. The code cannot change the role, create temporary objects, or run a statement
+//!   that changes the session, such as LISTEN (42501).
+//! - RESTRICTED-2. Its settings, cursors, large object descriptors and session-level advisory locks
+//!   end with it. It cannot see the session's cursors and descriptors, or release its locks.
+//! - RESTRICTED-3. The triggers that it queues fire as its role, also in this mode.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ use crate::call_state::CallState;
 use crate::cursors::{Cursor, Lent};
 use crate::open_objects::OpenObjects;
 
-/// A running restricted operation. Dropping it restores the session (N2), also after an error or a
-/// cancellation.
+/// A running restricted operation. Dropping it restores the session (RESTRICTED-2), also after an
+/// error or a cancellation.
 pub struct Restriction<'a> {
     role: Definer,
     assignments: Assignments,
@@ -85,8 +85,8 @@ impl<'a> Restriction<'a> {
         Ok(())
     }
 
-    /// Ends a successful operation whose deferred work may remain (N3). After a failure, the
-    /// rollback undoes SET CONSTRAINTS.
+    /// Ends a successful operation whose deferred work may remain (RESTRICTED-3). After a failure,
+    /// the rollback undoes SET CONSTRAINTS.
     pub(super) fn end(mut self: Box<Self>, cx: &mut StatementContext<'_>) {
         cx.open.constraints.restore_modes(std::mem::take(&mut self.constraint_modes));
     }
@@ -108,7 +108,7 @@ pub(super) fn role_of(session: &SessionContext<'_>) -> Option<u32> {
     session.identity.definer.filter(|definer| definer.is_restricted).map(|definer| definer.role)
 }
 
-/// Fails with 42501 in the restricted mode (N1).
+/// Fails with 42501 in the restricted mode (RESTRICTED-1).
 pub fn forbid(session: &SessionContext<'_>, action: &str) -> SqlResult<()> {
     match role_of(session) {
         Some(_) => Err(denied(format!("cannot {action} within security-restricted operation"))),

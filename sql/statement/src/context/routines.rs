@@ -1,11 +1,12 @@
 //! Runs user-defined functions within their calling statement.
 //!
-//! - F1. A function borrows the caller's transaction, which is returned even on cancellation
-//!   (S1 of `session`). Its volatility determines its snapshot (`nested`). The calling statement
-//!   does not see its writes.
-//! - F2. Each nested statement is planned, run and constraint-checked before the next.
-//! - F3. Catalog dependencies and deferred work pass to the transaction when the caller ends.
-//! - F4. Call depth is limited (54001).
+//! - ROUTINES-1. A function borrows the caller's transaction, which is returned even on
+//!   cancellation (SQL-SESSION-1). Its volatility determines its snapshot (`nested`). The calling
+//!   statement does not see its writes.
+//! - ROUTINES-2. Each nested statement is planned, run and constraint-checked before the next.
+//! - ROUTINES-3. Catalog dependencies and deferred work pass to the transaction when the caller
+//!   ends.
+//! - ROUTINES-4. Call depth is limited (54001).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -149,7 +150,7 @@ enum CallTarget<'c> {
     LargeObject(LargeObjectRequest),
 }
 
-/// A borrowed transaction, returned on drop (F1).
+/// A borrowed transaction, returned on drop (ROUTINES-1).
 struct BorrowedTxn<'t> {
     txn: &'t mut Txn,
     open: &'t mut OpenTxn,

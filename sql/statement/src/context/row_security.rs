@@ -2,7 +2,7 @@
 //!
 //! The binder and the validation of cached plans share [`decide`], so a plan runs only for roles
 //! that would get the same policies. A historical read gets the policies of its time and the
-//! current ones (H1 of `history`).
+//! current ones (CONTEXT-HISTORY-1).
 
 use std::sync::Arc;
 

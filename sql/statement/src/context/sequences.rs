@@ -5,23 +5,25 @@
 //!  statement ends ─▶ unused values are returned if the sequence is unchanged
 //! ```
 //!
-//! - N1. No value is issued twice. A block is used only after its reservation commits. After an
-//!   ambiguous commit, it is abandoned and another is reserved.
-//! - N2. A statement reserves blocks of 1, 1, 2, 4, … values ([`MAX_BLOCK`]) to avoid a commit per
-//!   row. It returns unused values at its end, leaving no gap, but only if the sequence's stamp is
-//!   unchanged. If the executor announces more calls, the block covers them.
-//! - N3. As in PostgreSQL, a session reserves CACHE values at once and keeps them until the
-//!   sequence is altered.
-//! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
-//!   separate one would block on it and must not see the change.
-//! - N5. Concurrent calls that each need one value share a reservation
+//! - CONTEXT-SEQUENCES-1. No value is issued twice. A block is used only after its reservation
+//!   commits. After an ambiguous commit, it is abandoned and another is reserved.
+//! - CONTEXT-SEQUENCES-2. A statement reserves blocks of 1, 1, 2, 4, … values ([`MAX_BLOCK`]) to
+//!   avoid a commit per row. It returns unused values at its end, leaving no gap, but only if the
+//!   sequence's stamp is unchanged. If the executor announces more calls, the block covers them.
+//! - CONTEXT-SEQUENCES-3. As in PostgreSQL, a session reserves CACHE values at once and keeps them
+//!   until the sequence is altered.
+//! - CONTEXT-SEQUENCES-4. A transaction that created, altered or restarted a sequence reserves
+//!   values itself. A separate one would block on it and must not see the change.
+//! - CONTEXT-SEQUENCES-5. Concurrent calls that each need one value share a reservation
 //!   ([`sql_schema::sequence_queue`]).
-//! - N6. A busy sequence has a stock ([`crate::sequence_reserve`]). A statement cannot return values to
-//!   it, so it draws only those that it is about to use.
-//! - N7. With `sequence_node_cache`, a node's sessions share a block ([`crate::node_blocks`]). Its
-//!   values are unique but unordered across nodes. Other sessions never receive them.
-//! - N8. A database with regions uses such blocks by default ([`crate::block_upkeep`]). A statement
-//!   whose `setval` voids blocks there ends only when no node trusts them any more.
+//! - CONTEXT-SEQUENCES-6. A busy sequence has a stock ([`crate::sequence_reserve`]). A statement
+//!   cannot return values to it, so it draws only those that it is about to use.
+//! - CONTEXT-SEQUENCES-7. With `sequence_node_cache`, a node's sessions share a block
+//!   ([`crate::node_blocks`]). Its values are unique but unordered across nodes. Other sessions
+//!   never receive them.
+//! - CONTEXT-SEQUENCES-8. A database with regions uses such blocks by default
+//!   ([`crate::block_upkeep`]). A statement whose `setval` voids blocks there ends only when no
+//!   node trusts them any more.
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
@@ -60,7 +62,8 @@ use crate::{block_upkeep, node_blocks};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
-/// A statement whose blocks have grown beyond this size stops drawing single values (N6).
+/// A statement whose blocks have grown beyond this size stops drawing single values
+/// (CONTEXT-SEQUENCES-6).
 const MAX_DRAWING_BLOCK: u64 = 512;
 /// Sequences that a session remembers.
 const MAX_KNOWN: usize = 10_000;
@@ -90,7 +93,7 @@ struct Used {
     cached: Option<Cached>,
 }
 
-/// A session's unused CACHE values (N3).
+/// A session's unused CACHE values (CONTEXT-SEQUENCES-3).
 struct Cached {
     block: Block,
     /// The descriptor version at reservation.
@@ -162,7 +165,7 @@ impl SequenceCache {
     }
 }
 
-/// A statement's reserved block (N2).
+/// A statement's reserved block (CONTEXT-SEQUENCES-2).
 struct Taken {
     rest: Block,
     /// The last value issued.
@@ -182,9 +185,9 @@ pub(crate) struct StatementSequences<'a> {
     call_state: &'a CallState,
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
-    /// The setting `sequence_node_cache` (N7).
+    /// The setting `sequence_node_cache` (CONTEXT-SEQUENCES-7).
     node_cache: Option<u64>,
-    /// The statement must wait for other nodes to notice a `setval` (N8).
+    /// The statement must wait for other nodes to notice a `setval` (CONTEXT-SEQUENCES-8).
     has_voided_blocks: AtomicBool,
     /// Privilege context; `None` for a superuser.
     bound: Option<Bound>,
@@ -236,7 +239,8 @@ impl<'a> StatementSequences<'a> {
         self.changed_by_calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies N4 to the sequences that a function has changed, and abandons their blocks.
+    /// Applies CONTEXT-SEQUENCES-4 to the sequences that a function has changed, and abandons their
+    /// blocks.
     pub(crate) fn note_changes(&self, nested: &TxnCatalog) {
         *self.changed_by_calls() = nested.changed().collect();
         self.taken().retain(|id, _| !nested.is_changed(*id));
@@ -325,7 +329,8 @@ impl<'a> StatementSequences<'a> {
         }
     }
 
-    /// Runs a step in a separate transaction, or in `txn` if that changed the sequence (N4).
+    /// Runs a step in a separate transaction, or in `txn` if that changed the sequence
+    /// (CONTEXT-SEQUENCES-4).
     async fn step<T: Send + 'static>(
         &self,
         txn: &mut Txn,
@@ -346,7 +351,8 @@ impl<'a> StatementSequences<'a> {
             let options = TxnOptions::default();
             let done = self.db.run(options, move |txn| step(txn, request)).await;
             match done {
-                // Only the abandoned block is ambiguous, not the statement's outcome (N1).
+                // Only the abandoned block is ambiguous, not the statement's outcome
+                // (CONTEXT-SEQUENCES-1).
                 Err(TxnError::Ambiguous) if tries < MAX_TRIES => tries += 1,
                 Err(TxnError::Ambiguous) => return Err(from_txn(TxnError::Unavailable)),
                 done => {
@@ -491,7 +497,8 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
-    /// Returns the size of the node's blocks, if the statement takes its values from them (N7, N8).
+    /// Returns the size of the node's blocks, if the statement takes its values from them
+    /// (CONTEXT-SEQUENCES-7, CONTEXT-SEQUENCES-8).
     fn node_block_size(&self, id: TableId, known: Known) -> Option<u64> {
         let setting = self.node_cache.or_else(|| {
             self.engine.regions()?;
@@ -501,7 +508,7 @@ impl<'a> StatementSequences<'a> {
         (setting > 0).then(|| node_blocks::size(&known.definition, setting))
     }
 
-    /// Takes a value from the node's block after checking or refilling it (N7).
+    /// Takes a value from the node's block after checking or refilling it (CONTEXT-SEQUENCES-7).
     async fn renew_node_block(
         &self,
         txn: &mut Txn,
@@ -537,8 +544,8 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
-    /// Draws the `needed` values and returns the first (N6). If the stock has none, prepares `request`
-    /// for a reservation.
+    /// Draws the `needed` values and returns the first (CONTEXT-SEQUENCES-6). If the stock has
+    /// none, prepares `request` for a reservation.
     async fn of_stock(
         &self,
         txn: &mut Txn,
@@ -565,7 +572,8 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
-    /// Keeps the rest of a block for this statement, and doubles the next block's size (N2).
+    /// Keeps the rest of a block for this statement, and doubles the next block's size
+    /// (CONTEXT-SEQUENCES-2).
     fn keep(&self, id: TableId, last: i64, rest: Block, stamp: Option<u64>) {
         let mut all = self.taken();
         let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
@@ -643,14 +651,14 @@ impl<'a> StatementSequences<'a> {
         })
     }
 
-    /// Waits at statement end until its `setval` calls apply on all nodes (N8).
+    /// Waits at statement end until its `setval` calls apply on all nodes (CONTEXT-SEQUENCES-8).
     pub(crate) async fn await_resets(&self) {
         if self.has_voided_blocks.load(Ordering::Relaxed) {
             self.engine.env.clock.sleep(node_blocks::TRUSTED).await;
         }
     }
 
-    /// Returns unused values at statement end (N2). A failure leaves a gap.
+    /// Returns unused values at statement end (CONTEXT-SEQUENCES-2). A failure leaves a gap.
     pub(crate) async fn return_unused(&self) {
         let taken = std::mem::take(&mut *self.taken());
         for (id, Taken { rest, last, stamp, .. }) in taken {

@@ -111,7 +111,7 @@ fn is_full_scan(node: &Node) -> bool {
 }
 
 /// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
-/// nodes it polls before it sends rows (U3 of `coordinator::certainty`).
+/// nodes it polls before it sends rows (CERTAINTY-3).
 pub(super) fn note_locality(engine: &SqlEngine, open: &mut OpenTxn, plan: &Plan) {
     let Some(regions) = engine.regions() else { return };
     let (own, catalog) = (engine.env.regions.own(), &open.catalog);

@@ -10,14 +10,15 @@
 //! | EXCLUSIVE | the same | the schema lock, against row locks too |
 //! | ACCESS EXCLUSIVE | the same | the schema lock, against readers too |
 //!
-//! - K1. No mode is weaker than in PostgreSQL. EXCLUSIVE must stop SELECT FOR UPDATE and foreign
-//!   key checks (`sql_schema::store::row_locks`).
-//! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
-//!   the owner. Mutual lock waits thus appear in the lock table's deadlock detector.
-//! - K3. Earlier releases do not report cycles through both an advisory lock and a schema lock.
-//!   Until `Gate::ScopedLocks` opens, the waits that could form one time out after [`MAX_UNDETECTED_WAIT`].
-//! - K4. Privileges are checked before any other transaction is blocked. Behind a view, those of
-//!   its owner apply.
+//! - TABLE-LOCKS-1. No mode is weaker than in PostgreSQL. EXCLUSIVE must stop SELECT FOR UPDATE and
+//!   foreign key checks (`sql_schema::store::row_locks`).
+//! - TABLE-LOCKS-2. A transaction waiting for a table's advisory lock holds no lease on it that
+//!   could block the owner. Mutual lock waits thus appear in the lock table's deadlock detector.
+//! - TABLE-LOCKS-3. Earlier releases do not report cycles through both an advisory lock and a
+//!   schema lock. Until `Gate::ScopedLocks` opens, the waits that could form one time out after
+//!   [`MAX_UNDETECTED_WAIT`].
+//! - TABLE-LOCKS-4. Privileges are checked before any other transaction is blocked. Behind a view,
+//!   those of its owner apply.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,13 +40,13 @@ use super::authority::denied_for;
 use super::transaction::OpenTxn;
 use super::{StatementContext, undefined};
 
-/// Timeout for waits that could form an undetected cycle (K3).
+/// Timeout for waits that could form an undetected cycle (TABLE-LOCKS-3).
 const MAX_UNDETECTED_WAIT: Duration = Duration::from_secs(30);
 /// How long NOWAIT waits for a schema lock, so that idle nodes can release their leases.
 const NOWAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl OpenTxn {
-    /// Returns `lock_timeout`, capped if the wait could form an undetected cycle (K3).
+    /// Returns `lock_timeout`, capped if the wait could form an undetected cycle (TABLE-LOCKS-3).
     pub fn lock_timeout(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
         self.capped(lock_timeout, self.has_locked_table)
     }
@@ -138,7 +139,8 @@ impl StatementContext<'_> {
         Ok(())
     }
 
-    /// Checks the privileges on a relation and on those behind it, before any is locked (K4).
+    /// Checks the privileges on a relation and on those behind it, before any is locked
+    /// (TABLE-LOCKS-4).
     async fn check_lockable(&mut self, name: &Name, mode: TableLockMode) -> SqlResult<()> {
         let Some(named) = self.find_lockable(name, mode).await? else { return Ok(()) };
         let (mut left, mut seen) =

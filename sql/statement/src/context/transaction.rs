@@ -1,13 +1,14 @@
 //! A session's transaction.
 //!
-//! - T1. A session has at most one transaction. Every statement runs in it, or in its batch's
-//!   implicit transaction.
-//! - T2. A failed block accepts only statements that end it or roll back to a savepoint.
-//! - T3. A transaction restarts only before the client has seen any result: in its first statement,
-//!   while the sink can discard its output.
-//! - T4. An ambiguous outcome is reported as such and ends the transaction.
-//! - T5. At READ COMMITTED, each statement takes a new snapshot. If its reads change, it restarts
-//!   within the transaction and keeps its locks. Earlier statements' reads are not validated.
+//! - TRANSACTION-1. A session has at most one transaction. Every statement runs in it, or in its
+//!   batch's implicit transaction.
+//! - TRANSACTION-2. A failed block accepts only statements that end it or roll back to a savepoint.
+//! - TRANSACTION-3. A transaction restarts only before the client has seen any result: in its first
+//!   statement, while the sink can discard its output.
+//! - TRANSACTION-4. An ambiguous outcome is reported as such and ends the transaction.
+//! - TRANSACTION-5. At READ COMMITTED, each statement takes a new snapshot. If its reads change, it
+//!   restarts within the transaction and keeps its locks. Earlier statements' reads are not
+//!   validated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -281,7 +282,7 @@ impl OpenTxn {
         })
     }
 
-    /// Restarts the transaction with a higher priority (T3).
+    /// Restarts the transaction with a higher priority (TRANSACTION-3).
     pub fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
         let (modes, time) = (self.modes(), self.started);
         let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
@@ -425,7 +426,7 @@ impl OpenTxn {
         self.past.is_none() && of_txn(self.isolation) == Isolation::ReadCommitted
     }
 
-    /// Takes a new statement snapshot at READ COMMITTED (T5).
+    /// Takes a new statement snapshot at READ COMMITTED (TRANSACTION-5).
     #[txn::boxed]
     pub async fn begin_statement(&mut self) -> SqlResult<()> {
         if !self.is_read_committed() {

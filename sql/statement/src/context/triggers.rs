@@ -5,12 +5,12 @@
 //! the statement's writes and constraint checks. Referential actions are part of the statement, and
 //! their triggers join the end of the queue.
 //!
-//! - T1. Each statement in a function drains its own queue. Only deferred triggers remain.
-//! - T2. A statement trigger fires once per table and event, however many internal statements ran.
-//!   It fires after all rows and sees them all.
-//! - T3. A trigger dropped in the meantime does not fire.
-//! - T4. A STABLE or IMMUTABLE trigger function does not see the statement's writes, unless it is
-//!   deferred.
+//! - TRIGGERS-1. Each statement in a function drains its own queue. Only deferred triggers remain.
+//! - TRIGGERS-2. A statement trigger fires once per table and event, however many internal
+//!   statements ran. It fires after all rows and sees them all.
+//! - TRIGGERS-3. A trigger dropped in the meantime does not fire.
+//! - TRIGGERS-4. A STABLE or IMMUTABLE trigger function does not see the statement's writes, unless
+//!   it is deferred.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const SUPPRESS: u32 = 1_291;
 #[derive(Clone)]
 pub(crate) struct Pending {
     fired: Arc<QueuedTrigger>,
-    /// The role that queued it in the restricted mode (N3 of `restricted`).
+    /// The role that queued it in the restricted mode (RESTRICTED-3).
     role: Option<u32>,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct PendingTriggers {
     shown: BTreeMap<(TableId, Event), Arc<TransitionTables>>,
     begun: BTreeSet<(TableId, Event)>,
     held: Vec<Arc<Reservation>>,
-    /// The writes before the statement, if one of its AFTER triggers may be STABLE (T4).
+    /// The writes before the statement, if one of its AFTER triggers may be STABLE (TRIGGERS-4).
     view: Option<WriteView>,
 }
 
@@ -67,7 +67,7 @@ impl PendingTriggers {
     pub(crate) fn take(&mut self, calls: TriggerQueue) {
         for fired in calls.fired {
             if fired.old.is_none() && fired.new.is_none() {
-                // Fire a statement trigger only once, after all rows (T2).
+                // Fire a statement trigger only once, after all rows (TRIGGERS-2).
                 let is_same = |known: &QueuedTrigger| {
                     (known.trigger, known.event) == (fired.trigger, fired.event)
                 };
@@ -140,7 +140,8 @@ impl PendingTriggers {
 }
 
 impl StatementContext<'_> {
-    /// Preserves the writes that precede a statement, if its AFTER triggers may need them (T4).
+    /// Preserves the writes that precede a statement, if its AFTER triggers may need them
+    /// (TRIGGERS-4).
     pub(super) fn prepare_after_triggers(&mut self, plan: &Plan) {
         let catalog = &self.open.catalog;
         let tables = plan.tables.iter().filter_map(|(id, _)| catalog.known_by_id(*id)?.relation());
@@ -234,7 +235,7 @@ impl StatementContext<'_> {
     /// Calls a trigger's function between statements.
     async fn call_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<()> {
         let (around, within) = (self.calls, self.calls.deeper(true)?);
-        // The function's statements get their own queue (T1).
+        // The function's statements get their own queue (TRIGGERS-1).
         let own = self.open.constraints.fork();
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();

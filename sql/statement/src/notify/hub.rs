@@ -21,17 +21,17 @@ use super::Notification;
 use super::actions::NotifyActions;
 use super::log::Log;
 
-/// Commit time limit for a notifying transaction (N3 of `notify`).
+/// Commit time limit for a notifying transaction (NOTIFY-3).
 pub(super) const MAX_COMMIT: Duration = Duration::from_secs(10);
 /// Row retention, and the interval between sweeps.
 const RETENTION: Duration = Duration::from_secs(60);
-/// GC TTL of deleted rows. A node partitioned for longer terminates its listeners (N5 of `notify`).
+/// GC TTL of deleted rows. A node partitioned for longer terminates its listeners (NOTIFY-5).
 const GARBAGE_SECONDS: u64 = 600;
 /// Rows that are removed by one transaction.
 const SWEEP_BATCH_ROWS: usize = 500;
 /// Target row size in bytes.
 const ROW_BYTES: usize = 1 << 20;
-/// How often a feed stops reading the rows that are too old to commit (N3 of `notify`).
+/// How often a feed stops reading the rows that are too old to commit (NOTIFY-3).
 const NARROWING: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -99,7 +99,7 @@ impl Hub {
     }
 
     /// Subscribes to channels. The listener receives every notification committed after this
-    /// returns, and none committed before the call (N2 of `notify`).
+    /// returns, and none committed before the call (NOTIFY-2).
     pub(super) async fn listen(
         self: &Arc<Self>,
         id: u64,
@@ -129,7 +129,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Writes notifications in their transaction, just before its commit (N1 of `notify`).
+    /// Writes notifications in their transaction, just before its commit (NOTIFY-1).
     pub(super) async fn write(
         self: &Arc<Self>,
         txn: &mut Txn,
@@ -198,7 +198,7 @@ impl Hub {
         }
     }
 
-    /// Returns spans that cover the rows which can commit after `ts` (N6 of `notify`).
+    /// Returns spans that cover the rows which can commit after `ts` (NOTIFY-6).
     fn spans_from(&self, ts: Timestamp) -> Vec<Range<Bytes>> {
         let millis = ts.saturating_sub(MAX_COMMIT).wall_ms();
         let all = (0..keys::NOTE_BUCKETS).map(|bucket| keys::notes_since(bucket, millis));

@@ -19,7 +19,7 @@ use super::hub::Hub;
 const MAX_CHANNELS: usize = 10_000;
 /// The memory of one subscription, in the session and in the node's log.
 const CHANNEL_BYTES: usize = 384;
-/// Maximum wait for a session's own notifications (N4 of `notify`).
+/// Maximum wait for a session's own notifications (NOTIFY-4).
 const OWN_DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A listening session's registration in the node's log.
@@ -123,7 +123,7 @@ impl Listening {
         }
     }
 
-    /// Returns a termination error if the session missed notifications (N5 of `notify`).
+    /// Returns a termination error if the session missed notifications (NOTIFY-5).
     pub fn lost(&self) -> Option<SqlError> {
         let subscription = self.subscription.as_ref()?;
         if subscription.hub.log(|log| log.has(subscription.id)) {

@@ -11,7 +11,7 @@ use txn::Timestamp;
 use super::Notification;
 
 /// Log size limit. Beyond it, the slowest listeners of the role with the largest backlog are
-/// evicted (N5 of `notify`).
+/// evicted (NOTIFY-5).
 pub const MAX_LOG_BYTES: usize = 64 << 20;
 
 /// A notification, and when it was committed.

@@ -9,16 +9,18 @@
 //!  client ◀─ between transactions ◀─ listening (per session) ◀─ log (per node)
 //! ```
 //!
-//! - N1. The notifying transaction writes the notification, so it exists exactly if that commits.
-//! - N2. LISTEN first prevents further commits at or below its timestamp. The session receives all
-//!   later commits, however old their transactions are.
-//! - N3. A row's key holds the time its commit began, and the commit completes within
+//! - NOTIFY-1. The notifying transaction writes the notification, so it exists exactly if that
+//!   commits.
+//! - NOTIFY-2. LISTEN first prevents further commits at or below its timestamp. The session
+//!   receives all later commits, however old their transactions are.
+//! - NOTIFY-3. A row's key holds the time its commit began, and the commit completes within
 //!   [`hub::MAX_COMMIT`]. Nodes therefore scan only recent rows.
-//! - N4. As in PostgreSQL, a client receives its own notifications before ReadyForQuery. Clients
-//!   such as psql do not check again until the next query.
-//! - N5. A session that falls far enough behind to miss a notification is terminated.
-//! - N6. A transaction writes to one random bucket, so that ranges can divide the writes of even a
-//!   single channel. A feed reads all buckets, also before it learns that their gate is open.
+//! - NOTIFY-4. As in PostgreSQL, a client receives its own notifications before ReadyForQuery.
+//!   Clients such as psql do not check again until the next query.
+//! - NOTIFY-5. A session that falls far enough behind to miss a notification is terminated.
+//! - NOTIFY-6. A transaction writes to one random bucket, so that ranges can divide the writes of
+//!   even a single channel. A feed reads all buckets, also before it learns that their gate is
+//!   open.
 //!
 //! Rows are deleted after a minute ([`hub`]). Their MVCC history is kept for ten more, so a
 //! partitioned node can catch up. They have their own ranges, with a shorter GC TTL than the

@@ -1,7 +1,7 @@
 //! Runs instructions for as long as none has to wait.
 //!
-//! It runs the jumps, and the common statements whose expressions are simple and checked (B2 of
-//! `plpgsql_code::bindings`). It stops before any other instruction, without having begun it.
+//! It runs the jumps, and the common statements whose expressions are simple and checked
+//! (BINDINGS-2). It stops before any other instruction, without having begun it.
 
 use sql_exec::scalar::{self, Scalars};
 use sql_plan::Expr;

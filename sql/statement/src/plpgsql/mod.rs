@@ -1,14 +1,15 @@
 //! The PL/pgSQL interpreter. It runs the programs of [`crate::plpgsql_code`].
 //!
-//! - M1. Variables are named parameters of every statement in the function
-//!   (W2 of `sql_planner::bind::udf`). A statement is planned when it is first reached, and keeps its
-//!   plan while that is valid (`plans`).
-//! - M2. A block with handlers takes a savepoint, and its writes roll back before a handler runs.
-//! - M3. Handlers cannot catch transaction retry errors.
-//! - M4. WHEN OTHERS does not catch unsupported-feature errors, or the function would report
+//! - PLPGSQL-1. Variables are named parameters of every statement in the function (UDF-2). A
+//!   statement is planned when it is first reached, and keeps its plan while that is valid
+//!   (`plans`).
+//! - PLPGSQL-2. A block with handlers takes a savepoint, and its writes roll back before a handler
+//!   runs.
+//! - PLPGSQL-3. Handlers cannot catch transaction retry errors.
+//! - PLPGSQL-4. WHEN OTHERS does not catch unsupported-feature errors, or the function would report
 //!   success without having done what it does on PostgreSQL.
-//! - M5. A call charges what it keeps between its statements: the values that it has assigned, its
-//!   result rows, and the syntax trees of a long body.
+//! - PLPGSQL-5. A call charges what it keeps between its statements: the values that it has
+//!   assigned, its result rows, and the syntax trees of a long body.
 
 mod assignment;
 mod calls;

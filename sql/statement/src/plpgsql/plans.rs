@@ -59,8 +59,8 @@ async fn authorize(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<()> 
     Ok(())
 }
 
-/// Returns whether a plan is valid in this epoch (B2 of `plpgsql_code::bindings`). The plan of a
-/// query is checked before each run, which also acquires its tables.
+/// Returns whether a plan is valid in this epoch (BINDINGS-2). The plan of a query is checked
+/// before each run, which also acquires its tables.
 async fn is_valid(
     cx: &mut StatementContext<'_>,
     function: Option<FunctionId>,

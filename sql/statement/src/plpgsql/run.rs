@@ -180,7 +180,7 @@ impl Interpreter<'_, '_> {
         Err(error)
     }
 
-    /// Rolls back the block that began at instruction `at`, if it handles an error (M2 of `plpgsql`).
+    /// Rolls back the block that began at instruction `at`, if it handles an error (PLPGSQL-2).
     async fn handle(
         &mut self,
         program: &Program,

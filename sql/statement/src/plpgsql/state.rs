@@ -64,7 +64,7 @@ pub(super) struct State {
     pub(super) returned: Option<Datum>,
     /// Rows from RETURN NEXT and RETURN QUERY.
     pub(super) rows: Vec<Datum>,
-    /// The memory of `rows` and of the body's syntax trees (M5 of `plpgsql`).
+    /// The memory of `rows` and of the body's syntax trees (PLPGSQL-5).
     pub(super) held: Reservation,
     /// Counts the instructions that did not wait.
     pub(super) work: u32,

@@ -1,4 +1,4 @@
-//! The values of a call's variables, and the memory that they take (M5 of `plpgsql`).
+//! The values of a call's variables, and the memory that they take (PLPGSQL-5).
 //!
 //! Appending to a variable takes time in proportion to what is appended. An array grows in place.
 //! A string cannot, so its new parts wait in a *tail* until something reads the variable.

@@ -1,12 +1,12 @@
 //! The plans of the SQL in a program.
 //!
-//! - B1. A plan is used only under the settings, and with the variable types and the result type,
-//!   for which it was bound.
-//! - B2. An *epoch* ends with its call, and whenever a setting, the role or the schema may have
-//!   changed. A plan that depends on the catalog or on privileges is checked in each epoch before
-//!   it is evaluated.
-//! - B3. Between calls, only the node's cache owns the plans. A session therefore keeps neither
-//!   their memory nor their types.
+//! - BINDINGS-1. A plan is used only under the settings, and with the variable types and the result
+//!   type, for which it was bound.
+//! - BINDINGS-2. An *epoch* ends with its call, and whenever a setting, the role or the schema may
+//!   have changed. A plan that depends on the catalog or on privileges is checked in each epoch
+//!   before it is evaluated.
+//! - BINDINGS-3. Between calls, only the node's cache owns the plans. A session therefore keeps
+//!   neither their memory nor their types.
 
 use std::sync::{Arc, Weak};
 
@@ -98,7 +98,7 @@ fn addition_of(expr: &Expr) -> Option<(usize, Addition)> {
 /// A plan, and the conditions under which it applies.
 pub(crate) struct Bound {
     pub(crate) cached: Weak<Plan>,
-    /// Set from its first use in a call until that call ends (B3).
+    /// Set from its first use in a call until that call ends (BINDINGS-3).
     pub(crate) plan: Option<Arc<Plan>>,
     /// The epoch in which it was last checked.
     pub(crate) epoch: u64,
@@ -116,7 +116,7 @@ pub(crate) struct Bound {
     pub(crate) seen: (u64, u64),
     /// Set if only calls of user-defined functions keep it from being simple.
     pub(crate) calls: Option<Volatility>,
-    /// It depends on nothing but B1.
+    /// It depends on nothing but BINDINGS-1.
     pub(crate) is_closed: bool,
     /// `may_reuse` decides whether it is valid in a later epoch.
     pub(crate) is_reusable: bool,
@@ -128,7 +128,7 @@ pub(crate) struct Bound {
 }
 
 impl Bound {
-    /// Checks B1, apart from the settings.
+    /// Checks BINDINGS-1, apart from the settings.
     #[inline]
     fn fits(&self, cast: Option<SqlType>, types: &[SqlType]) -> bool {
         let is_same_cast = match cast {
@@ -187,7 +187,7 @@ impl Bindings {
         Bindings { sites: (0..sites).map(|_| Site::default()).collect(), ..Bindings::default() }
     }
 
-    /// Begins an epoch under these settings (B2).
+    /// Begins an epoch under these settings (BINDINGS-2).
     pub(crate) fn begin_epoch(&mut self, present: &ParsedSettings, conflict: VariableConflict) {
         self.epoch += 1;
         let is_same = |own: &Environment| {
@@ -213,14 +213,14 @@ impl Bindings {
         });
     }
 
-    /// Gives up the plans at the end of a call (B3).
+    /// Gives up the plans at the end of a call (BINDINGS-3).
     pub(crate) fn release(&mut self) {
         for bound in self.sites.iter_mut().filter_map(|site| site.bound.as_mut()) {
             bound.plan = None;
         }
     }
 
-    /// Returns a site's binding and its plan if they satisfy B1. The plan may be unchecked.
+    /// Returns a site's binding and its plan if they satisfy BINDINGS-1. The plan may be unchecked.
     #[inline]
     pub(crate) fn candidate(
         &mut self,
@@ -237,7 +237,7 @@ impl Bindings {
         Some(bound)
     }
 
-    /// Returns a site's simple expression if it can be evaluated now (B1, B2).
+    /// Returns a site's simple expression if it can be evaluated now (BINDINGS-1, BINDINGS-2).
     #[inline]
     pub(crate) fn ready(
         &mut self,

@@ -1,10 +1,10 @@
 //! Collations. A collation belongs to the type ([`SqlType::Collated`]), not to the value.
 //!
-//! - C1. A collated type behaves like its base type except for ordering. Comparing, hashing and key
-//!   encoding through the type use the collation.
-//! - C2. Other types use the database collation, which is bytewise like "C".
-//! - C3. Functions see values, not types. The binder derives an operation's collation as PostgreSQL
-//!   does, and either passes it to the function or makes the function compare sort keys.
+//! - COLLATION-1. A collated type behaves like its base type except for ordering. Comparing,
+//!   hashing and key encoding through the type use the collation.
+//! - COLLATION-2. Other types use the database collation, which is bytewise like "C".
+//! - COLLATION-3. Functions see values, not types. The binder derives an operation's collation as
+//!   PostgreSQL does, and either passes it to the function or makes the function compare sort keys.
 
 mod icu;
 
@@ -380,7 +380,7 @@ impl SqlType {
         }
     }
 
-    /// Returns the collation's derivation, or `None` for the database default (C2).
+    /// Returns the collation's derivation, or `None` for the database default (COLLATION-2).
     #[inline]
     pub fn derivation(self) -> Option<Derivation> {
         match self {

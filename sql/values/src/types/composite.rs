@@ -1,8 +1,8 @@
 //! Composite types, including table row types.
 //!
-//! - R1. A value is a [`Record`] that carries its field names. Stored rows hold only the field
-//!   values; the names come from the type.
-//! - R2. Fields are only appended. Older values read the new fields as NULL.
+//! - COMPOSITE-1. A value is a [`Record`] that carries its field names. Stored rows hold only the
+//!   field values; the names come from the type.
+//! - COMPOSITE-2. Fields are only appended. Older values read the new fields as NULL.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -176,7 +176,7 @@ impl CompositeType {
         let field =
             |ty: SqlType| if is_anonymous(ty) && !keeps_shapes { SqlType::Record } else { ty };
         let fields: Vec<_> = columns.iter().map(|(name, ty)| (&**name, field(*ty))).collect();
-        // The same columns get the same OID whenever they are loaded (H1 of `loaded`).
+        // The same columns get the same OID whenever they are loaded (LOADED-1).
         let mut hasher = DefaultHasher::new();
         fields.hash(&mut hasher);
         let oid = FIRST_ANONYMOUS_OID | hasher.finish() as u32;

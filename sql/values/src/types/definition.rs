@@ -1,11 +1,11 @@
 //! Type definitions. A [`TypeDef`] is the single source of a type's properties.
 //!
-//! - D1. A type needs a `TypeDef` in its file and one line in the list in [`super`]. Its array type
-//!   is derived from that.
-//! - D2. A [`Form`] is a value representation, which types may share. Column, key and row encodings
-//!   depend only on forms, so a new type with an existing form does not change them.
-//! - D3. A type that is unordered, or has an order-preserving byte encoding, uses [`Form::Packed`]
-//!   and needs no new form.
+//! - DEFINITION-1. A type needs a `TypeDef` in its file and one line in the list in [`super`]. Its
+//!   array type is derived from that.
+//! - DEFINITION-2. A [`Form`] is a value representation, which types may share. Column, key and row
+//!   encodings depend only on forms, so a new type with an existing form does not change them.
+//! - DEFINITION-3. A type that is unordered, or has an order-preserving byte encoding, uses
+//!   [`Form::Packed`] and needs no new form.
 
 use bytes::BytesMut;
 

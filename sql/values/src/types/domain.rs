@@ -1,8 +1,8 @@
 //! Domains: a base type with constraints.
 //!
-//! - D4. A domain value is stored, parsed, printed and compared as its base type. Constraints are
-//!   checked when a value is converted to the domain. The binder inserts the checks, since only it
-//!   can interpret the expressions.
+//! - DOMAIN-4. A domain value is stored, parsed, printed and compared as its base type. Constraints
+//!   are checked when a value is converted to the domain. The binder inserts the checks, since only
+//!   it can interpret the expressions.
 
 use std::borrow::Cow;
 

@@ -1,15 +1,15 @@
 //! Enum types: labels ordered by declaration.
 //!
-//! - E1. Rows and keys store a value's sort key (`place`), whose byte order is the label order. A
-//!   label inserted between two others gets a key between theirs, so adding or renaming a label
-//!   rewrites no rows.
-//! - E2. A type carries its labels. It refers to a definition in memory ([`EnumType::kept`]), which
-//!   each of its values also owns.
-//! - E3. Types are equal if their oids are, because several versions coexist while labels are
-//!   added.
-//! - E4. A new label waits for no statement, so one may meet a value that its version of the type
-//!   lacks. Decoding then fails with 40001 ([`SqlType::adopt_stored`]), and a retry has the label.
-//!   The same holds for a new attribute of a composite type.
+//! - ENUMERATION-1. Rows and keys store a value's sort key (`place`), whose byte order is the label
+//!   order. A label inserted between two others gets a key between theirs, so adding or renaming a
+//!   label rewrites no rows.
+//! - ENUMERATION-2. A type carries its labels. It refers to a definition in memory
+//!   ([`EnumType::kept`]), which each of its values also owns.
+//! - ENUMERATION-3. Types are equal if their oids are, because several versions coexist while
+//!   labels are added.
+//! - ENUMERATION-4. A new label waits for no statement, so one may meet a value that its version of
+//!   the type lacks. Decoding then fails with 40001 ([`SqlType::adopt_stored`]), and a retry has
+//!   the label. The same holds for a new attribute of a composite type.
 
 use std::borrow::Cow;
 
@@ -91,7 +91,7 @@ const CODEC: Codec = Codec {
 };
 
 impl EnumType {
-    /// Loads the type (E2). Fails with 54000 at the size limit.
+    /// Loads the type (ENUMERATION-2). Fails with 54000 at the size limit.
     pub fn kept(self) -> SqlResult<Handle<EnumType>> {
         let EnumType { oid, array_oid, schema, name, labels } = &self;
         load((oid, array_oid, schema, name, labels), || {
@@ -143,7 +143,7 @@ impl EnumValue {
         self.ty.labels.get(self.at).map_or(0, |label| label.oid)
     }
 
-    /// Returns the sort key that rows store (E1).
+    /// Returns the sort key that rows store (ENUMERATION-1).
     pub fn place(&self) -> &[u8] {
         self.ty.labels.get(self.at).map_or(&[], |label| &label.place)
     }
@@ -166,7 +166,8 @@ fn of_label(ty: SqlType, text: &str) -> SqlResult<Datum> {
 }
 
 impl SqlType {
-    /// Converts a stored value to this type, for example an enum sort key (E1) to a labelled value.
+    /// Converts a stored value to this type, for example an enum sort key (ENUMERATION-1) to a
+    /// labelled value.
     pub fn adopt(self, value: Datum) -> Datum {
         match (self, value) {
             (SqlType::Enum(ty), Datum::Packed(TypeId::Enum, place)) => {
@@ -210,7 +211,8 @@ impl SqlType {
 }
 
 impl SqlType {
-    /// Like [`SqlType::adopt`], but fails with 40001 for an unknown label or attribute (E4).
+    /// Like [`SqlType::adopt`], but fails with 40001 for an unknown label or attribute
+    /// (ENUMERATION-4).
     pub fn adopt_stored(self, value: Datum) -> SqlResult<Datum> {
         let lacks_attribute = self.lacks_attribute(&value);
         let value = self.adopt(value);

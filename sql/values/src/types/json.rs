@@ -3,11 +3,11 @@
 //! A `json` value is the validated original text. A `jsonb` value is a [`Document`]: a binary
 //! encoding with unique object keys, which functions traverse without building a tree.
 //!
-//! - J1. Nesting is limited to [`MAX_DEPTH`], and parsing, printing, comparing and copying do not
-//!   recurse. Only code that navigates into a value ([`Json`]) may recurse, using
+//! - JSON-1. Nesting is limited to [`MAX_DEPTH`], and parsing, printing, comparing and copying do
+//!   not recurse. Only code that navigates into a value ([`Json`]) may recurse, using
 //!   `stack::grow_stack`.
-//! - J2. Traversal accepts any byte string. Corrupt data reads as nulls and never panics.
-//! - J3. Numbers are [`super::Numeric`]s and keep their scale: 1.0 and 1.00 are equal but print
+//! - JSON-2. Traversal accepts any byte string. Corrupt data reads as nulls and never panics.
+//! - JSON-3. Numbers are [`super::Numeric`]s and keep their scale: 1.0 and 1.00 are equal but print
 //!   differently.
 
 mod display;

@@ -1,8 +1,8 @@
 //! Ranges of numbers and times (`[1,5)`) and multiranges (`{[1,3),[5,7)}`).
 //!
-//! - G1. In a non-empty range, each finite bound has a value and the lower does not exceed the
+//! - RANGE-1. In a non-empty range, each finite bound has a value and the lower does not exceed the
 //!   upper. Integer and date ranges are canonicalized to `[)`, so equal ranges have equal bounds.
-//! - G2. A multirange is a sorted array of non-empty ranges that neither overlap nor touch.
+//! - RANGE-2. A multirange is a sorted array of non-empty ranges that neither overlap nor touch.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -386,7 +386,7 @@ impl Range {
                 _ => {}
             }
         }
-        // Canonicalize to `[)` (G1). User-defined range types have no canonical form.
+        // Canonicalize to `[)` (RANGE-1). User-defined range types have no canonical form.
         let steps =
             matches!(ty.underlying(), SqlType::Int4Range | SqlType::Int8Range | SqlType::DateRange);
         if let Some(value) = lower.value.as_ref().filter(|_| steps && !lower.inclusive)
@@ -454,7 +454,7 @@ impl Range {
         }
     }
 
-    /// Sorts and merges ranges into a multirange (G2).
+    /// Sorts and merges ranges into a multirange (RANGE-2).
     pub fn normal(mut ranges: Vec<Range>) -> Datum {
         ranges.sort_by(Range::compare);
         let mut made: Vec<Range> = Vec::with_capacity(ranges.len());

@@ -3,10 +3,12 @@
 //! Every grant is appended to a bounded list, which only the owner of a lost lock searches. A
 //! *tenure* is the time for which this node serves a span.
 //!
-//! - G1. A lost lock is undisturbed if no conflicting grant follows its own in the history.
-//! - G2. If its grant is not there, the history must be complete since a failover, and the failed
-//!   lease must have made the grant. Any other lease could have granted the lock to a rival.
-//! - G3. A lease transfer carries the range's latest grants along.
+//! - LOCK-TABLE-HISTORY-1. A lost lock is undisturbed if no conflicting grant follows its own in
+//!   the history.
+//! - LOCK-TABLE-HISTORY-2. If its grant is not there, the history must be complete since a
+//!   failover, and the failed lease must have made the grant. Any other lease could have granted
+//!   the lock to a rival.
+//! - LOCK-TABLE-HISTORY-3. A lease transfer carries the range's latest grants along.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -48,7 +50,8 @@ pub struct GrantHistory {
     /// The grants of each key are listed from the newest to the oldest.
     #[prost(message, repeated, tag = "1")]
     grants: Vec<Grant>,
-    /// If set, the list has all rivals of the locks that were taken from this timestamp on (G2).
+    /// If set, the list has all rivals of the locks that were taken from this timestamp on
+    /// (LOCK-TABLE-HISTORY-2).
     #[prost(fixed64, optional, tag = "2")]
     complete_from: Option<u64>,
 }
@@ -70,7 +73,7 @@ fn prefix(key: &[u8]) -> Prefix {
     prefix
 }
 
-/// Identifies a transaction even after it has changed its ID (A5 of `coordinator::async_locks`).
+/// Identifies a transaction even after it has changed its ID (ASYNC-LOCKS-5).
 fn owner(txn: &TxnMeta) -> u64 {
     xxh3_64_with_seed(&txn.connection.to_be_bytes(), txn.began)
 }
@@ -132,7 +135,8 @@ impl LockTable {
         spans.lock().expect("lock poisoned").set(start, end, Some(tenure));
     }
 
-    /// Returns true if no rival can have held a lock that `txn` took at `since` and lost (G1, G2).
+    /// Returns true if no rival can have held a lock that `txn` took at `since` and lost
+    /// (LOCK-TABLE-HISTORY-1, LOCK-TABLE-HISTORY-2).
     pub fn is_undisturbed(
         &self,
         key: &[u8],
@@ -156,7 +160,7 @@ impl LockTable {
         known.unwrap_or(inherited.complete_from.is_some_and(|from| from <= since.raw()))
     }
 
-    /// Returns a span's history for the next leaseholder (G3).
+    /// Returns a span's history for the next leaseholder (LOCK-TABLE-HISTORY-3).
     pub fn history(&self, start: &Bytes, end: &Bytes) -> GrantHistory {
         let (tenure, inherited) = self.0.tenures.of(start, end);
         let prefixes = prefix(start)..=prefix(end);

@@ -1,9 +1,9 @@
 //! Tracks the table's copies of replicated locks.
 //!
-//! - R1. A request that changes replicated locks holds the key's latch and updates the table when
-//!   the change applies. The table thus mirrors the range.
-//! - R2. A holder stays in the table until its replicated locks are removed from the range,
-//!   regardless of other releases, unless they are spilled.
+//! - LOCK-TABLE-REPLICATED-1. A request that changes replicated locks holds the key's latch and
+//!   updates the table when the change applies. The table thus mirrors the range.
+//! - LOCK-TABLE-REPLICATED-2. A holder stays in the table until its replicated locks are removed
+//!   from the range, regardless of other releases, unless they are spilled.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;

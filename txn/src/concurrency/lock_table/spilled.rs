@@ -1,9 +1,9 @@
 //! Spilled locks: replicated locks that have left a crowded table, so that only their range has them.
 //!
-//! - S1. A span is marked before a lock in it is spilled. Both happen under the key's latch, so a
-//!   later request sees the mark and reads the range.
-//! - S2. A mark ends with the lease, or after a check has found all the span's replicated locks
-//!   pinned in the table, if none was spilled since the check began.
+//! - SPILLED-1. A span is marked before a lock in it is spilled. Both happen under the key's latch,
+//!   so a later request sees the mark and reads the range.
+//! - SPILLED-2. A mark ends with the lease, or after a check has found all the span's replicated
+//!   locks pinned in the table, if none was spilled since the check began.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl LockTable {
             && spans.with(|marks| marks.within(start, end).next().is_some())
     }
 
-    /// Marks a span (S1).
+    /// Marks a span (SPILLED-1).
     pub fn mark_spilled(&self, start: &Bytes, end: &Bytes, now: Duration) {
         self.0.spilled.with(|marks| marks.set(start, end, Some(Mark { at: now, is_check: false })));
     }
@@ -86,7 +86,7 @@ impl LockTable {
         })
     }
 
-    /// Begins the check of a marked span, if one is due (S2).
+    /// Begins the check of a marked span, if one is due (SPILLED-2).
     pub fn begin_spill_check(&self, start: &Bytes, end: &Bytes, now: Duration) -> bool {
         self.0.spilled.with(|marks| {
             let last = marks.within(start, end).map(|mark| mark.at).max();
@@ -98,7 +98,7 @@ impl LockTable {
         })
     }
 
-    /// Ends a check that has found no spilled lock (S2).
+    /// Ends a check that has found no spilled lock (SPILLED-2).
     pub fn unmark_spilled(&self, start: &Bytes, end: &Bytes, began: Duration) {
         self.0.spilled.with(|marks| {
             if marks.within(start, end).all(|mark| *mark == Mark { at: began, is_check: true }) {

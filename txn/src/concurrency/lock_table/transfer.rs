@@ -1,9 +1,9 @@
 //! Carries unreplicated locks along with a lease transfer.
 //!
-//! - H1. The outgoing leaseholder latches all keys, so no lock changes during the transfer. If a
-//!   transaction ends just then, a waiter detects its orphaned lock as usual.
-//! - H2. The transferred state is bounded. It may leave out the locks that intents have replaced. If
-//!   the others do not fit, the lease stays.
+//! - TRANSFER-1. The outgoing leaseholder latches all keys, so no lock changes during the transfer.
+//!   If a transaction ends just then, a waiter detects its orphaned lock as usual.
+//! - TRANSFER-2. The transferred state is bounded. It may leave out the locks that intents have
+//!   replaced. If the others do not fit, the lease stays.
 
 use std::collections::BTreeMap;
 
@@ -126,7 +126,7 @@ impl LockTable {
                 };
                 locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
                 self.with(key, |state| {
-                    // Even a full table takes them (I7 of `lock_table`). H2 bounds the excess.
+                    // Even a full table takes them (LOCK-TABLE-7). TRANSFER-2 bounds the excess.
                     state.keys.entry(Bytes::copy_from_slice(key)).or_default().add(holder);
                 });
             }

@@ -221,7 +221,7 @@ impl Txn {
         while let Some((places, range_id, end, answer)) = sends.next().await {
             let Ok(answer) = answer else { continue };
             self.state.learn(&answer);
-            // An aborted transaction may miss its own writes (R3 of `coordinator::read`).
+            // An aborted transaction may miss its own writes (TXN-READ-3).
             if answer.response.error.is_some() || !self.has_its_intents() {
                 continue;
             }

@@ -1,5 +1,5 @@
 //! Turns a chunk into the input of a program: decodes missing columns, merges patches, and folds
-//! them into the base. It needs no latch (C4 of `server::column_cache`).
+//! them into the base. It needs no latch (COLUMN-CACHE-4).
 
 use std::sync::Arc;
 
@@ -109,7 +109,7 @@ impl Assembler<'_> {
                 )?);
             }
         }
-        // The rest of a partly latched chunk may have writes in flight (C4).
+        // The rest of a partly latched chunk may have writes in flight (COLUMN-CACHE-4).
         if cached.part.is_none()
             && let Some(ts) = cached.patches.fold_ts(read_ts, max_rows, cached.is_idle)
         {

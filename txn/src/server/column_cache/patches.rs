@@ -1,10 +1,11 @@
 //! The writes to a chunk's span that its columns do not show, and what a reader sees of them.
 //!
-//! - V1. A key's patches are newer than its row in the base. They are ordered by timestamp, and an
-//!   intent comes last.
-//! - V2. A reader sees each key's last committed patch at or below its timestamp, or else the base.
-//!   It declines on an uncertain version or a conflicting intent, by the rules of `mvcc::read`.
-//! - V3. Only stored versions are folded into the base.
+//! - PATCHES-1. A key's patches are newer than its row in the base. They are ordered by timestamp,
+//!   and an intent comes last.
+//! - PATCHES-2. A reader sees each key's last committed patch at or below its timestamp, or else
+//!   the base. It declines on an uncertain version or a conflicting intent, by the rules of
+//!   `mvcc::read`.
+//! - PATCHES-3. Only stored versions are folded into the base.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ pub(in crate::server) struct Sight<'a> {
     pub(in crate::server) outcome_of: &'a dyn Fn(&Bytes) -> Option<Finished>,
 }
 
-/// The patches of a chunk, in the order of V1. A clone is a cheap snapshot.
+/// The patches of a chunk, in the order of PATCHES-1. A clone is a cheap snapshot.
 #[derive(Clone, Default)]
 pub(super) struct Patches {
     list: Arc<Vec<Patch>>,
@@ -173,7 +174,7 @@ impl Patches {
     }
 
     /// Resolves the intents of finished transactions in a snapshot. Returns false if the reader
-    /// must decline (V2).
+    /// must decline (PATCHES-2).
     pub(super) fn admit(&mut self, sight: &Sight<'_>) -> bool {
         let is_uncertain = |Version { ts, local_ts, .. }: &Version| {
             *ts > sight.read_ts && sight.uncertainty.contains(*ts, *local_ts)
@@ -235,7 +236,7 @@ impl Patches {
         (serials, stored().map(|patch| patch.version.ts).max().unwrap_or_default())
     }
 
-    /// Merges `rows` of the base with the patches that a reader sees (V2).
+    /// Merges `rows` of the base with the patches that a reader sees (PATCHES-2).
     pub(super) fn merge(&self, rows: Range<usize>, read_ts: Timestamp) -> Merge<'_> {
         self.merge_by(rows, |patch| !patch.is_open() && patch.version.ts <= read_ts)
     }

@@ -1,12 +1,12 @@
 //! Writes an *amendment*: a committed version whose value means the same to all who can read the
 //! one before it. An index build stores the values of its expressions in rows this way.
 //!
-//! - I1. An amendment replaces only the version that its sender has read, and never passes an
+//! - AMEND-1. An amendment replaces only the version that its sender has read, and never passes an
 //!   intent. It therefore undoes no write, however late it arrives.
-//! - I2. It is above all reads of its key and the closed timestamp, so that each snapshot keeps
-//!   its bytes, and feeds and backups find it like any commit.
-//! - I3. It keeps the time of the last change ([`Version::changed`]). Refreshes and the checks of
-//!   lost locks use that time, so it fails no transaction, and may ignore all locks.
+//! - AMEND-2. It is above all reads of its key and the closed timestamp, so that each snapshot
+//!   keeps its bytes, and feeds and backups find it like any commit.
+//! - AMEND-3. It keeps the time of the last change ([`Version::changed`]). Refreshes and the checks
+//!   of lost locks use that time, so it fails no transaction, and may ignore all locks.
 //!
 //! HAZARD: a transaction that read the earlier value may overwrite the amendment. The sender must
 //! exclude such writers, or have them write the new form themselves.
@@ -63,7 +63,8 @@ impl Command for Amend {
         if !newest.value.as_ref().is_some_and(|stored| self.is_based_on(stored)) {
             return Ok(skipped);
         }
-        // Even an equal value is written, because that refuses the late requests of others (I1).
+        // Even an equal value is written, because that refuses the late requests of others
+        // (AMEND-1).
         let read = evaluation.server.reads.max(key).0.max(evaluation.read_ts);
         let ts = evaluation.write_ts.max(read.next()).max(evaluation.above_closed());
         (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);

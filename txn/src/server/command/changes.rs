@@ -1,10 +1,11 @@
 //! Reads a span's committed changes, for change feeds.
 //!
-//! - F1. No further commit can occur in the span at or below the response's timestamp, because the
-//!   request enters the timestamp cache like a scan. Feeds thus need no coordination with writers,
-//!   and the guarantee survives lease changes.
-//! - F2. The response is that of a scan. The request reads fewer keys only where the list of
-//!   [recent writes](crate::server::recent_writes) is complete, or the range has no later version.
+//! - COMMAND-CHANGES-1. No further commit can occur in the span at or below the response's
+//!   timestamp, because the request enters the timestamp cache like a scan. Feeds thus need no
+//!   coordination with writers, and the guarantee survives lease changes.
+//! - COMMAND-CHANGES-2. The response is that of a scan. The request reads fewer keys only where the
+//!   list of [recent writes](crate::server::recent_writes) is complete, or the range has no later
+//!   version.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -65,7 +66,8 @@ impl Command for Changes {
     }
 }
 
-/// Returns a span's first changes. In the simulator, reports them with those of a scan (F2).
+/// Returns a span's first changes. In the simulator, reports them with those of a scan
+/// (COMMAND-CHANGES-2).
 pub(in crate::server) fn find(
     env: &Env,
     query: ChangeQuery<'_>,

@@ -1,8 +1,8 @@
 //! Checks that a version which was read while it was provisional has not been lost
 //! (`server::provisional`).
 //!
-//! - I1. The timestamp identifies the version. The read is in the timestamp cache, so any other
-//!   write of the key lands above it, and so does a second attempt of the lost commit.
+//! - CHECK-VERSION-1. The timestamp identifies the version. The read is in the timestamp cache, so
+//!   any other write of the key lands above it, and so does a second attempt of the lost commit.
 
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
@@ -21,7 +21,7 @@ impl Command for CheckVersion {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         if self.ts == 0 && !evaluation.server.env.mutation(Mutant::LostVersionUnchecked) {
-            // B5 of `coordinator::provisional`.
+            // TXN-PROVISIONAL-5.
             let written = evaluation.versions.get(&self.key);
             return match written.is_some_and(|it| it.newest.is_none()) {
                 true => Ok(Response::default()),

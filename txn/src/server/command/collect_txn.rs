@@ -24,7 +24,7 @@ impl Command for CollectTxn {
             let message = "the record of an unfinished transaction cannot be collected";
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
         }
-        // The collector may have seen an earlier receipt in this slot (E2 of `coordinator::receipt`).
+        // The collector may have seen an earlier receipt in this slot (RECEIPT-2).
         if found.output.is_some() && evaluation.now.saturating_sub(RECEIPT_AGE).raw() < found.min_ts
         {
             return Ok(answer(found));

@@ -3,11 +3,11 @@
 //! The commit writes one range tombstone ([`RangeTombstone`]) per span. It needs no intents,
 //! because its latches exclude other requests until it applies.
 //!
-//! - I1. It acts as a write to every possible key of the span: no other transaction has a lock or
-//!   intent there, and it commits above all others' reads, all versions and all range tombstones.
-//!   It thus deletes exactly the rows visible just below it, and its reads are validated as for any
-//!   commit.
-//! - I2. It conflicts with every lock in the span, as a row deletion would.
+//! - COMMAND-DELETE-SPAN-1. It acts as a write to every possible key of the span: no other
+//!   transaction has a lock or intent there, and it commits above all others' reads, all versions
+//!   and all range tombstones. It thus deletes exactly the rows visible just below it, and its
+//!   reads are validated as for any commit.
+//! - COMMAND-DELETE-SPAN-2. It conflicts with every lock in the span, as a row deletion would.
 //!
 //! Range tombstones are limited because every reader processes them, and keys per span because
 //! other requests wait while they are checked. Beyond either limit the response is `TooLarge`, and

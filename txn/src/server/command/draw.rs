@@ -20,7 +20,7 @@ impl Command for Draw {
         let (server, snapshot) = (evaluation.server, &evaluation.eval.snapshot);
         let readable = server.env.version.check_readable(Gate::OneRoundCommits);
         readable.map_err(|why| error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()))?;
-        // The intent may be committed already, which voids the stock (U1 of `server::stock`).
+        // The intent may be committed already, which voids the stock (STOCK-1).
         if evaluation.eval.has_intents && intent::get(snapshot, &self.key)?.is_some() {
             return Ok(Response::default());
         }

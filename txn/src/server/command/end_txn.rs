@@ -60,14 +60,14 @@ impl Command for EndTxn {
             return Ok(answer(evaluation.abort(txn, found, self)));
         }
         // A reader has ignored the intents at its timestamp. A commit at or below it would change
-        // what that reader saw (P1 of `server::pass`).
+        // what that reader saw (PASS-1).
         if let Some(ts) = found.as_ref().and_then(|it| pushed_beyond(it, evaluation.write_ts))
             && !evaluation.server.env.mutation(Mutant::CommitBelowPush)
         {
             return Err(error(ErrorKind::RetryAt, ts, "a reader has passed the writes"));
         }
         // A write was pushed. Earlier reads hold only at the read timestamp, and only the gateway
-        // has the read set with which to refresh them (I3 of `server::records`).
+        // has the read set with which to refresh them (RECORDS-3).
         if evaluation.write_ts != evaluation.read_ts {
             if !evaluation.request.can_forward
                 && !evaluation.server.env.mutation(Mutant::CommitWithOldReads)
@@ -141,7 +141,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// Adds the proof of a one-phase commit to its command (E1 of `coordinator::receipt`).
+    /// Adds the proof of a one-phase commit to its command (RECEIPT-1).
     fn put_receipt(&mut self, receipt: &Receipt, txn: &TxnMeta) -> Result<(), Stop> {
         if !self.eval.descriptor.contains_key(&receipt.anchor) {
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, "the range has split"));

@@ -21,7 +21,7 @@ impl Command for Heartbeat {
         let found = record::get(&evaluation.eval.snapshot, &txn.anchor, &txn.id)?;
         let mut record = match found {
             // The final status tells the coordinator to stop. It must not be overwritten
-            // (I2 of `server::records`).
+            // (RECORDS-2).
             Some(found) if is_finished(&found) => return Ok(answer(found)),
             Some(found) => found,
             None => match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
@@ -42,7 +42,7 @@ impl Command for Heartbeat {
         // Neither a late delivery nor a fast gateway clock may overstate liveness.
         let alive = self.now.min(evaluation.now.raw());
         record.heartbeat_ts = record.heartbeat_ts.max(alive);
-        // Only a transaction that readers have pushed may make them wait (P3 of `server::pass`).
+        // Only a transaction that readers have pushed may make them wait (PASS-3).
         record.is_committing |= self.is_committing && record.pushed_above != 0;
         evaluation.put_record(txn, &record);
         Ok(answer(record))

@@ -1,12 +1,14 @@
 //! Writes a sorted run as committed versions at one timestamp.
 //!
-//! - I1. The run is written above all reads of its span, the closed timestamp and the deletions
-//!   that it replaces. The span has no lock or intent at that moment.
-//! - I2. A key that has a value is a duplicate, and the request then writes nothing.
-//! - I3. Each pair is written exactly once. The versions carry the run's stamp as their local
-//!   timestamp, by which a retry recognises them after any split, merge or lease change.
-//! - I4. A late delivery does not undo a deletion. The request fails if a key was deleted after the
-//!   batch's read timestamp, or if such a deletion may have been garbage-collected.
+//! - COMMAND-INGEST-1. The run is written above all reads of its span, the closed timestamp and the
+//!   deletions that it replaces. The span has no lock or intent at that moment.
+//! - COMMAND-INGEST-2. A key that has a value is a duplicate, and the request then writes nothing.
+//! - COMMAND-INGEST-3. Each pair is written exactly once. The versions carry the run's stamp as
+//!   their local timestamp, by which a retry recognises them after any split, merge or lease
+//!   change.
+//! - COMMAND-INGEST-4. A late delivery does not undo a deletion. The request fails if a key was
+//!   deleted after the batch's read timestamp, or if such a deletion may have been
+//!   garbage-collected.
 
 use bytes::Bytes;
 use kv::api::WriteBatch;
@@ -27,7 +29,8 @@ use crate::server::receipts::Novelty;
 impl Command for Ingest {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         check_ts(self.stamp)?;
-        // The run chooses the batch's timestamp, and a duplicate discards all of its writes (I2).
+        // The run chooses the batch's timestamp, and a duplicate discards all of its writes
+        // (COMMAND-INGEST-2).
         if !batch.is_last || !plan.end.is_empty() {
             return Err("ingestion combined with other requests".into());
         }
@@ -49,7 +52,7 @@ impl Command for Ingest {
         match compare(self, evaluation) {
             Ok(Some(run)) => {
                 // No commit follows that could refresh anything, so the run must go above every
-                // read that has found these keys absent (I1).
+                // read that has found these keys absent (COMMAND-INGEST-1).
                 let read = match server.env.mutation(Mutant::RunBelowReads) {
                     true => Timestamp::ZERO,
                     false => server.reads.max_of_span(&run.start, &run.end, evaluation.write_ts).0,
@@ -58,10 +61,10 @@ impl Command for Ingest {
                 (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);
                 put_run(&mut evaluation.batch, run, Times::new(ts, stamp));
             }
-            // Every pair is already there (I3).
+            // Every pair is already there (COMMAND-INGEST-3).
             Ok(None) => {}
             Err(Refusal::Duplicate(key)) => {
-                // Discard the history entries that `compare` has added so far (I2).
+                // Discard the history entries that `compare` has added so far (COMMAND-INGEST-2).
                 evaluation.batch = WriteBatch::default();
                 result.duplicate = Some(key);
             }
@@ -91,7 +94,8 @@ fn admit(stamp: Timestamp, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
         let message = format!("could not write rows: the disk of {} is nearly full", shortage.node);
         return Err(refuse(ErrorKind::DiskFull, message));
     }
-    // A deletion above the fence may have been collected, and `compare` would miss it (I4).
+    // A deletion above the fence may have been collected, and `compare` would miss it
+    // (COMMAND-INGEST-4).
     if evaluation.read_ts <= evaluation.eval.gc_threshold {
         return Err(refuse(ErrorKind::RetryAt, "the run is older than the GC threshold".into()));
     }
@@ -145,7 +149,7 @@ fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Ru
         let (newest, erased_at) = stored.get(key)?;
         if let Some(live) = newest.as_ref().filter(|it| it.value.is_some() && it.ts > erased_at) {
             // Only this run's own deliveries carry its stamp. An equal pair from elsewhere is a
-            // duplicate, unless the caller accepts those (I3).
+            // duplicate, unless the caller accepts those (COMMAND-INGEST-3).
             let is_retry = live.local_ts.raw() == ingest.stamp
                 && !server.env.mutation(Mutant::RunRetryUnrecognised);
             if live.value.as_deref() != Some(value) || !(is_retry || ingest.accept_equal) {
@@ -154,7 +158,8 @@ fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Ru
             evaluation.write_ts = evaluation.write_ts.max(live.ts);
             return Ok(());
         }
-        // The key may have been written by an earlier delivery and deleted since (I4).
+        // The key may have been written by an earlier delivery and deleted since
+        // (COMMAND-INGEST-4).
         if erased_at >= fence || newest.as_ref().is_some_and(|newest| newest.ts >= fence) {
             let message = "a key was deleted during the load";
             return Err(Refusal::Stop(error(ErrorKind::Aborted, Timestamp::ZERO, message)));

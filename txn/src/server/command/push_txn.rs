@@ -1,14 +1,14 @@
 //! Pushes a blocking transaction: reports its status, moves its commit above a reader
 //! (`server::pass`), or aborts it if it has expired.
 //!
-//! - I1. A push never aborts a committed or live transaction. (Deadlock victims abort themselves;
-//!   see `server::wait`.)
-//! - I2. An abort never creates a record. If there is none, it leaves a marker, which the
+//! - PUSH-TXN-1. A push never aborts a committed or live transaction. (Deadlock victims abort
+//!   themselves; see `server::wait`.)
+//! - PUSH-TXN-2. An abort never creates a record. If there is none, it leaves a marker, which the
 //!   coordinator meets later.
-//! - I3. If the record is missing and cannot be created, remaining intents are uncommitted: a
-//!   committed record is collected only after its last intent is resolved.
-//! - I4. An expired transaction is aborted unless it is staged, since it may then have committed
-//!   and acknowledged its client.
+//! - PUSH-TXN-3. If the record is missing and cannot be created, remaining intents are uncommitted:
+//!   a committed record is collected only after its last intent is resolved.
+//! - PUSH-TXN-4. An expired transaction is aborted unless it is staged, since it may then have
+//!   committed and acknowledged its client.
 
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
@@ -59,7 +59,7 @@ impl Command for PushTxn {
                     Creation::Committed(ts) => return answer(committed_record(ts)),
                     Creation::Refused => {
                         // The transaction can never commit, so the pusher need not wait for it to
-                        // expire (I3).
+                        // expire (PUSH-TXN-3).
                         let status = TxnStatus::Aborted as i32;
                         return answer(TxnRecord { status, ..pending });
                     }
@@ -74,7 +74,7 @@ impl Command for PushTxn {
         let expired = evaluation.now > last_active.saturating_add(TXN_EXPIRY)
             || started.is_some_and(|started| last_active.raw().max(pushee.min_ts) < started.raw());
         if !expired {
-            // P2 and P3 of `server::pass`.
+            // PASS-2 and PASS-3.
             let can_move = record.status() == TxnStatus::Pending && !record.is_committing;
             if can_move && record.pushed_above < self.above {
                 // Moving to the present also serves the readers that queue behind this push.
@@ -90,14 +90,14 @@ impl Command for PushTxn {
             return Ok(Response { waits, ..records::answer(record) });
         }
         if record.status() == TxnStatus::Staging {
-            // It may be implicitly committed, so the pusher must run recovery (I4).
-            // Unlike `answer`, keep `in_flight`: recovery queries those writes.
+            // It may be implicitly committed, so the pusher must run recovery (PUSH-TXN-4). Unlike
+            // `answer`, keep `in_flight`: recovery queries those writes.
             let record = TxnRecord { keys: Vec::new(), spans: Vec::new(), ..record };
             let record = Some(Box::new(record));
             return Ok(Response { record, is_abandoned: true, ..Response::default() });
         }
         record.status = TxnStatus::Aborted as i32;
-        // Without a record, the marker alone blocks the commit (I2).
+        // Without a record, the marker alone blocks the commit (PUSH-TXN-2).
         if exists {
             evaluation.put_record(pushee, &record);
         }

@@ -1,13 +1,13 @@
 //! Writes an intent, or buffers a version for a one-phase commit.
 //!
-//! - I1. A write is above all other transactions' reads of its key (timestamp cache), its newest
+//! - PUT-1. A write is above all other transactions' reads of its key (timestamp cache), its newest
 //!   version or range tombstone, and the closed timestamp. A later write by the same transaction
 //!   returns such a timestamp too, but does not move the intent ([`Intent::add`]).
-//! - I2. A duplicate write has no effect, because the intent has its sequence number. A write
+//! - PUT-2. A duplicate write has no effect, because the intent has its sequence number. A write
 //!   delivered after its transaction ended leaves an intent that never commits (`mvcc::Finished`
 //!   and the markers).
-//! - I3. A write that names a lock succeeds only if the key is unchanged since that lock's grant,
-//!   and no other transaction has held the lock meanwhile.
+//! - PUT-3. A write that names a lock succeeds only if the key is unchanged since that lock's
+//!   grant, and no other transaction has held the lock meanwhile.
 
 use kv::api::{DiskShortage, DiskStatus};
 use kv::clock::Timestamp;
@@ -34,7 +34,7 @@ pub(super) fn write_strength(is_removal: bool, lock: Option<HeldLock>) -> LockSt
 
 impl Put {
     /// Rejects writes on a nearly full disk, except system keys and, at `DiskStatus::Short`,
-    /// deletions (O1 and O2 of `kv::store::disk_reserve`).
+    /// deletions (DISK-RESERVE-1 and DISK-RESERVE-2).
     fn fits_disk(&self, shortage: Option<DiskShortage>) -> Result<(), Stop> {
         let Some(DiskShortage { node, room }) = shortage else { return Ok(()) };
         let makes_room = self.value.is_none() && room == DiskStatus::Short;
@@ -45,7 +45,7 @@ impl Put {
         Err(error(ErrorKind::DiskFull, Timestamp::ZERO, &message))
     }
 
-    /// Enforces I3 for a key that was last changed at `changed`, if it has a version.
+    /// Enforces PUT-3 for a key that was last changed at `changed`, if it has a version.
     fn check_lock(
         &self,
         evaluation: &Evaluation<'_>,

@@ -3,11 +3,12 @@
 //! The intents are ordinary ones, so no reader knows how they were written. The request latches its
 //! span, but locks only its keys.
 //!
-//! - I1. Each key is written as [`super::put`] would write it, or is returned without any effect.
-//! - I2. The request never waits for a lock. It returns each key that another transaction holds,
-//!   awaits or has an intent on, and each key whose own lock may have been lost.
-//! - I3. An insert writes a key only if it has no value, and no version above the read timestamp.
-//!   The intent keeps it so until the commit, so the absence needs no refresh.
+//! - PUT-RUN-1. Each key is written as [`super::put`] would write it, or is returned without any
+//!   effect.
+//! - PUT-RUN-2. The request never waits for a lock. It returns each key that another transaction
+//!   holds, awaits or has an intent on, and each key whose own lock may have been lost.
+//! - PUT-RUN-3. An insert writes a key only if it has no value, and no version above the read
+//!   timestamp. The intent keeps it so until the commit, so the absence needs no refresh.
 
 use std::ops::ControlFlow;
 
@@ -204,8 +205,8 @@ impl PutRun {
         Ok(left)
     }
 
-    /// Returns whether a write's lock is intact (I2) and, for an insert, its key is absent (I3).
-    /// `erased` is the timestamp of the key's newest range tombstone.
+    /// Returns whether a write's lock is intact (PUT-RUN-2) and, for an insert, its key is absent
+    /// (PUT-RUN-3). `erased` is the timestamp of the key's newest range tombstone.
     fn may_write(
         &self,
         evaluation: &Evaluation<'_>,

@@ -1,8 +1,8 @@
 //! Reads a transaction's record.
 //!
-//! - I1. A query settles a one-phase commit whose response was lost, if this leaseholder can know
-//!   the outcome: a delivery in progress holds the record's latch until applied, and a later one is
-//!   refused.
+//! - QUERY-TXN-1. A query settles a one-phase commit whose response was lost, if this leaseholder
+//!   can know the outcome: a delivery in progress holds the record's latch until applied, and a
+//!   later one is refused.
 
 use super::{BatchContext, Command};
 use crate::api::{QueryTxn, Response, TxnRecord, TxnStatus};
@@ -43,7 +43,7 @@ impl Command for QueryTxn {
         if !can_settle {
             return Ok(answer(TxnRecord::default()));
         }
-        // The answer below is true only if no delayed delivery can commit afterwards (I1).
+        // The answer below is true only if no delayed delivery can commit afterwards (QUERY-TXN-1).
         evaluation.refuse_record(anchor.clone(), id.clone(), self.min_ts);
         let status = TxnStatus::Aborted as i32;
         Ok(answer(TxnRecord { status, ..TxnRecord::default() }))

@@ -1,7 +1,7 @@
 //! Checks a staged transaction's in-flight writes, for parallel commit recovery.
 //!
-//! - Q1. A missing write can never succeed at or below the queried timestamp, because the query
-//!   enters the timestamp cache as another transaction's read.
+//! - QUERY-WRITES-1. A missing write can never succeed at or below the queried timestamp, because
+//!   the query enters the timestamp cache as another transaction's read.
 
 use kv::clock::Timestamp;
 use kv::keys;
@@ -16,7 +16,8 @@ use crate::server::plan::{Plan, check_id};
 impl Command for QueryWrites {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         check_id(&self.txn_id)?;
-        // A transaction may write at the timestamp of its own read, which would defeat Q1.
+        // A transaction may write at the timestamp of its own read, which would defeat
+        // QUERY-WRITES-1.
         if batch.txn()?.id == self.txn_id {
             return Err("a transaction cannot query its own writes".into());
         }
@@ -42,7 +43,7 @@ impl Command for QueryWrites {
             if !is_there {
                 is_missing = true;
                 // The write may still be in transit. This read forces it above the staged timestamp
-                // (Q1).
+                // (QUERY-WRITES-1).
                 if !evaluation.server.env.mutation(Mutant::RecoverWithoutReads) {
                     let end = keys::successor(&write.key);
                     evaluation.reads.push((write.key.clone(), end));

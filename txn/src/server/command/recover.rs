@@ -1,7 +1,7 @@
 //! Finalizes a staged transaction once the outcome of its writes is known.
 //!
-//! - R1. The outcome applies only to the staged timestamp. If the coordinator has since moved or
-//!   finalized the record, it stays unchanged.
+//! - RECOVER-1. The outcome applies only to the staged timestamp. If the coordinator has since
+//!   moved or finalized the record, it stays unchanged.
 
 use super::{BatchContext, Command};
 use crate::api::{Recover, Response, TxnRecord, TxnStatus};
@@ -22,7 +22,7 @@ impl Command for Recover {
             // Finished, and collected.
             return Ok(answer(TxnRecord::default()));
         };
-        // The queried writes decide only the attempt that was staged at this timestamp (R1).
+        // The queried writes decide only the attempt that was staged at this timestamp (RECOVER-1).
         if found.status() != TxnStatus::Staging || found.commit_ts != self.staged_ts {
             return Ok(answer(found));
         }

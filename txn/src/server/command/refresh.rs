@@ -1,9 +1,10 @@
 //! Checks that a span, read at an earlier time, still reads the same at the read timestamp. It can
 //! also take an asynchronous lock again (`coordinator::async_locks`).
 //!
-//! - K1. A lock is taken again only if no other transaction has written its key since the grant, at
-//!   any timestamp. FOR KEY SHARE admits writes, so it passes if it has been held throughout.
-//! - K2. A lost lock is taken again only if no other transaction has held it meanwhile.
+//! - REFRESH-1. A lock is taken again only if no other transaction has written its key since the
+//!   grant, at any timestamp. FOR KEY SHARE admits writes, so it passes if it has been held
+//!   throughout.
+//! - REFRESH-2. A lost lock is taken again only if no other transaction has held it meanwhile.
 
 use kv::clock::Timestamp;
 use kv::keys::successor;
@@ -38,7 +39,7 @@ impl Command for Refresh {
             return self.lock_again(evaluation, mode);
         }
         // After a lost FOR KEY SHARE lock, later writes conflict too
-        // (V5 of `coordinator::isolation`).
+        // (ISOLATION-5).
         let is_lost = self.is_kept
             && !evaluation.server.locks.is_held_by(&self.span.start, &evaluation.txn()?.id)
             && evaluation.spilled_locks(&self.span.start, &evaluation.txn()?.id)?.is_none()
@@ -50,7 +51,8 @@ impl Command for Refresh {
 }
 
 impl Refresh {
-    /// Takes the lock again (K1). The response is `skipped` if the transaction's intent replaces it.
+    /// Takes the lock again (REFRESH-1). The response is `skipped` if the transaction's intent
+    /// replaces it.
     fn lock_again(&self, evaluation: &mut Evaluation<'_>, mode: Mode) -> Result<Response, Stop> {
         let (txn, key) = (evaluation.txn()?, &self.span.start);
         let since = Timestamp::from_raw(self.from_ts);
@@ -79,7 +81,7 @@ impl Refresh {
         }
         let is_proven = match mode.strength {
             LockStrength::KeyShare => is_held,
-            // The write has checked the lock (I3 of `command::put`).
+            // The write has checked the lock (PUT-3).
             _ => own.as_ref().is_some_and(|own| own.visible_at(u32::MAX, &txn.ignored).is_some()),
         };
         match is_proven || is_unchecked {

@@ -1,10 +1,10 @@
 //! Resolves as many of a finished transaction's intents and locks as fit in one command. For spans,
 //! see [`crate::server::resolve`].
 //!
-//! - I1. Intents may be resolved in any batches. A resolution stops with a resume key when its
-//!   command is full.
-//! - I2. A command that finalizes a record resolves intents according to that record, atomically
-//!   with it.
+//! - COMMAND-RESOLVE-1. Intents may be resolved in any batches. A resolution stops with a resume
+//!   key when its command is full.
+//! - COMMAND-RESOLVE-2. A command that finalizes a record resolves intents according to that
+//!   record, atomically with it.
 
 use bytes::Bytes;
 use kv::api::WriteBatch;
@@ -122,7 +122,7 @@ impl Evaluation<'_> {
             }
             if !finished.ignored.is_empty() {
                 // A rolled-back write may have replaced a lock, which must count as a read at the
-                // commit (L5 of `server::replicated`).
+                // commit (SERVER-REPLICATED-5).
                 self.held_until(key, commit_ts);
             }
             self.batch_ts = self.batch_ts.max(self.now).max(commit_ts);
@@ -132,8 +132,8 @@ impl Evaluation<'_> {
         Ok(resolved)
     }
 
-    /// Resolves the local keys `near` together with a record that this command finalizes (I2), and
-    /// releases the transaction's locks.
+    /// Resolves the local keys `near` together with a record that this command finalizes
+    /// (COMMAND-RESOLVE-2), and releases the transaction's locks.
     pub(super) fn finish(
         &mut self,
         id: &Bytes,

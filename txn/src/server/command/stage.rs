@@ -1,6 +1,6 @@
-//! Writes the staging record of a parallel commit (I5 of `server::records`).
+//! Writes the staging record of a parallel commit (RECORDS-5).
 //!
-//! - G1. The record is staged only at the timestamp at which all reads are valid.
+//! - STAGE-1. The record is staged only at the timestamp at which all reads are valid.
 
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
@@ -28,7 +28,7 @@ impl Command for Stage {
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
         let found = record::get(&evaluation.eval.snapshot, &txn.anchor, &txn.id)?;
-        // A delayed or resent request must not reopen a finalized record (I2 of `server::records`).
+        // A delayed or resent request must not reopen a finalized record (RECORDS-2).
         if let Some(found) = found.as_ref().filter(|found| is_finished(found)) {
             return Ok(answer(found.clone()));
         }

@@ -8,8 +8,8 @@
 //! | Hot | Two writes within the base delay | The base delay |
 //! | Steady | Eight writes, with a median interval of at most five base delays | Ten intervals, and at most ten base delays |
 //!
-//! - W1. A request that meets a deferred cleanup pays for a round of consensus. A range stops being
-//!   steady while more than one write in [`WAIT_DEBT`] has that effect.
+//! - RATES-1. A request that meets a deferred cleanup pays for a round of consensus. A range stops
+//!   being steady while more than one write in [`WAIT_DEBT`] has that effect.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl WriteRates {
         slot.debt.store(slot.debt.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
     }
 
-    /// Records that a request waited for a cleanup on the range (W1).
+    /// Records that a request waited for a cleanup on the range (RATES-1).
     pub(super) fn note_wait(&self, range: RangeId) {
         let debt = &self.slot(range).debt;
         debt.store((debt.load(Ordering::Relaxed) + WAIT_DEBT).min(2 * MAX_DEBT), Ordering::Relaxed);

@@ -37,7 +37,7 @@ struct Table {
 struct Held {
     /// The index and the expiry.
     granted: Option<(u64, Timestamp)>,
-    /// Answers to the rounds up to this one are ignored (R5 of `server::read_lease`).
+    /// Answers to the rounds up to this one are ignored (READ-LEASE-5).
     stale_round: u64,
     highest_read: Timestamp,
     last_used: Duration,

@@ -1,4 +1,4 @@
-//! SKIP LOCKED beside other workers and their commits (P6 of `server::provisional`).
+//! SKIP LOCKED beside other workers and their commits (SERVER-PROVISIONAL-6).
 
 use std::time::Duration;
 

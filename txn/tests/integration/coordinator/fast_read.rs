@@ -88,7 +88,7 @@ async fn uncontended_read_for_update_takes_no_lock() {
     assert_eq!(holder.get_unlocked(&KEY), Ok(None), "with its own lock there is a way already");
 }
 
-/// Reads must confirm that the transaction is live (R3 of `coordinator::read`).
+/// Reads must confirm that the transaction is live (TXN-READ-3).
 #[tokio::test(start_paused = true)]
 async fn possibly_aborted_transaction_distrusts_fast_reads() {
     let cluster = LocalCluster::new();

@@ -85,7 +85,7 @@ async fn the_next_writes_are_made_while_the_last_are_replicated() {
     }
     assert_eq!(all(&mut txn).await.len(), 10);
     // Ten batches, the replication of the last, and the liveness heartbeat
-    // (R3 of `coordinator::read`).
+    // (TXN-READ-3).
     assert_eq!((cluster.env.clock.monotonic() - begun).as_millis() / STEP.as_millis(), 12);
 }
 

@@ -1,4 +1,4 @@
-//! Vectorized equivalents of built-in functions (K1 of `eval::vector`).
+//! Vectorized equivalents of built-in functions (EVAL-VECTOR-1).
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use crate::key_index::KeyIndex;
 use crate::op::Input;
 use crate::spill::{Partition, Partitions, RowNumbers};
 
-/// The first number of a build row. It follows all probe rows (J2 of `op::join`).
+/// The first number of a build row. It follows all probe rows (JOIN-2).
 const FIRST_BUILD_ROW: i64 = i64::MAX / 2;
 
 struct PartitionedJoin<'s> {

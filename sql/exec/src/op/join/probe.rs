@@ -183,7 +183,7 @@ impl Probe {
         }
     }
 
-    /// Marks all probe rows that have a match (J3 of `op::join`).
+    /// Marks all probe rows that have a match (JOIN-3).
     async fn match_probe_rows(
         &mut self,
         table: &Table,

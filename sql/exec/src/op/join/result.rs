@@ -1,7 +1,7 @@
 //! The stored result of a hash join that has spilled.
 //!
 //! Each table that the join builds yields one run of rows with ascending numbers, so a merge
-//! restores the order (J2 of `op::join`). Columns that the consumer does not read are not stored.
+//! restores the order (JOIN-2). Columns that the consumer does not read are not stored.
 
 use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;

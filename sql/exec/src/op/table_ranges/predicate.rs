@@ -91,7 +91,7 @@ impl<'t> KeyColumns<'t> {
     }
 
     /// Returns `condition AND lower <= key AND key < upper`, with one alternative for each span of
-    /// the index (T3 of `op::table_ranges`).
+    /// the index (TABLE-RANGES-3).
     pub(super) fn between(
         &self,
         condition: Option<&str>,

@@ -76,7 +76,7 @@ impl Block {
         self.keys.len()
     }
 
-    /// Returns the memory that it occupies, with its share of the partitions (A3).
+    /// Returns the memory that it occupies, with its share of the partitions (SEARCH-VECTOR-3).
     pub(crate) fn bytes(&self) -> usize {
         let share = self.len() * LISTED_ROW_BYTES + self.values.bytes() / CENTROID_DIVISOR;
         size_of::<Block>() + self.keys.bytes() + self.values.bytes() + share
@@ -189,7 +189,7 @@ impl Partitions {
         lock(&self.published).clone()
     }
 
-    /// Takes over cached blocks, unless another search is at work (A4).
+    /// Takes over cached blocks, unless another search is at work (SEARCH-VECTOR-4).
     pub(super) fn adopt(self: &Arc<Self>, blocks: &[&Arc<Block>]) {
         let Ok(mut upkeep) = self.upkeep.try_lock() else { return };
         for block in blocks.iter().filter(|block| !block.belongs_to(self)) {

@@ -80,7 +80,7 @@ enum Phase {
 
 struct Probe {
     layout: Arc<Layout>,
-    /// The search's part, if any, for each listed block (A1).
+    /// The search's part, if any, for each listed block (SEARCH-VECTOR-1).
     given: Vec<Option<u32>>,
     /// The unvisited partitions, with the next one last.
     ranked: Vec<(f32, u32)>,
@@ -95,7 +95,7 @@ pub(crate) struct Search<'t> {
     effort: Effort,
     parts: Vec<Part>,
     phase: Phase,
-    /// The parts that remain to be scanned whole (A2).
+    /// The parts that remain to be scanned whole (SEARCH-VECTOR-2).
     unscanned: Vec<u32>,
     closest: Closest<Visit>,
     rows: usize,

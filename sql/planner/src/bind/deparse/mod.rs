@@ -5,8 +5,9 @@
 //! a [`Fragment`]: its text, type and precedence class. Output is fully parenthesized unless
 //! `pretty` is set.
 //!
-//! - V1. The output has the same meaning when parsed again, in Meridian or PostgreSQL.
-//! - V2. Every query that binds and only reads can be printed. Other syntax fails with 0A000.
+//! - DEPARSE-1. The output has the same meaning when parsed again, in Meridian or PostgreSQL.
+//! - DEPARSE-2. Every query that binds and only reads can be printed. Other syntax fails with
+//!   0A000.
 
 mod call;
 mod expr;

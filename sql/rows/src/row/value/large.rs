@@ -6,10 +6,11 @@
 //!                  └────── locator ────┘
 //! ```
 //!
-//! - L1. A chunk's key determines its bytes, so any visible version of it is the right one.
-//! - L2. Only the row with its key refers to a value. The transaction that adds or removes the
+//! - LARGE-1. A chunk's key determines its bytes, so any visible version of it is the right one.
+//! - LARGE-2. Only the row with its key refers to a value. The transaction that adds or removes the
 //!   reference also writes or deletes the chunks.
-//! - L3. Decoding a reference fails. A reader first replaces those that it needs (`sql_rows::large`).
+//! - LARGE-3. Decoding a reference fails. A reader first replaces those that it needs
+//!   (`sql_rows::large`).
 
 use std::borrow::Cow;
 

@@ -320,7 +320,7 @@ async fn exchange(
     called.or_sql()
 }
 
-/// Applies an uncommitted statement to the transaction, unless X3 of `remote` forbids that.
+/// Applies an uncommitted statement to the transaction, unless REMOTE-3 forbids that.
 async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> SqlResult<bool> {
     let is_checked = !cx.open.txn.mutation(Mutant::CallLeasesForgotten);
     for used in output.tables.iter().filter(|_| is_checked) {

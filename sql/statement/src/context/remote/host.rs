@@ -452,7 +452,7 @@ impl ResultSink for Collector<'_> {
     }
 }
 
-/// The services that only the real session has (X2 of `remote`).
+/// The services that only the real session has (REMOTE-2).
 struct Absent(Arc<LoanTerms>, OnceLock<TemporarySchema>);
 
 impl Absent {

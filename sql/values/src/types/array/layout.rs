@@ -1,7 +1,7 @@
 //! Array layout: a flat list of elements in row-major order.
 //!
-//! - A1. A plain array (one dimension, starting at 1) stores only its elements. Other arrays also
-//!   store their dimensions. Two arrays are equal if both elements and dimensions are.
+//! - ARRAY-LAYOUT-1. A plain array (one dimension, starting at 1) stores only its elements. Other
+//!   arrays also store their dimensions. Two arrays are equal if both elements and dimensions are.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -36,7 +36,7 @@ impl Dimension {
 pub struct Array {
     /// A vector, so that an array that nothing else refers to can grow in place.
     values: Arc<Vec<Datum>>,
-    /// `None` for a plain array (A1).
+    /// `None` for a plain array (ARRAY-LAYOUT-1).
     dimensions: Option<Arc<[Dimension]>>,
 }
 
