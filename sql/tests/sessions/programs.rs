@@ -181,6 +181,8 @@ async fn programs_give_the_rows_of_batches_in_the_same_order() {
             where a.id = $1",
         "select 10 / (id - 5) from t where id between $1 and $1 + 3",
         "select id from t where id > 590 limit $1",
+        "select id from t where k > $1 order by k, s desc limit 5 offset 1",
+        "select id from t where g >= $1 order by g, s desc, id limit 3",
         "select k from t where k > $1 and k > 3 and k <= 20",
         "select k from t where k > $1 + 0.5 and k < 5000000000 limit 5",
         "select k from t where k > nullif($1, 2) and k < 14",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use sql_catalog::function::{Body, Volatility};
-use sql_plan::node::{self, JoinMethod};
+use sql_plan::node::{self, JoinMethod, SortMethod};
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, SubqueryKind};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Form, SqlType};
@@ -109,7 +109,10 @@ fn supports(node: &Node) -> bool {
         Node::Values(_) | Node::Filter(_) | Node::Project(_) | Node::Materialize(_) => true,
         Node::Scan(scan) => !scan.is_locking() && scan.search.is_none(),
         Node::Limit(limit) => limit.ties.is_empty(),
-        Node::Sort(sort) => sort.is_whole() && can_sort(&sort.keys),
+        Node::Sort(sort) => {
+            matches!(sort.method, SortMethod::Whole | SortMethod::Incremental(_))
+                && can_sort(&sort.keys)
+        }
         Node::Distinct(distinct) if distinct.on.is_empty() => can_dedup(),
         Node::Distinct(distinct) => can_group(&distinct.on),
         Node::Append(append) => append.choice.is_none(),

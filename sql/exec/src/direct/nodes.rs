@@ -110,7 +110,7 @@ impl Frame<'_> {
             }
             Node::Sort(sort) => {
                 let limit = self.bound(sort.limit.as_ref())?.unwrap_or(usize::MAX);
-                let rows = self.collect(&sort.input, Demand::All)?;
+                let rows = self.sort_input(sort, limit)?;
                 let keys = self.project(sort.keys.iter().map(|key| &key.expr), &rows)?;
                 let mut positions: Vec<usize> = (0..rows.len()).collect();
                 Keys::ordering(&sort.keys).sort(&mut positions, &keys, self)?;

@@ -62,6 +62,24 @@ impl Keys {
 }
 
 impl Frame<'_> {
+    /// Returns input rows that include the first `limit` of a sort.
+    pub(super) fn sort_input(&mut self, sort: &node::Sort, limit: usize) -> Step<RowList> {
+        let (node::SortMethod::Incremental(count), 1..usize::MAX) = (sort.method, limit) else {
+            return self.collect(&sort.input, Demand::All);
+        };
+        let ordered = &sort.keys[..count];
+        let (keys, mut all, mut values) =
+            (Keys::ordering(ordered), RowList::default(), RowList::default());
+        self.rows(&sort.input, Demand::About(limit + 1), &mut |rows, frame| {
+            values.append(frame.project(ordered.iter().map(|key| &key.expr), &rows)?);
+            all.append(rows);
+            // Only the ties of the last wanted row can still precede it.
+            let len = all.len();
+            Ok(len <= limit || keys.compare(values.row(limit - 1), values.row(len - 1)).is_eq())
+        })?;
+        Ok(all)
+    }
+
     /// Returns the groups in the order of their first rows.
     pub(super) fn aggregate(&mut self, node: &node::Aggregate) -> Step<RowList> {
         let rows = self.collect(&node.input, Demand::All)?;
