@@ -656,7 +656,8 @@ pub trait RangeService<P: Protocol>: Send + Sync {
 pub trait SplitKeyPolicy: Send + Sync {
     /// The greatest legal boundary at or before `key`, so that no row is divided. Pure.
     fn boundary(&self, key: &[u8]) -> Bytes;
-    /// The keys of the database that `key` belongs to, which stay together if they can. Pure.
+    /// The keys of the database that `key` belongs to, which stay together if they can. A
+    /// colocation group counts as a database of its own. Pure.
     fn database(&self, key: &[u8]) -> Option<Range<Bytes>>;
     /// Identifies the table that `key` belongs to, whose ranges placement spreads. Pure.
     fn table(&self, key: &[u8]) -> Option<u64>;

@@ -20,7 +20,7 @@ use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, Rp
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle, Tuner};
 use kv_fjall::FjallOptions;
 use sql::auth::audit::AuditLog;
-use sql::catalog::descriptor::database::DatabaseId;
+use sql::catalog::descriptor::colocation;
 use txn::api::BatchProtocol;
 use txn::db::{Config, Db};
 use txn::garbage::{Collector, GarbageConfig};
@@ -47,16 +47,14 @@ impl SplitKeyPolicy for EveryKey {
     }
 
     fn database(&self, key: &[u8]) -> Option<std::ops::Range<Bytes>> {
-        let database = match key.first() {
-            Some(&kv::range::bootstrap::DATA_PREFIX) => DatabaseId::FIRST,
-            _ => sql::row::table_of_key(key)?.database,
-        };
-        Some(sql::row::prefix_span(&sql::row::database_prefix(database)))
+        sql::row::colocated_span(key)
     }
 
     fn table(&self, key: &[u8]) -> Option<u64> {
         let table = sql::row::table_of_key(key)?;
-        Some((u64::from(table.database.0) << 32) | u64::from(table.id.0))
+        // The groups of a database spread like the ranges of one table.
+        let id = table.id.0.min(colocation::REGION.start);
+        Some((u64::from(table.database.0) << 32) | u64::from(id))
     }
 }
 

@@ -16,6 +16,7 @@ mod search;
 mod split;
 mod stream;
 mod suite;
+mod tenants;
 mod throughput;
 mod tpcc;
 mod tpch;

@@ -52,6 +52,7 @@ pub(super) enum ScaleWorkload {
     SerialInsert,
     Backup,
     IndexBuild,
+    Tenants,
 }
 
 #[derive(Debug, Args)]

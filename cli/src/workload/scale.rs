@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::{Connection, Rows, Server, is_retryable};
-use super::oltp;
 use super::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
 use super::processes::Processes;
+use super::{oltp, tenants};
 
 const CLIENTS_PER_NODE: u32 = 4;
 /// Rows for each node. `tellers` has ten for each branch.
@@ -106,6 +106,9 @@ async fn load(db: &mut Connection, data: Data, options: &Scale) -> anyhow::Resul
     let ranges = options.split;
     let builds_index = options.workloads.iter().any(|it| matches!(it, ScaleWorkload::IndexBuild));
     db.query(&format!("CREATE SCHEMA {}", Kind::Oltp.schema())).await?;
+    if options.workloads.iter().all(|it| matches!(it, ScaleWorkload::Tenants)) {
+        return Ok(());
+    }
     let has_transactions = !options.workloads.iter().all(is_job);
     let mut splits = Vec::new();
     let tables = [
@@ -214,6 +217,11 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         if size > 1 && options.warm_up > 0 {
             settle(&mut db).await?;
         }
+        if matches!(workload, ScaleWorkload::Tenants) {
+            tenants::load(&mut db).await?;
+            costs.push(Box::pin(measure_tenants(options, &server, &nodes)).await?);
+            continue;
+        }
         let statements = if matches!(workload, ScaleWorkload::Tpcb) { TPCB_STATEMENTS } else { 1 };
         let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / rate;
         let job = job_of(workload, &nodes);
@@ -251,6 +259,26 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     Ok(costs)
 }
 
+/// Measures under full load, whatever `--rate` says, with clients on their leaseholders.
+async fn measure_tenants(
+    options: &Scale,
+    server: &Server,
+    nodes: &Processes,
+) -> anyhow::Result<Cost> {
+    tenants::run(tenants::anywhere(server).await?, options.warm_up).await?;
+    let clients = tenants::at_leaseholders(server).await?;
+    let (before, start) = (nodes.cpu_seconds()?, Instant::now());
+    let count = tenants::run(clients, options.seconds).await? as f64;
+    ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
+    let used = used_since(nodes, before)?;
+    eprintln!("  CPU seconds of each node: {used:.2?}");
+    Ok(Cost {
+        rate_per_node: count / start.elapsed().as_secs_f64() / used.len() as f64,
+        busiest_micros: used.into_iter().fold(0.0, f64::max) * 1e6 / count,
+        is_saturated: false,
+    })
+}
+
 /// Returns the statement of a workload that is one job, whose cost is reported per account.
 fn job_of(workload: ScaleWorkload, nodes: &Processes) -> Option<String> {
     match workload {
@@ -279,7 +307,9 @@ async fn transaction(
         ScaleWorkload::SerialInsert => {
             db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
         }
-        ScaleWorkload::Backup | ScaleWorkload::IndexBuild => bail!("a job has no transactions"),
+        ScaleWorkload::Backup | ScaleWorkload::IndexBuild | ScaleWorkload::Tenants => {
+            bail!("the workload has no paced transactions")
+        }
     }
 }
 

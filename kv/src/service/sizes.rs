@@ -180,14 +180,16 @@ impl<P: Protocol> Service<P> {
         key: &[u8],
     ) -> Result<Option<Bytes>, EngineError> {
         let Some(own) = self.policy.database(key) else { return Ok(None) };
-        for (start, end, edge) in
-            [(&range.start, &own.start, &own.start), (&own.end, &range.end, &own.end)]
-        {
-            let span = keys::engine_span(Space::Data, start, end);
-            if start < end && view.scan(span).next().transpose()?.is_some() {
-                return Ok(Some(edge.clone()));
-            }
+        let first_in = |start: &Bytes, end: &Bytes| {
+            let span = (start < end).then(|| keys::engine_span(Space::Data, start, end));
+            span.and_then(|span| view.scan(span).next()).transpose()
+        };
+        if first_in(&range.start, &own.start)?.is_some() {
+            return Ok(Some(own.start));
         }
-        Ok(None)
+        let Some((next, _)) = first_in(&own.end, &range.end)? else { return Ok(None) };
+        // The empty keys in between stay on the left, with the database that they belong to.
+        let next = keys::decode_engine_key(&next).and_then(|(key, _)| self.policy.database(&key));
+        Ok(Some(next.map_or(own.end, |span| span.start)))
     }
 }

@@ -23,7 +23,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, Place, SHARED};
 use sql_schema::image::{self, Contents, Image};
 use sql_schema::zone::PARAMETERS;
-use sql_schema::{databases, regions, schedules};
+use sql_schema::{colocation, databases, regions, schedules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 use txn::cluster_settings::Values;
@@ -85,7 +85,7 @@ impl Placement {
         image: &Image,
         plan: &RestorePlan,
     ) -> SqlResult<Placement> {
-        let ids = plan.old_ids.iter().copied().zip(plan.first_id..).collect();
+        let ids = plan.old_ids.iter().copied().zip(plan.new_ids()).collect();
         let mut rewriter = Rewriter { ids, plain: plain_oids::of(plan), ..Rewriter::default() };
         let (old_roles, mut shared_sequences) = (image.roles()?, Vec::new());
         let mut schedules =
@@ -250,6 +250,8 @@ impl Placement {
                 databases::put(txn, database)?;
             }
             contents.write(txn, database.id).await?;
+            let tables: Vec<_> = selection::relations(&contents.descriptors).collect();
+            colocation::adopt(txn, database.id, tables).await?;
             for table in selection::relations(&contents.descriptors) {
                 schedules::sync_ttl(txn, table, now).await?;
                 if table.locality().region().is_some() {

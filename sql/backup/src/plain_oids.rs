@@ -61,7 +61,7 @@ pub(crate) async fn prepare(
         }
     }
     plan.maps_plain_oids = true;
-    let new_ids = plan.first_id..plan.first_id + plan.old_ids.len() as u32;
+    let new_ids = std::collections::BTreeSet::from_iter(plan.new_ids());
     for database in &plan.databases {
         if database.large_object_roles.is_empty() {
             continue;
@@ -86,7 +86,7 @@ pub(crate) async fn prepare(
 /// Returns the decision that [`prepare`] has recorded.
 pub(crate) fn of(plan: &RestorePlan) -> Option<PlainOids> {
     plan.maps_plain_oids.then(|| PlainOids {
-        old_ids: (plan.first_id..).zip(plan.old_ids.iter().copied()).collect(),
+        old_ids: plan.new_ids().into_iter().zip(plan.old_ids.iter().copied()).collect(),
         kept: plan.kept_oids.iter().copied().collect(),
     })
 }

@@ -67,8 +67,7 @@ pub(crate) async fn prepare(
     }
     preview.notices.extend(placement.schedules.notices.iter().cloned());
     plan.old_ids = placement.rewriter.seen.iter().copied().collect();
-    // One more ID marks the end of the tables' keys.
-    let count = plan.old_ids.len() as u32 + 1;
+    let count = plan.id_count();
     // Only single tables are restored among existing objects.
     plan.first_id = match plan.databases.first().filter(|_| !plan.tables.is_empty()) {
         Some(into) => cx.open.catalog.allocate_in(&mut txn, DatabaseId(into.target), count).await?,
@@ -113,6 +112,11 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             row::table_span(DatabaseId(database.target).place(TableId(plan.first_id + offset)))
         });
         state.engine.db.clear_span(start.start..end.end).await.or_sql()?;
+        if let Some(ids) = plan.new_blocks() {
+            let [start, end] = [ids.start, ids.end]
+                .map(|id| row::table_span(DatabaseId(database.target).place(TableId(id))).start);
+            state.engine.db.clear_span(start..end).await.or_sql()?;
+        }
         if database.is_new && !database.large_object_roles.is_empty() {
             for catalog in large_objects::CATALOGS {
                 let span = large_object::span(DatabaseId(database.target), catalog, None);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use sql_catalog::descriptor::colocation::{self, BLOCK};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_rows::OrSql;
 use sql_rows::row::{self, prefix_span};
@@ -81,7 +82,8 @@ pub(crate) struct RestorePlan {
     pub(crate) is_cluster: bool,
     #[prost(message, optional, tag = "7")]
     pub(crate) copy: Option<CopyOptions>,
-    /// The source's IDs in ascending order. They become consecutive IDs from `first_id`.
+    /// The source's IDs in ascending order. They become consecutive IDs from `first_id`, except
+    /// for those of colocation groups ([`RestorePlan::new_ids`]).
     #[prost(uint32, repeated, tag = "8")]
     pub(crate) old_ids: Vec<u32>,
     #[prost(uint32, tag = "9")]
@@ -102,6 +104,42 @@ pub(crate) struct RestorePlan {
     pub(crate) maps_plain_oids: bool,
     #[prost(uint32, repeated, tag = "245")]
     pub(crate) kept_oids: Vec<u32>,
+}
+
+impl RestorePlan {
+    /// Returns the first ID of each colocation group in the source.
+    fn old_blocks(&self) -> Vec<u32> {
+        let ids = self.old_ids.iter().filter(|_| self.has_version_4);
+        let mut starts: Vec<_> =
+            ids.filter_map(|id| Some(colocation::block_of(*id)?.start)).collect();
+        starts.dedup();
+        starts
+    }
+
+    /// Returns how many IDs to allocate. One marks the end of the tables' keys.
+    pub(crate) fn id_count(&self) -> u32 {
+        self.old_ids.len() as u32 + 1 + colocation::reserved_for(self.old_blocks().len() as u32)
+    }
+
+    /// Returns the IDs of the restored colocation groups, if there are any and room for them.
+    pub(crate) fn new_blocks(&self) -> Option<Range<u32>> {
+        let first = self.first_id + self.old_ids.len() as u32 + 1;
+        colocation::blocks_at(first, self.old_blocks().len() as u32).filter(|ids| !ids.is_empty())
+    }
+
+    /// Returns the ID that each of `old_ids` gets. A group moves as a whole.
+    pub(crate) fn new_ids(&self) -> Vec<u32> {
+        let (old, new) = (self.old_blocks(), self.new_blocks());
+        let grouped = |id: u32| {
+            let at = old.binary_search(&(id - id % BLOCK)).ok()?;
+            Some(new.as_ref()?.start + at as u32 * BLOCK + id % BLOCK)
+        };
+        self.old_ids
+            .iter()
+            .zip(self.first_id..)
+            .map(|(id, next)| grouped(*id).unwrap_or(next))
+            .collect()
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]

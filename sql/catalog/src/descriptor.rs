@@ -1,6 +1,7 @@
 //! Descriptors: plain data, persisted as protobuf by the catalog's store.
 
 pub mod cast;
+pub mod colocation;
 mod column;
 pub mod database;
 pub mod definition;

@@ -40,7 +40,7 @@ pub use ordered::steps;
 pub use pointer::PointerDecoder;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId, colocation};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, canonical};
 pub(crate) use value::large::{IN_ROW, Replacement, with_replacements};
@@ -123,6 +123,20 @@ pub fn table_of_key(key: &[u8]) -> Option<QualifiedTableId> {
         _ => return None,
     };
     Some(database.place(TableId(next_id()?)))
+}
+
+/// Returns the keys that stay in one range with `key`: those of its colocation group, or else of its
+/// database's other tables.
+pub fn colocated_span(key: &[u8]) -> Option<Range<Bytes>> {
+    let table = table_of_key(key);
+    let database =
+        if key.first() == Some(&DATA_PREFIX) { DatabaseId::FIRST } else { table?.database };
+    let prefix = |id| Bytes::from(reserved_prefix(database, TableId(id)));
+    let span = match table.and_then(|table| colocation::block_of(table.id.0)) {
+        Some(block) => prefix(block.start)..prefix(block.end),
+        None => Bytes::from(database_prefix(database))..prefix(colocation::REGION.start),
+    };
+    (span.start[..] <= *key && *key < span.end[..]).then_some(span)
 }
 
 /// Returns an index's key prefix.

@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::colocation::REGION;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::system::lower_twins;
@@ -42,6 +43,9 @@ impl Ids {
                     Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
                     None => FIRST_USER_OID,
                 };
+                // Those IDs belong to colocation groups.
+                let is_in_region = next.saturating_add(count.max(BLOCK)) > REGION.start;
+                let next = if is_in_region { next.max(REGION.end) } else { next };
                 let end = next.checked_add(count.max(BLOCK)).or_else(|| next.checked_add(count));
                 let Some(id) = end else { return Ok::<_, TxnError>(None) };
                 txn.put(keys::next_id(), codec::encode(&NextId { id }))?;
@@ -77,7 +81,12 @@ pub(crate) async fn has_twin(
 ) -> SqlResult<bool> {
     let mut twins = Vec::new();
     for id in ids {
-        twins.extend(lower_twins(TableId(id)).map(|twin| keys::descriptor(database, twin)));
+        for twin in lower_twins(TableId(id)) {
+            // The lower ID may have been reserved for a colocation group.
+            let grouped = twin.0.checked_add(REGION.start).filter(|it| REGION.contains(it));
+            twins.push(keys::descriptor(database, twin));
+            twins.extend(grouped.map(|id| keys::descriptor(database, TableId(id))));
+        }
     }
     Ok(!twins.is_empty() && txn.get_many(&twins).await.or_sql()?.iter().any(Option::is_some))
 }

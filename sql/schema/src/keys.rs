@@ -38,6 +38,7 @@
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
+//! | `e` + database id + `i` + name | next ID of a colocation group (`colocation`) |
 //!
 //! IDs are big-endian, so scans return them in order.
 
@@ -315,6 +316,11 @@ pub(crate) fn schema_in(key: &[u8]) -> Option<String> {
 /// The counter of ids.
 pub(crate) fn next_id() -> Bytes {
     key(b'i', &[])
+}
+
+/// The next ID of a colocation group. It is dropped with its database's catalog.
+pub(crate) fn next_in_group(database: DatabaseId, group: &str) -> Bytes {
+    key(b'e', &[&database.0.to_be_bytes(), b"i", group.as_bytes()])
 }
 
 /// A table's schema lock.

@@ -42,6 +42,7 @@ pub mod table_lock;
 pub mod zone;
 
 mod absent_overloads;
+pub mod colocation;
 pub mod comments;
 pub mod credentials;
 pub mod databases;

@@ -15,6 +15,7 @@ mod calls;
 mod catalog;
 mod clocks;
 mod cluster_settings;
+mod colocation;
 mod columns;
 mod copy;
 mod copy_files;

@@ -312,3 +312,104 @@ async fn busy_databases_spread_over_the_nodes() {
     })
     .await;
 }
+
+/// Creates TPC-C's tables with a partition for each warehouse, and a few rows.
+async fn load_warehouses(client: &mut WireClient, count: u64) {
+    for statement in
+        include_str!("../../../../cli/src/workload/tpcc/schema.sql").split_terminator(";\n")
+    {
+        let words: Vec<_> = statement.split([' ', '\n', '(']).collect();
+        let column =
+            words.iter().rfind(|word| word.ends_with("w_id")).filter(|_| words[1] == "TABLE");
+        let Some(column) = column.map(|it| it.replace("supply_", "")) else {
+            value(client, statement).await;
+            continue;
+        };
+        value(client, &format!("{statement} PARTITION BY LIST ({column}) WITH (colocate = 'w')"))
+            .await;
+        for w in 0..count {
+            value(
+                client,
+                &format!("CREATE TABLE {0}_{w} PARTITION OF {0} FOR VALUES IN ({w})", words[2]),
+            )
+            .await;
+        }
+    }
+    value(client, "INSERT INTO item VALUES (1, 'item', 2)").await;
+    for w in 0..count {
+        let rows = format!(
+            "INSERT INTO warehouse (w_id, w_ytd) VALUES ({w}, 0);
+            INSERT INTO district (d_w_id, d_id, d_ytd, d_next_o_id) VALUES ({w}, 1, 0, 0);
+            INSERT INTO customer (c_w_id, c_d_id, c_id, c_balance) VALUES ({w}, 1, 1, 0);
+            INSERT INTO stock SELECT {w}, n, 100, repeat('x', 240) FROM generate_series(1, 150) n"
+        );
+        value(client, &rows).await;
+    }
+}
+
+/// Runs a new-order with two lines, and a payment.
+async fn order_and_pay(client: &mut WireClient, w: u64, order: u64) {
+    let line = |n: u64| {
+        format!(
+            "SELECT i_price FROM item WHERE i_id = 1;
+            UPDATE stock SET s_quantity = s_quantity - 1 WHERE s_w_id = {w} AND s_i_id = {n};
+            INSERT INTO order_line VALUES ({w}, 1, {order}, {n}, {n}, {w})"
+        )
+    };
+    let (one, two) = (line(1), line(150));
+    let script = format!(
+        "BEGIN; UPDATE district SET d_next_o_id = d_next_o_id + 1 WHERE d_w_id = {w} AND d_id = 1;
+        SELECT c_last, w_tax FROM customer, warehouse WHERE w_id = {w} AND c_w_id = {w} AND c_d_id = 1 AND c_id = 1;
+        INSERT INTO orders VALUES ({w}, 1, {order}, 1); INSERT INTO new_order VALUES ({w}, 1, {order});
+        {one}; {two}; COMMIT;
+        BEGIN; UPDATE warehouse SET w_ytd = w_ytd + 5 WHERE w_id = {w};
+        UPDATE district SET d_ytd = d_ytd + 5 WHERE d_w_id = {w} AND d_id = 1;
+        UPDATE customer SET c_balance = c_balance - 5 WHERE c_w_id = {w} AND c_d_id = 1 AND c_id = 1;
+        INSERT INTO history VALUES ({w}, 1, 1, {w}, 1); COMMIT"
+    );
+    for statement in script.split(';') {
+        value(client, statement).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
+    const WAREHOUSES: u64 = 4;
+    const ORDERS: u64 = 10;
+    in_the_world(async {
+        let store = StoreConfig { range_bytes_max: SEGMENT, ..StoreConfig::recommended() };
+        let cluster = start(Growth::of_size(12, true), store, None).await;
+        let client = &mut WireClient::open(&cluster, NodeId(12)).await.unwrap();
+        load_warehouses(client, WAREHOUSES).await;
+        sleep(30 * SECOND).await;
+        let mut holders = BTreeSet::new();
+        for w in 0..WAREHOUSES {
+            order_and_pay(client, w, 0).await;
+            let shown = client.query(&format!("SHOW RANGES FROM TABLE stock_{w}")).await.unwrap();
+            assert_eq!(shown.rows.len(), 1, "{:?}", shown.rows);
+            holders.insert(shown.rows[0][4].clone());
+        }
+        assert!(holders.len() > 2, "the leases are on {holders:?}");
+        let entries = || -> u64 {
+            let all = cluster
+                .ids()
+                .into_iter()
+                .flat_map(|id| node(&cluster, id).store().applied_indexes());
+            let mut last = std::collections::BTreeMap::new();
+            for (range, index) in all.filter(|(range, _)| *range >= FIRST_DATA_RANGE) {
+                last.insert(range, index.max(last.get(&range).copied().unwrap_or(0)));
+            }
+            last.values().sum()
+        };
+        sleep(SECOND / 5).await;
+        let before = entries();
+        for turn in 0..WAREHOUSES * ORDERS {
+            order_and_pay(client, turn % WAREHOUSES, 1 + turn).await;
+        }
+        sleep(SECOND / 2).await;
+        let each = (entries() - before) as f64 / (2 * WAREHOUSES * ORDERS) as f64;
+        assert!((1.0..=1.05).contains(&each), "{each} entries for each transaction");
+        stop(cluster).await;
+    })
+    .await;
+}

@@ -148,7 +148,11 @@ pub(super) fn check_table(
     parameters: &[(String, String)],
     is_partitioned: bool,
 ) {
-    let is_own = |name: &str| is_reserved(name) || super::locality::is_parameter(name);
+    let is_own = |name: &str| {
+        is_reserved(name)
+            || super::locality::is_parameter(name)
+            || super::colocation::is_parameter(name)
+    };
     check(parameters, is_own, |name| match name.strip_prefix("toast.") {
         Some(name) => find_in(VACUUM, name),
         None if is_partitioned => None,

@@ -1,0 +1,73 @@
+//! Gives out the IDs of [colocation groups](sql_catalog::descriptor::colocation).
+//!
+//! - GROUP-IDS-1. At most one counter points into a block, above all IDs that it has ever had. Like the
+//!   counter of ordinary IDs, it advances in a transaction of its own.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::colocation::{BLOCK, PARAMETER, block_of};
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::ttl::parameter;
+use sql_rows::OrSql;
+use sql_values::error::SqlResult;
+use txn::db::{Db, Txn, TxnError, TxnOptions};
+
+use crate::codec::{self, NextId, invalid};
+use crate::keys;
+
+/// Names that agree in this many characters are one group.
+const NAME_CHARS: usize = 256;
+
+fn counter(database: DatabaseId, group: &str) -> Bytes {
+    keys::next_in_group(database, &group.chars().take(NAME_CHARS).collect::<String>())
+}
+
+/// Takes a group's next ID. A group that is new or full moves to the block at `fresh`, if there is one.
+/// Also returns whether it was full.
+pub(crate) async fn take(
+    db: &Db,
+    database: DatabaseId,
+    group: &str,
+    fresh: Option<u32>,
+) -> SqlResult<Option<(u32, bool)>> {
+    let key = counter(database, group);
+    let taken = db.run(TxnOptions::default(), move |txn| {
+        let key = key.clone();
+        Box::pin(async move {
+            let stored = match txn.get_for_update(key.clone()).await? {
+                Some(bytes) => Some(codec::decode::<NextId>(&bytes).map_err(invalid)?.id),
+                None => None,
+            };
+            let free = stored.filter(|id| !id.is_multiple_of(BLOCK));
+            let Some(id) = free.or(fresh) else { return Ok::<_, TxnError>(None) };
+            txn.put(key, codec::encode(&NextId { id: id + 1 }))?;
+            Ok(Some((id, free != stored)))
+        })
+    });
+    taken.await.or_sql()
+}
+
+/// Lets later tables join the groups of restored ones, which are in ascending order and in new blocks.
+/// A group that the database already has stays where it is.
+#[txn::boxed]
+pub async fn adopt(
+    txn: &mut Txn,
+    database: DatabaseId,
+    tables: Vec<&TableDescriptor>,
+) -> SqlResult<()> {
+    // ALTER TABLE can give the tables of a block different names, so the last decides (GROUP-IDS-1).
+    let mut last = BTreeMap::new();
+    for table in tables {
+        last.extend(block_of(table.id.0).map(|block| (block.start, table)));
+    }
+    while let Some((_, table)) = last.pop_last() {
+        let Some(group) = parameter(&table.options, PARAMETER) else { continue };
+        let key = counter(database, group);
+        if txn.get_for_update(key.clone()).await.or_sql()?.is_none() {
+            txn.put(key, codec::encode(&NextId { id: table.id.0 + 1 })).or_sql()?;
+        }
+    }
+    Ok(())
+}
