@@ -550,6 +550,20 @@ async fn the_commit_checks_a_generated_key() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_failed_or_unanswered_call_leaves_no_lock() {
+    let (nodes, mut client, mut other) = Nodes::start(None).await;
+    let lock_all = "select from t for update nowait";
+    ok(&mut client, "begin; select * from t").await;
+    ok(&mut other, INCREMENT).await;
+    assert_eq!(outcome(&mut client, "update t set v = v + 1", 100).await, "40001");
+    ok(&mut client, "rollback").await;
+    pause(10).await;
+    ok(&mut other, "begin").await;
+    fail(&nodes.cluster, "call", SendFault::Unanswered);
+    assert_eq!(outcome(&mut other, lock_all, 100).await, "00000");
+}
+
 /// Returns two sessions of a single node at `level`, and a table `t` with the row (1, 0).
 async fn local_sessions(cluster: &Arc<LocalCluster>, level: &str) -> (Session, Session) {
     let engine = engine_over(db(cluster).beside(cluster.server().local_server()), &cluster.env);

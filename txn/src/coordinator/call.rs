@@ -29,7 +29,7 @@ use crate::api::{
 
 /// How long the gateway waits for a reply. The leaseholder gives a statement far less.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a cancelled statement tries to learn its outcome.
+/// How long a cancelled statement tries to learn its outcome, or a lost one to release its locks.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The lock numbers that are set aside for one call (LOAN-3).
 const LOCK_NUMBERS: u32 = 1 << 20;
@@ -131,11 +131,12 @@ impl Txn {
         }
         let (lent, span) =
             (txn.meta.clone(), Span { start: range.start.clone(), end: range.end.clone() });
-        let call = StatementCall { span, txn, statement, receipt: receipt.clone() };
+        let call = StatementCall { span: span.clone(), txn, statement, receipt: receipt.clone() };
         let batch = BatchRequest { call: Some(Box::new(call)), ..BatchRequest::default() };
         let response = Some(sender.routing().send(range, Arc::new(batch), false, deadline));
         let mut flight = InFlight { response, sender: sender.clone(), numbers };
         let reply = unless(is_cancelled, flight.reply()).await.flatten();
+        let is_lost = reply.is_none() && flight.response.is_none();
         drop(flight);
         let reply = match (reply.filter(|reply| !reply.is_in_doubt), &receipt) {
             (Some(reply), _) => reply,
@@ -150,6 +151,16 @@ impl Txn {
             (None, _) => CallReply::default(),
         };
         sender.free_receipt(receipt);
+        if is_lost && reply.commit_ts == 0 {
+            // The statement must not meet the locks of its first run, whose keys are unknown.
+            let (txn_id, spans, rolled_back) = (lent.id, vec![span], Some(numbers));
+            let released = release(
+                &sender,
+                Resolve { txn_id, spans, rolled_back, ..Resolve::default() },
+                None,
+            );
+            unless(is_cancelled, sender.env.clock.timeout(CANCEL_TIMEOUT, released)).await;
+        }
         Ok(self.end_call(reply))
     }
 

@@ -223,6 +223,10 @@ impl Txn {
             reply.waited_ms = waited_ms.unwrap_or(0);
             // A statement that waits keeps its earlier locks, as it would on the gateway.
             if terms.may_end() || terms.is_sole_holder && reason != Decline::LockWait {
+                // A failed statement has stopped its heartbeats, without which nothing is released.
+                if !terms.may_end() && !self.locks.keys.is_empty() {
+                    self.hold(&self.state.meta.anchor.clone());
+                }
                 terms.is_ending.store(true, Ordering::Relaxed);
                 // No intent was sent, whatever the statement has tried (LOAN-1).
                 self.flushed = false;

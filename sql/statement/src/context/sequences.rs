@@ -74,6 +74,9 @@ const MAX_TRIES: usize = 5;
 /// The longest wait to return reserved values. The caller may itself be blocking their sequence.
 const MAX_RETURN: Duration = Duration::from_millis(250);
 
+/// Each value's sequence, the version of its descriptor, and the value.
+type DrawnValues = VecDeque<(TableId, u64, i64)>;
+
 /// A session's state for the sequences it has used.
 #[derive(Default)]
 pub struct SessionSequences(Mutex<SequenceCache>);
@@ -84,7 +87,7 @@ struct SequenceCache {
     /// The most recently used sequence, for `lastval`.
     latest: Option<TableId>,
     /// The values that a statement has drawn at its leaseholder (`remote`).
-    drawn: VecDeque<(TableId, i64)>,
+    drawn: DrawnValues,
 }
 
 #[derive(Default)]
@@ -128,19 +131,21 @@ impl SessionSequences {
     }
 
     /// Removes the values that the statement has drawn at its leaseholder.
-    pub(crate) fn take_drawn(&self) -> VecDeque<(TableId, i64)> {
+    pub(crate) fn take_drawn(&self) -> DrawnValues {
         std::mem::take(&mut self.known().drawn)
     }
 
     /// Makes a declined statement draw the same values again, so that it leaves no gap.
-    pub(crate) fn reuse(&self, drawn: Vec<(TableId, i64)>) {
-        self.known().drawn = drawn.into();
+    pub(crate) fn reuse(&self, drawn: DrawnValues) {
+        self.known().drawn = drawn;
     }
 
-    fn next_reused(&self, id: TableId) -> Option<i64> {
+    fn next_reused(&self, request: &Request) -> Option<i64> {
         let drawn = &mut self.known().drawn;
-        drawn.front().filter(|(first, _)| *first == id)?;
-        drawn.pop_front().map(|(_, value)| value)
+        // A restart changes the version, and would issue the value again.
+        let version = request.known?.version;
+        drawn.front().filter(|it| (it.0, it.1) == (request.id, version))?;
+        drawn.pop_front().map(|(.., value)| value)
     }
 
     fn took(&self, id: TableId, value: i64, cached: Option<Cached>) -> SqlResult<()> {
@@ -424,7 +429,7 @@ impl<'a> StatementSequences<'a> {
             if request.known.is_none_or(is_cached) {
                 txn.require_gateway(Decline::Session).or_sql()?;
             }
-        } else if let Some(value) = self.session.next_reused(id) {
+        } else if let Some(value) = self.session.next_reused(&request) {
             return self.session.took(id, value, None).map(|()| value);
         }
         if let Some(taken) = self.taken().get_mut(&id) {
@@ -692,7 +697,8 @@ impl Sequences for StatementSequences<'_> {
                 SequenceRequest::Next(id) => {
                     let value = self.next(txn, TableId(id)).await?;
                     if txn.is_borrowed() {
-                        self.session.known().drawn.push_back((TableId(id), value));
+                        let version = self.request(TableId(id)).known.map_or(0, |it| it.version);
+                        self.session.known().drawn.push_back((TableId(id), version, value));
                     }
                     value
                 }

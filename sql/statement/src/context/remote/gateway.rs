@@ -224,12 +224,11 @@ pub async fn send(
     };
     let (outcome, output) = exchange(cx, (site, call), may_commit).await?;
     let mut output = Output::decode(output).map_err(|_| from_txn(TxnError::Ambiguous))?;
-    let drawn: Vec<_> = output.drawn.iter().map(|it| (TableId(it.id), it.value)).collect();
     let declined = match outcome {
         CallOutcome::Committed(_) => None,
         CallOutcome::Ran(loan) => (!accept(cx, *loan, &output).await?).then_some(Decline::Schema),
         // Another call costs less than the statement's locks and commit would from here.
-        CallOutcome::Declined(Decline::Conflict) if may_commit && drawn.is_empty() => {
+        CallOutcome::Declined(Decline::Conflict) if may_commit && output.drawn.is_empty() => {
             cx.open.txn.rollback();
             let cause = Box::new(RetryCause::Conflict(Bytes::new()));
             return Err(from_txn(TxnError::Retry { reason: "concurrent update".into(), cause }));
@@ -238,7 +237,8 @@ pub async fn send(
     };
     if let Some(reason) = declined {
         session.interrupt.check()?;
-        session.resources.sequences.reuse(drawn);
+        let drawn = output.drawn.iter().map(|it| (TableId(it.id), it.version, it.value));
+        session.resources.sequences.reuse(drawn.collect());
         return Ok(Err(history.note(request, reason)));
     }
     let is_table = |it: &UsedTable| {
@@ -249,7 +249,7 @@ pub async fn send(
     } else if let Some(key) = key {
         history.declined.remove(&key);
     }
-    match deliver(cx, request, (&mut output, drawn), sink).await {
+    match deliver(cx, request, &mut output, sink).await {
         // No error may claim that a committed statement has failed.
         Err(cause) if cx.open.is_committing() => {
             let text = "the statement was committed, but its result could not be returned";
@@ -288,7 +288,9 @@ fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -
         restarts: open.restarts,
         may_queue: open.txn.has_only_read() && session.resources.advisory.is_empty(),
         time_limit_ms: time_limit.as_millis() as u64,
-        last_values: last_values.map(|(id, value)| SequenceValue { id: id.0, value }).collect(),
+        last_values: last_values
+            .map(|(id, value)| SequenceValue { id: id.0, value, version: 0 })
+            .collect(),
         // A new lease may cost several trips to another region.
         warm_tables: match session.engine.env.regions.are_several() {
             true => tables.map(|(id, _)| id.0).collect(),
@@ -368,11 +370,11 @@ fn defer(cx: &mut StatementContext<'_>, check: &DeferredCheck) -> SqlResult<()> 
 async fn deliver(
     cx: &mut StatementContext<'_>,
     request: &Request<'_>,
-    (output, drawn): (&mut Output, Vec<(TableId, i64)>),
+    output: &mut Output,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
     let resources = cx.session.resources;
-    resources.sequences.note_values(drawn)?;
+    resources.sequences.note_values(output.drawn.iter().map(|it| (TableId(it.id), it.value)))?;
     output.notices.drain(..).try_for_each(|notice| resources.advisory.raise(notice.into()))?;
     if let Some(error) = output.error.take() {
         return Err(error.into());

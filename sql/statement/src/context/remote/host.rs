@@ -238,7 +238,8 @@ impl Host {
             output = Output::default();
         }
         let drawn = stand_in.resources.sequences.take_drawn().into_iter();
-        output.drawn = drawn.map(|(id, value)| SequenceValue { id: id.0, value }).collect();
+        output.drawn =
+            drawn.map(|(id, version, value)| SequenceValue { id: id.0, value, version }).collect();
         let encoded = Bytes::from(output.encode_to_vec());
         let mut committed = None;
         if output.error.is_none() && terms.may_commit() && open.txn.take_over_commit(&encoded).await

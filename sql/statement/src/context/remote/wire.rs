@@ -122,6 +122,9 @@ pub(super) struct SequenceValue {
     pub(super) id: u32,
     #[prost(sint64, tag = "2")]
     pub(super) value: i64,
+    /// For a drawn value, the version of the sequence's descriptor.
+    #[prost(uint64, tag = "3")]
+    pub(super) version: u64,
 }
 
 /// A descriptor that the host has leased.
