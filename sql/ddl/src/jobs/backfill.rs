@@ -385,7 +385,7 @@ async fn publish_result(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     }
     let old = change_for(cx, job).await?.ok_or_else(|| gone(job))?;
     if let Some(Task::Transition(left)) = &job.task {
-        return transition::complete_transition(cx, &old, &left.text).await;
+        return Box::pin(transition::complete_transition(cx, &old, &left.text)).await;
     }
     let mut table = (*old).clone();
     match (building_of(job, &old), constraint_of(job, &old)) {
