@@ -81,13 +81,14 @@ impl Parts {
         let is_recursion = |node: &Node| matches!(node, Node::RecursiveUnion(_));
         match node {
             _ if self.attempts >= MAX_ATTEMPTS => return,
+            // The operator stops at a row that only it can tell.
+            Node::Apply(node::Apply {
+                kind: JoinKind::Semi | JoinKind::Anti,
+                condition: Some(_),
+                ..
+            }) => {}
             Node::Apply(apply) if apply.batched_scan().is_none() => {
-                // Otherwise the operator stops at a row that only it can tell.
-                if apply.condition.is_none()
-                    || matches!(apply.kind, JoinKind::Inner | JoinKind::Left)
-                {
-                    self.add(&apply.inner, inner_demand(apply));
-                }
+                self.add(&apply.inner, inner_demand(apply));
             }
             Node::Sort(sort) if sort.is_whole() && sort.input.contains(&is_recursion) => {
                 self.add(&sort.input, Demand::All);
