@@ -46,7 +46,9 @@ impl Limit {
         let (mut result, demand) = (None, run.shared.demand);
         // Stop reading the input once the limit is reached.
         while result.is_none() && (give > 0 || self.last.is_some()) {
-            run.shared.demand = skip.saturating_add(give.clamp(1, demand));
+            // Only the row after the limit shows whether there are ties.
+            let wanted = give.saturating_add((!ties.is_empty()).into());
+            run.shared.demand = skip.saturating_add(wanted.clamp(1, demand));
             let Some(batch) = self.op.next(input, run).await? else {
                 break;
             };

@@ -192,7 +192,7 @@ pub(crate) fn bind_with_names(
     bind_rows(query, environment, false)
 }
 
-/// Like `bind_with_names`. For `gives_keys`, see [`crate::plan_with_keys`].
+/// Like `bind_with_names`. For `gives_keys`, see [`crate::Output::WithKeys`].
 pub(crate) fn bind_rows(
     query: &Query,
     environment: &Environment<'_>,

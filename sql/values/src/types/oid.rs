@@ -153,9 +153,9 @@ fn parse(ty: SqlType, text: &str) -> SqlResult<u32> {
 /// Without a catalog, all `reg` types except `regtype` print their oid.
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     let Datum::Oid(oid) = *value else { return value.write_as_natural_type(ty, format, out) };
-    match (ty, SqlType::from_oid(oid)) {
-        (SqlType::RegType, Some(named)) => out.push_str(&named.name()),
-        (SqlType::Oid, _) => out.push_str(&oid.to_string()),
+    match ty {
+        SqlType::RegType if let Some(named) = SqlType::from_oid(oid) => out.push_str(&named.name()),
+        SqlType::Oid => out.push_str(&oid.to_string()),
         _ if oid == 0 => out.push('-'),
         _ => out.push_str(&oid.to_string()),
     }
