@@ -159,7 +159,7 @@ async fn check(placement: Placement) {
         }
         let shown: Vec<u64> = totals.windows(2).map(|pair| pair[1] - pair[0]).collect();
         let limit = limits[placement as usize];
-        println!("{name}: limit {limit}, waited for {waited:?}, shown from the second {shown:?}");
+        eprintln!("{name}: limit {limit}, waited for {waited:?}, shown from the second {shown:?}");
         let [waited, shown] = [waited, shown].map(|mut counts| {
             let mut last = counts.split_off(counts.len() - RUNS);
             last.sort_unstable();
