@@ -745,6 +745,17 @@ mod tests {
         assert!(new.len() == 1 && new.is_held_by(b"c", &txn(2).id));
     }
 
+    #[test]
+    fn checks_of_a_spilled_span_do_not_overlap() {
+        let (table, start, end) = (LockTable::default(), Bytes::from("a"), Bytes::from("z"));
+        let at = std::time::Duration::from_secs;
+        let begins = |now| table.begin_spill_check(&start, &end, at(now));
+        table.mark_spilled(&start, &end, at(0));
+        assert_eq!([4, 5, 60].map(begins), [false, true, false]);
+        table.mark_spilled(&start, &end, at(60));
+        assert_eq!([64, 65].map(begins), [false, true]);
+    }
+
     /// PostgreSQL's table of conflicting row-level locks.
     #[test]
     fn strengths_conflict_as_in_postgresql() {

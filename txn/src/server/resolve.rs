@@ -180,6 +180,8 @@ impl ServerState {
             scanned.map_err(unavailable)?;
         }
         if !spilled.is_empty() {
+            // Each check would pass over all the locks that have been removed so far.
+            self.postpone_spill_check(&eval.descriptor);
             spilled.retain(|key| resume.is_empty() || *key < resume);
             keys.extend(spilled);
             keys.sort_unstable();

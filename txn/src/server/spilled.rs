@@ -42,15 +42,26 @@ impl ServerState {
         if self.locks.begin_spill_check(&range.start, &range.end, now)
             && let Some(server) = self.own.upgrade()
         {
-            let check = server.check_spilled(range.clone(), now);
+            let range = range.clone();
+            let check = async move {
+                server.check_spilled(&range, now).await;
+                server.postpone_spill_check(&range);
+            };
             self.env.tasks.spawn("check-spilled-locks", check.boxed());
         }
         true
     }
 
+    /// Restarts the interval before a marked range's next check.
+    pub(super) fn postpone_spill_check(&self, range: &RangeDescriptor) {
+        if self.locks.has_spilled(&range.start, &range.end) {
+            self.locks.mark_spilled(&range.start, &range.end, self.env.clock.monotonic());
+        }
+    }
+
     /// Unmarks a range that has no spilled locks. Otherwise removes those of the first owner if it has
     /// ended, since its gateway may have failed. After an error, the next check starts again.
-    async fn check_spilled(self: Arc<Self>, range: Arc<RangeDescriptor>, began: Duration) {
+    async fn check_spilled(self: &Arc<Self>, range: &RangeDescriptor, began: Duration) {
         let (start, end) = (&range.start, &range.end);
         let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: false }];
         // The snapshot must have the locks whose proposals are in flight.

@@ -14,8 +14,10 @@ use super::LockTable;
 use crate::concurrency::span_map::SpanMap;
 use crate::sync::Mutex;
 
-/// The time from a span's last spill or check to its next check.
+/// The time from a span's last spill, release or check to its next check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// That time while a check is running. It may have to pass the tombstones of millions of locks.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Mark {
@@ -89,8 +91,8 @@ impl LockTable {
     /// Begins the check of a marked span, if one is due (SPILLED-2).
     pub fn begin_spill_check(&self, start: &Bytes, end: &Bytes, now: Duration) -> bool {
         self.0.spilled.with(|marks| {
-            let last = marks.within(start, end).map(|mark| mark.at).max();
-            let is_due = last.is_some_and(|last| last + CHECK_INTERVAL <= now);
+            let due = |it: &Mark| it.at + if it.is_check { CHECK_TIMEOUT } else { CHECK_INTERVAL };
+            let is_due = marks.within(start, end).map(due).max().is_some_and(|due| due <= now);
             if is_due {
                 marks.set(start, end, Some(Mark { at: now, is_check: true }));
             }
