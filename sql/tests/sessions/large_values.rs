@@ -100,7 +100,7 @@ async fn a_statement_touches_only_the_large_values_that_it_uses() {
     ok(&mut client, parts).await;
     for (text, expected) in [
         ("select id, name, n, xmin from t", (0, 0)),
-        ("update t set n = 1 where xmin <> 0 returning xmin", (0, 0)),
+        ("update t set n = 0 where xmin <> 0 returning xmin", (0, 0)),
         ("select body from t where id = 1", (1, 0)),
         ("select body from t where id + n = 1", (1, 0)),
         ("update t set n = n + 1 where id = 1 returning n", (0, 0)),
