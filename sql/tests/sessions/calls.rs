@@ -107,9 +107,12 @@ async fn a_fetch_of_one_row_is_a_call_and_evaluates_no_more_than_on_the_gateway(
         let (nodes, mut client, _) = Nodes::start(None).await;
         ok(&mut client, &format!("set remote_execution = {mode}")).await;
         let (before, mut output) = ((nodes.calls(), nodes.commits()), Transcript::default());
-        for statement in
-            ["update t set v = 1 returning k", "select sum(v) from t", "select 6 / (3 - k) from t"]
-        {
+        for statement in [
+            "update t set v = 1 returning k",
+            "select sum(v) from t",
+            // The gateway evaluates a whole batch, and the error comes in a later one.
+            "select 6 / (9000 - g) from generate_series(1, 9000) g where exists (table t)",
+        ] {
             client.parse("", statement, &[]).await.expect("Parse succeeds");
             client.bind("", "", &[]).await.expect("Bind succeeds");
             client.execute("", 1, true, &mut output).await.expect("Execute succeeds");

@@ -433,10 +433,6 @@ impl StatementContext<'_> {
         match txn.isolation() {
             Isolation::Serializable => Ok(true),
             Isolation::Snapshot => Ok(false),
-            // It may write no intent, but the statement can run again if its commit fails.
-            Isolation::ReadCommitted if txn.is_borrowed() && self.open.alone => {
-                txn.try_catch_up().await.or_sql().map(|_| false)
-            }
             Isolation::ReadCommitted if link.is_validated => Ok(false),
             Isolation::ReadCommitted => {
                 txn.write_through([]).await.or_sql()?;
