@@ -113,7 +113,7 @@ impl SizeScan {
         SizeScan { view, left, size: Size::default(), part_bytes, parts, intent_parts, at: 0 }
     }
 
-    /// Scans up to `versions` entries. Returns false when finished.
+    /// Scans up to `versions` entries, and as many KiB. Returns false when finished.
     pub fn slice(&mut self, versions: usize) -> Result<bool, EngineError> {
         let Some((space, span)) = self.left.pop() else { return Ok(false) };
         let (view, end) = (self.view.clone(), span.end.clone());
@@ -122,7 +122,7 @@ impl SizeScan {
             let suffix = keys::decode_engine_key_into(engine_key, &mut key)
                 .ok_or_else(|| EngineError::Corrupt(format!("undecodable key {engine_key:?}")))?;
             self.add(space, &key, key.len() + suffix.len() + value.len());
-            left -= 1;
+            left = left.saturating_sub(1 + (value.len() >> 10));
             if left > 0 {
                 return Ok(ControlFlow::Continue(()));
             }

@@ -96,8 +96,11 @@ async fn outage(seconds: u32, of_holder: bool, budget: u64, mutant: Option<Mutan
     let first = holder(&cluster).await;
     let gone = NODES.into_iter().find(|id| (*id == first) == of_holder).unwrap();
     let gateway = node(&cluster, NODES.into_iter().find(|id| *id != gone).unwrap());
-    write(&gateway, FIRST, 1_000..1_128, 4 << 10).await;
-    sleep(SECOND).await;
+    // These entries get truncated. A log that still held them would be larger than a snapshot.
+    for row in 1_000..1_128 {
+        write(&gateway, FIRST, [row], 4 << 10).await;
+    }
+    sleep(15 * SECOND).await;
     cluster.crash(gone).await;
     for row in 0..300 {
         let began = Instant::now();
