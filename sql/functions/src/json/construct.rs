@@ -195,6 +195,7 @@ pub(super) fn key(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
         Datum::Array(_) | Datum::Record(_) | Datum::Packed(TypeId::Json | TypeId::Jsonb, _) => {
             Err(invalid("key value must be scalar, not array, composite, or json"))
         }
+        Datum::Text(text) => ctx.reserve(text.len()).map(|()| String::from(&**text)),
         value => Ok(scalar_text(ctx, value)?.0),
     }
 }

@@ -148,7 +148,7 @@ impl StatementContext<'_> {
             if catalog.lacks_overloads(schema, name) {
                 continue;
             }
-            if !std::mem::replace(&mut is_renewed, true) {
+            if plan.absent_names.len() > 1 && !std::mem::replace(&mut is_renewed, true) {
                 catalog.renew_overloads(txn, &plan.absent_names).await?;
             }
             if !catalog.lacks_overloads(schema, name)

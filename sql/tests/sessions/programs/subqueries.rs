@@ -168,7 +168,7 @@ async fn a_row_trigger_sends_no_request_for_each_row() {
 #[tokio::test(start_paused = true)]
 async fn one_request_looks_for_the_overloads_of_all_functions() {
     let (cluster, mut client) = client(false).await;
-    let query = "select lower(name), upper(name), md5(name), abs(up) from p where id = $1";
+    let query = "select to_json(name), json_build_array(up), concat(up) from p where id = $1";
     client.parse("", query, &[]).await.unwrap();
     let mut least = usize::MAX;
     for _ in 0..3 {

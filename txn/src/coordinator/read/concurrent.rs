@@ -12,7 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use kv::keys::successor;
 
-use super::{SPANS_BYTES, SpanPage, rows_of};
+use super::{FAST_READS, SPANS_BYTES, SpanPage, rows_of};
 use crate::api::{BatchRequest, Get, RequestKind, Response, Scan, Span};
 use crate::coordinator::Txn;
 use crate::coordinator::error::TxnError;
@@ -112,6 +112,9 @@ impl Txn {
         &mut self,
         reads: &[PageRead],
     ) -> Result<Vec<Option<SpanPage>>, TxnError> {
+        if let [PageRead::Key(key)] = reads {
+            return Ok(vec![Some(page_of_key(key, self.get(key.clone()).await?))]);
+        }
         let mut pages = vec![None; reads.len()];
         if reads.len() > 1 {
             self.begin_plain_read()?;
@@ -141,7 +144,7 @@ impl Txn {
             let (places, keys): (Vec<usize>, Vec<Bytes>) = keys.into_iter().unzip();
             let values = self.get_many(&keys).await?;
             for ((at, key), value) in places.into_iter().zip(keys).zip(values) {
-                pages[at] = Some((value.map(|value| (key, value)).into_iter().collect(), None));
+                pages[at] = Some(page_of_key(&key, value));
             }
         }
         if !spans.is_empty() {
@@ -200,12 +203,21 @@ impl Txn {
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let deadline = self.op_deadline().min(self.sender.deadline_in(TIMEOUT));
         let (mut sends, mut done, wait) = (FuturesUnordered::new(), 0, LockWait::default());
+        let (mut found, mut bytes) = (vec![None; spans.len()], 0);
         while done < order.len() && sends.len() < MAX_BATCHES {
             let Ok(range) = self.sender.lookup(&starts[done], deadline).await else { break };
             let count = self.chunk(&starts[done..]).partition_point(|key| range.contains_key(key));
             let mut places = order[done..done + count].to_vec();
             done += count.max(1);
             places.retain(|at| spans[*at].end <= range.end || !reads[*at].is_reverse());
+            // A leaseholder on this node needs no request for keys.
+            let leading = places.iter().take(FAST_READS);
+            let leading = leading.take_while(|at| matches!(reads[**at], PageRead::Key(_)));
+            let keys: Vec<Bytes> = leading.map(|at| spans[*at].start.clone()).collect();
+            let values = self.fast_read_many(&keys).unwrap_or_default();
+            for (at, value) in places.drain(..values.len()).zip(values) {
+                found[at] = Some(page_of_key(&spans[at].start, value));
+            }
             if places.is_empty() {
                 continue;
             }
@@ -217,7 +229,6 @@ impl Txn {
                 (places, range_id, end, sender.send(range, batch, true, deadline).await)
             });
         }
-        let (mut found, mut bytes) = (vec![None; spans.len()], 0);
         while let Some((places, range_id, end, answer)) = sends.next().await {
             let Ok(answer) = answer else { continue };
             self.state.learn(&answer);
@@ -270,6 +281,10 @@ impl Txn {
         let order = if reverse { Order::Descending } else { Order::Ascending };
         Ok(Some(self.page_of(rows_of(response)?, covered, span, order, limit)))
     }
+}
+
+fn page_of_key(key: &Bytes, value: Option<Bytes>) -> SpanPage {
+    (value.map(|value| (key, value)).into_iter().collect(), None)
 }
 
 fn has_row(read: &Option<SpanPage>) -> bool {
