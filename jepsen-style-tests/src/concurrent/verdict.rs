@@ -125,7 +125,10 @@ impl Judge<'_> {
                 self.steps[*next].verb() != "BEGIN" && !self.steps[*next].ends_block()
             };
             let mut sent_early = (at + 1..other.ended.min(self.steps.len())).filter(follows);
-            if needs_no_wait && let Some(next) = sent_early.rfind(is_query) {
+            // No serial order explains a skipped or refused lock either.
+            let skips =
+                (0..self.steps.len()).find(|it| *it != at && self.steps[*it].avoids_waits());
+            if needs_no_wait && let Some(next) = sent_early.rfind(is_query).or(skips) {
                 break Verdict::Undefined(next);
             }
             break Verdict::Differs(describe(at, own, other));

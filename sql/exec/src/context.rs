@@ -366,6 +366,8 @@ pub(crate) struct Shared {
     pub(crate) upserted: Option<Vec<Datum>>,
     /// The most rows that the running operator's consumer wants for now. An operator locks no more.
     pub(crate) demand: u64,
+    /// The demand of an EXISTS, or of the consumer of lookup joins. It only sizes first pages.
+    pub(crate) likely_demand: u64,
     /// Other statements run between the fetches ([`crate::Execution::pause`]).
     pub(crate) is_paused: bool,
     /// The statement reads one row by its key, and nothing else.
@@ -436,6 +438,7 @@ impl Shared {
             upserted: None,
             load: None,
             demand: u64::MAX,
+            likely_demand: u64::MAX,
             is_paused: false,
             is_single_read: false,
             scans_lock: None,

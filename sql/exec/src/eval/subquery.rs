@@ -173,6 +173,19 @@ impl Run<'_> {
     }
 
     async fn answer(&mut self, kind: &SubqueryKind, plan: &Node) -> SqlResult<SubqueryResult> {
+        let needs_one = *kind == SubqueryKind::Exists && !self.is_correlated(plan);
+        let own = if needs_one { 1 } else { u64::MAX };
+        let outer = std::mem::replace(&mut self.shared.likely_demand, own);
+        let answer = self.compute_answer(kind, plan).await;
+        self.shared.likely_demand = outer;
+        answer
+    }
+
+    async fn compute_answer(
+        &mut self,
+        kind: &SubqueryKind,
+        plan: &Node,
+    ) -> SqlResult<SubqueryResult> {
         if let Some(correlated) = hashed_by(kind, plan) {
             return self.hash_rows(plan, correlated).await;
         }

@@ -181,11 +181,13 @@ impl Scan {
                     keys.reverse();
                 }
                 let left = limit.unwrap_or(u64::MAX);
+                let wanted = left.min(run.shared.demand).min(run.shared.likely_demand).max(1);
                 // Every row read is locked, so do not read past the limit.
                 let page = match how {
                     ReadMode::Locked(_) => {
                         usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
                     }
+                    ReadMode::Plain if wanted < 4 && !run.shared.is_paused => 4 * wanted as usize,
                     ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
                     // One request serves a typical page of results.
                     ReadMode::Plain if filter.is_none() && limit.is_some() => 2 * FIRST_PAGE,
@@ -195,7 +197,8 @@ impl Scan {
                     {
                         FIRST_PAGE.max(run.shared.demand as usize)
                     }
-                    ReadMode::Plain if left < 4 => 4 * left.max(1) as usize,
+                    // Other consumers of a queue may have locked its first rows.
+                    ReadMode::Looking(_) if wanted == 1 => FIRST_PAGE / 2,
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
                 // Secondary entries are small, so one request can read all that the limit needs.

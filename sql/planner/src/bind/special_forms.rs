@@ -53,7 +53,13 @@ impl Binder<'_> {
                 let position = self.origin.source_map.operator_before(low);
                 let low = syntax::lower_bound(low);
                 let value = self.located(expr)?;
-                let (from, to) = (self.located(low.expr)?, self.located(high)?);
+                let from = self.located(low.expr)?;
+                // The first comparison gives a parameter its type before the upper bound uses it.
+                if matches!(from.0, Expr::Param(_, SqlType::Unknown)) {
+                    let (value, from) = (self.budget.copy_located(&value)?, from.clone());
+                    self.compare_or_call(if *negated { "<" } else { ">=" }, value, from, position)?;
+                }
+                let to = self.located(high)?;
                 if !low.is_symmetric {
                     return self.bind_between(value, from, to, *negated, position);
                 }

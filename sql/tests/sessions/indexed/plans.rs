@@ -263,3 +263,18 @@ async fn a_hint_steers_a_prepared_statement_and_the_history_shows_it() {
     assert!(history.plans[0].outline.contains("by_b") && history.plans[1].outline.contains("by_a"));
     assert_eq!(found.plan_changed, history.plans[0].first);
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_wanted_row_needs_only_a_small_page() {
+    let mut pair = Pair::new(BLOG).await;
+    let prepare = "prepare page as select state from post order by id limit $1;
+        prepare near as select id from post where id::bigint between $1 and $1 + 1";
+    pair.same(prepare).await;
+    pair.same("execute near(5)").await;
+    pair.read_at_most(&[
+        (4, "execute page(1)"),
+        (8, "select p.id from post p join post q on q.id = p.author order by p.id limit 1"),
+        (8, "select exists (select from post where id > 20 and doc is not null)"),
+    ])
+    .await;
+}
