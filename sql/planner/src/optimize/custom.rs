@@ -174,6 +174,10 @@ fn answer(question: &Question, value: &dyn Fn(&Expr) -> Option<Datum>) -> Option
             ),
             other => rows(column, column.equal(Some(&other))),
         },
+        Question::Prefix(column, text, pattern) => {
+            let (from, to) = column.prefixed(&value(text)?, *pattern)?;
+            rows(column, to - from)
+        }
         Question::Between(column, [lower, upper]) => {
             let below =
                 |bound: &Option<Expr>, inclusive| column.below(&value(bound.as_ref()?)?, inclusive);

@@ -2,8 +2,10 @@
 //! a merge of ordered inputs, a sort of ties only, and grouping in index order.
 
 use sql_catalog::descriptor::family::{Bound, KeySource, Strategy};
+use sql_catalog::function::Body;
 use sql_plan::node::{self, SortMethod};
 use sql_plan::{Expr, Node, PlanMethod, SortKey};
+use sql_values::types::{Datum, SqlType};
 
 use super::cost;
 use super::demand::{Demand, SlotSet};
@@ -11,7 +13,7 @@ use super::estimate::{Profile, profile};
 use super::facts::Facts;
 use super::join_graph::Planner;
 use super::limit::{needs_reversal, provide_order, through};
-use super::properties::is_reorderable;
+use super::properties::{is_constant, is_reorderable};
 use super::selectivity::{column_of, groups};
 
 /// The most leading keys of a sort for which an index is sought.
@@ -61,6 +63,35 @@ fn is_divided_by(append: &node::Append, key: &SortKey) -> bool {
         && places
             .iter()
             .all(|at| matches!(table.family.children[*at].bound, Some(Bound::Range(..))))
+}
+
+/// Plans `min` or `max` from one index entry if conditions leave one group, as those of a lookup do.
+pub(super) fn extreme_of_group(node: &Node, planner: Planner, facts: &Facts<'_>) -> Option<Node> {
+    let Node::Aggregate(all) = node else { return None };
+    let ([call], Node::Scan(_)) = (&all.aggregates[..], &*all.input) else { return None };
+    let ([column @ Expr::Slot(..)], None, Body::Aggregate(_)) =
+        (&call.args[..], &call.filter, &call.function.body)
+    else {
+        return None;
+    };
+    let applies = matches!(&*call.function.name, "min" | "max")
+        && all.sets.is_empty()
+        && !all.keys.is_empty()
+        && all.keys.iter().all(|key| is_constant(key, &all.input, facts))
+        && facts.never_null(column, &all.input)
+        && is_reorderable(node, facts);
+    applies.then_some(())?;
+    let (descending, [slots, _]) = (call.function.name == "max", SlotSet::ALL.below(node));
+    let order = &[SortKey { expr: column.clone(), descending, nulls_first: descending }];
+    let mut input = planner((*all.input).clone(), Demand { order, rows: Some(1.0), slots }, facts);
+    // An index of the column alone could be read to its end for each group.
+    let has_key =
+        matches!(&input, Node::Scan(scan) if scan.spans.iter().any(|it| it.equalities() > 0));
+    (has_key && provide_order(&mut input, order, facts)).then(|| {
+        let limit = Some(Expr::Const(Datum::Int8(1), SqlType::Int8));
+        let first = node::Limit { input: Box::new(input), limit, offset: None, ties: Vec::new() };
+        Node::Aggregate(node::Aggregate { input: Box::new(Node::Limit(first)), ..all.clone() })
+    })
 }
 
 /// Returns a copy of the unplanned input of a node for which [`improve`] may find a better plan.

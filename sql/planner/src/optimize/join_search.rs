@@ -20,6 +20,10 @@ const GREEDY_STARTS: usize = 4;
 const MAX_RESTARTED: usize = 32;
 /// Added for a departure from the written order, so that small inputs keep their row order.
 const REORDERING: f64 = 5.0;
+/// The most outer rows whose lookups are favoured over reading a larger input whole.
+const PAGE_ROWS: f64 = 1_000.0;
+/// The factor by which their round trips count less.
+const PAGE_DISCOUNT: f64 = 8.0;
 
 /// A plan for a set of relations.
 pub(super) struct Candidate {
@@ -196,8 +200,16 @@ impl Search<'_> {
             // The lookup's own estimate assumes that every unique key exists. A semi or anti join
             // stops early only if the join's estimate also expects many matches.
             let matches = matching.rows(JoinKind::Inner, 1.0, right.cost.rows);
-            let inner =
+            let mut inner =
                 Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
+            // A page of lookups costs the same however large the table grows, and needs no column cache.
+            if !is_pinned
+                && !lookup.is_batched
+                && left.cost.rows * self.fraction <= PAGE_ROWS
+                && right.cost.rows > 2.0 * PAGE_ROWS
+            {
+                inner.startup /= PAGE_DISCOUNT;
+            }
             let mut cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
             // Each open-ended lookup may lock as much as the scan that it replaces.
             if is_open_ended(&lookup.node) {

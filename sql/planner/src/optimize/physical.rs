@@ -37,6 +37,9 @@ fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
             node => node,
         },
         node => {
+            if let Some(first) = first_rows::extreme_of_group(&node, plan, facts) {
+                return first;
+            }
             let source = first_rows::source(&node, demand, facts);
             let mut node = plan_inputs(node, demand, facts);
             if let Some(source) = source {

@@ -1,6 +1,6 @@
 //! What the optimizer would like to know about a statement's parameters.
 
-use sql_plan::Expr;
+use sql_plan::{Expr, Pattern};
 
 use super::statistics::Column;
 
@@ -15,6 +15,8 @@ pub(super) enum Question {
     Size(Expr),
     /// How many rows have the value, or one of the array's?
     Equal(Box<Column>, Expr),
+    /// How many rows have the pattern's prefix?
+    Prefix(Box<Column>, Expr, Pattern),
     /// How many rows lie between a lower and an upper bound?
     Between(Box<Column>, [Option<Expr>; 2]),
 }
@@ -22,7 +24,10 @@ pub(super) enum Question {
 impl Question {
     pub(super) fn exprs(&self) -> Vec<&Expr> {
         match self {
-            Question::Holds(expr) | Question::Size(expr) | Question::Equal(_, expr) => vec![expr],
+            Question::Holds(expr)
+            | Question::Size(expr)
+            | Question::Equal(_, expr)
+            | Question::Prefix(_, expr, _) => vec![expr],
             Question::Is(parameter, constant) => vec![parameter, constant],
             Question::Between(_, bounds) => bounds.iter().flatten().collect(),
         }

@@ -203,15 +203,17 @@ pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<
     let (mut low, mut high) = (0.0, present);
     let (mut sides, mut is_known) = ([false; 2], true);
     for bound in bounds {
-        let below = |value, inclusive| column.below(&constant(value, facts)?, inclusive);
+        // A class of values is judged by one partition, and may cover any share of the others.
+        let known = |value: &Expr| {
+            constant(value, facts).filter(|_| !(column.is_of_partition && is_of_parameters(value)))
+        };
+        let below = |value, inclusive| column.below(&known(value)?, inclusive);
         let range = match bound {
             KeyBound::NotNull => continue,
             KeyBound::Lower(value, inclusive) => below(value, !inclusive).zip(Some(present)),
             KeyBound::Upper(value, inclusive) => Some(0.0).zip(below(value, *inclusive)),
-            KeyBound::Prefix(Expr::Const(Datum::Text(text), _), pattern) if !facts.hides_rows => {
-                let prefix = pattern.prefix(text, column.ty);
-                let end = Datum::text(format!("{prefix}{}", char::MAX));
-                column.below(&Datum::text(prefix), false).zip(column.below(&end, true))
+            KeyBound::Prefix(text, pattern) if !facts.hides_rows => {
+                known(text).and_then(|text| column.prefixed(&text, *pattern))
             }
             KeyBound::Prefix(..) => None,
         };
@@ -232,15 +234,21 @@ pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<
 }
 
 fn ask_about_bounds(column: &Column, bounds: &[KeyBound], facts: &Facts<'_>) {
+    if column.is_of_partition || !column.tells_values_apart() {
+        return;
+    }
     let mut ends = [None, None];
     for bound in bounds {
         match bound {
             KeyBound::Lower(value, _) => ends[0] = Some(value),
             KeyBound::Upper(value, _) => ends[1] = Some(value),
+            KeyBound::Prefix(text, pattern) if !facts.hides_rows && is_of_parameters(text) => {
+                facts.ask(Question::Prefix(Box::new(column.clone()), text.clone(), *pattern));
+            }
             KeyBound::NotNull | KeyBound::Prefix(..) => {}
         }
     }
-    if ends.into_iter().flatten().any(is_of_parameters) && column.tells_values_apart() {
+    if ends.into_iter().flatten().any(is_of_parameters) {
         facts.ask(Question::Between(Box::new(column.clone()), ends.map(|end| end.cloned())));
     }
 }

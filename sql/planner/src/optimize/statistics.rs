@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
 use sql_catalog::statistics::{ColumnStatistics, TableStatistics};
-use sql_plan::Expr;
+use sql_plan::{Expr, Pattern};
 use sql_values::types::datetime::DAY;
 use sql_values::types::{Datum, Form, SqlType};
 
@@ -82,6 +82,8 @@ pub(super) struct Column {
     pub(super) distinct: f64,
     /// True if `distinct` is a default.
     pub(super) is_guess: bool,
+    /// True if the statistics are those of one partition.
+    pub(super) is_of_partition: bool,
     pub(super) null_fraction: f64,
     /// The table that the values come from, and its row count.
     pub(super) source: Option<(TableId, f64)>,
@@ -134,6 +136,7 @@ impl Column {
             ty,
             distinct,
             is_guess: true,
+            is_of_partition: false,
             null_fraction: 0.0,
             source: None,
             statistics: None,
@@ -191,6 +194,7 @@ impl Column {
         let default = indexes().next().map_or(DEFAULT_DISTINCT, |_| rows / DEFAULT_ROWS_PER_KEY);
         Column {
             is_guess: known.is_none(),
+            is_of_partition: table.family.is_partition,
             null_fraction,
             source: Some((table.id, rows)),
             statistics: found.and(all).map(|all| (all.clone(), column.id)),
@@ -275,6 +279,14 @@ impl Column {
     fn uncommon(&self, found: &ColumnStatistics) -> f64 {
         let common: f64 = found.common.iter().map(|(_, frequency)| frequency).sum();
         probability(1.0 - self.null_fraction - common)
+    }
+
+    /// Returns the fractions of rows below those with a pattern's prefix, and up to the last of them.
+    pub(super) fn prefixed(&self, text: &Datum, pattern: Pattern) -> Option<(f64, f64)> {
+        let Datum::Text(text) = text else { return None };
+        let prefix = pattern.prefix(text, self.ty);
+        let end = Datum::text(format!("{prefix}{}", char::MAX));
+        self.below(&Datum::text(prefix), false).zip(self.below(&end, true))
     }
 
     /// Returns the fraction of rows below a value, or up to it if `inclusive`.

@@ -95,6 +95,7 @@ async fn a_limit_stops_windows_sorts_and_groups() {
             "select at from (select at, rank() over (partition by author order by at desc) r from post) x where r = 1 limit 3",
         ),
         (20, "select id from author where id = 5 and exists (select from post where id % 2 = 0)"),
+        (1, "select author, max(at) from post where author = 5 group by author"),
         (5, "select id, 1 k from post order by k, id limit 5"),
         (
             20,
@@ -147,6 +148,7 @@ async fn plans_follow_parameter_values() {
         "prepare optional (int) as select id from post where $1 is null or author = $1 order by at desc, id desc limit 3;
          prepare defaulted (int) as select count(*) from post where author = coalesce($1, author);
          prepare skewed (text) as select id from post where state = $1 and at > 300 order by id;
+         prepare prefixed (text) as select id from post where state like $1 order by id limit 1;
          prepare keyed (text, text) as select id from post where doc ->> $1 = $2",
     )
     .await;
@@ -158,6 +160,8 @@ async fn plans_follow_parameter_values() {
         (1000, "execute defaulted (null)"),
         (6, "execute skewed ('new')"),
         (200, "execute skewed ('done')"),
+        (6, "execute prefixed ('ne%')"),
+        (1000, "execute prefixed ('%e%')"),
         (2, "execute keyed ('k', '7')"),
         (1000, "execute keyed ('other', '7')"),
     ];
