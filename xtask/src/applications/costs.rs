@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::external::install;
 use crate::external::process::{Result, run};
-use crate::external::servers::{Login, Server, isolated, postgres_bin};
+use crate::external::servers::{Login, Server, default_binary, isolated, postgres_bin};
 
 /// Lets `application` fill `database` on a PostgreSQL that logs its statements. Then grows the data,
 /// copies it to Meridian, and returns the report of the harness's `compare --costs`.
@@ -32,7 +31,7 @@ pub(super) fn rank(
     fs::remove_file(dump)?;
     meridian.root.sql("ANALYZE")?;
 
-    let mut compare = isolated(install::target_dir().join("release/jepsen-style-tests"));
+    let mut compare = isolated(default_binary().with_file_name("jepsen-style-tests"));
     compare.args(["compare", "--costs", "--examples", "10", "--postgres", &theirs.url()]);
     compare.args(["--address", &format!("127.0.0.1:{}", meridian.root.port)]);
     compare.args(["--pid", &meridian.pid().to_string(), "--statement-log"]).arg(statements);
