@@ -111,6 +111,8 @@ pub trait ServerMemory {
     fn reads_stored_locks(&self, key: &[u8]) -> bool;
     /// Whether the transaction's record could still be created.
     fn may_create_record(&self, txn: &TxnMeta) -> bool;
+    /// When the process started, if its node has never had a peer.
+    fn alone_since(&self) -> Option<Timestamp>;
 }
 
 /// Builds and reports an event if the node has an observer.

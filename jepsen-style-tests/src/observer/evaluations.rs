@@ -46,6 +46,7 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
                 txn,
                 read_ts: txn.read_ts,
                 now: 0,
+                alone_since: 0,
                 is_one_phase: false,
                 is_current: false,
                 is_closed: matches!(event, TxnEvent::ReadPast(..)),
@@ -110,6 +111,8 @@ struct Batch<'a> {
     txn: &'a TxnMeta,
     read_ts: u64,
     now: u64,
+    /// The start of a node without peers, which no earlier coordinator has survived, or zero.
+    alone_since: u64,
     is_one_phase: bool,
     /// No other lease or descriptor has been applied anywhere since it began.
     is_current: bool,
@@ -142,6 +145,7 @@ fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
         txn: evaluated.request.txn.as_ref().unwrap_or(&anonymous),
         read_ts: evaluated.read_ts.raw(),
         now: evaluated.now.raw(),
+        alone_since: evaluated.memory.alone_since().map_or(0, |ts| ts.raw()),
         is_one_phase: matches!(kinds.clone().next_back(), Some(RequestKind::EndTxn(end)) if end.one_phase),
         is_current,
         is_closed: false,
@@ -303,7 +307,8 @@ fn pushed(model: &mut Model, batch: &Batch<'_>, push: &PushTxn, response: &Respo
         Some((TxnStatus::Aborted, _)) => {}
         Some((status, heartbeat)) => {
             require!(status == TxnStatus::Pending, RULE, "{status:?} {id:x} was reported aborted");
-            let is_expired = time(batch.now) > time(heartbeat).saturating_add(TXN_EXPIRY);
+            let is_expired = time(batch.now) > time(heartbeat).saturating_add(TXN_EXPIRY)
+                || heartbeat < batch.alone_since;
             require!(is_expired, RULE, "{id:x} was aborted despite a recent heartbeat");
             model.reach(batch.node, Path::AbandonedAborted);
         }

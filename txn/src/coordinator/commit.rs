@@ -171,9 +171,20 @@ impl Txn {
             // A second delivery of that request may have found a timestamp after all.
             if self.commit.has_sent_checks
                 && result.as_ref().is_err_and(|error| *error != TxnError::Ambiguous)
-                && let Ok(Attempt::Committed(ts)) = Box::pin(self.settle_one_phase(None)).await
             {
-                return Ok(ts);
+                // A refusal that the anchor has recorded, such as a lock timeout, proves the failure.
+                let is_unproven = !self.flushed
+                    && matches!(
+                        result,
+                        Err(TxnError::Retry { .. }
+                            | TxnError::Unavailable
+                            | TxnError::RangeUnavailable(_))
+                    );
+                match Box::pin(self.settle_one_phase(None)).await {
+                    Ok(Attempt::Committed(ts)) => return Ok(ts),
+                    Err(TxnError::Ambiguous) if is_unproven => return Err(TxnError::Ambiguous),
+                    _ => {}
+                }
             }
             match result {
                 Err(error) if may_renew && self.renew_after(&error) => may_renew = false,

@@ -56,6 +56,10 @@ impl ServerMemory for ServerState {
         self.locks.has_spilled(key, &kv::keys::successor(key))
     }
 
+    fn alone_since(&self) -> Option<Timestamp> {
+        self.env.clock.alone_since()
+    }
+
     fn may_create_record(&self, txn: &TxnMeta) -> bool {
         self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
     }

@@ -367,7 +367,9 @@ impl StatementContext<'_> {
         };
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
         let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        // A validation waits for the writers of children, whose deferred checks would wait for it.
         let is_validated = side == Side::Referenced
+            && key.deferral == Deferral::Never
             && self.open.is_read_committed()
             && self.open.alone
             && !self.calls.is_nested()
