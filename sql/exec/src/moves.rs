@@ -11,6 +11,9 @@
 //!   rows advances, a row may have moved into the part already scanned, so all markers of the table
 //!   are checked.
 //! - MOVES-4. Before `Gate::MovedRows`, no markers are written, and a deletion counts as a move.
+//! - MOVES-5. A row that takes a key which its transaction has deleted looks like an update, while
+//!   the transaction's other new rows stay hidden. It deletes the marker of that key's marker. Only a
+//!   statement that can restart checks those, because any other would fail.
 
 use std::ops::Range;
 
@@ -50,6 +53,30 @@ pub(crate) fn record(key: &[u8], run: &mut Run<'_>) -> SqlResult<()> {
         Some(marker) => run.shared.pending.delete_marker(&marker),
         None => Ok(()),
     }
+}
+
+/// Call when a row takes a free primary key (MOVES-5). `is_freed` says that the statement has freed it.
+pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> SqlResult<()> {
+    let is_reused = run.txn.take_own_deletion(key) || is_freed;
+    match is_reused.then(|| marker(key)).flatten() {
+        Some(marker) => record(&marker, run),
+        None => Ok(()),
+    }
+}
+
+/// Fails if spans of markers have changed since a timestamp.
+async fn check_markers(
+    mut spans: Vec<Range<Bytes>>,
+    since: Timestamp,
+    run: &mut Run<'_>,
+) -> Result<(), TxnError> {
+    if has_markers(run.txn) && run.ctx.may_restart && !run.shared.is_streaming() {
+        let of_reuse = |span: &Range<Bytes>| Some(marker(&span.start)?..marker(&span.end)?);
+        let further: Vec<_> = spans.iter().filter_map(of_reuse).collect();
+        spans.extend(further);
+    }
+    let now = run.txn.read_ts();
+    run.txn.ensure_unchanged(spans, since, now).await
 }
 
 /// False if a scan names one primary key of a table without siblings, which no moved row matches.
@@ -93,7 +120,9 @@ pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
     {
         return Ok(());
     }
-    let spans = run.shared.watched.iter().map(|table| row::index_span(*table, MARKERS)).collect();
+    // The markers of MOVES-5 come first, and move no row.
+    let all = run.shared.watched.iter().map(|table| row::index_span(*table, MARKERS));
+    let spans = all.filter_map(|span| Some(marker(&span.end)?..span.end)).collect();
     run.txn.ensure_unchanged(spans, since, now).await.or_sql()
 }
 
@@ -119,8 +148,7 @@ pub(crate) async fn check_keys(
         keys.iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0.clone()).collect()
     };
     let spans = checked.iter().map(|key| key.clone()..row::after(key)).collect();
-    let now = run.txn.read_ts();
-    run.txn.ensure_unchanged(spans, since, now).await
+    check_markers(spans, since, run).await
 }
 
 /// Enforces MOVES-2 for a span of a primary index whose rows have just been locked.
@@ -133,6 +161,5 @@ pub(crate) async fn check_span(
         return Ok(());
     };
     let (Some(start), Some(end)) = (marker(&span.start), marker(&span.end)) else { return Ok(()) };
-    let now = run.txn.read_ts();
-    run.txn.ensure_unchanged(std::iter::once(start..end).collect(), since, now).await
+    check_markers(std::iter::once(start..end).collect(), since, run).await
 }

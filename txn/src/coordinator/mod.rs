@@ -170,6 +170,8 @@ pub struct Txn {
     operation: Operation,
     /// The keys that a tentative read has locked so far.
     tentative_reads: Vec<tentative::Read>,
+    /// The keys at which locking reads have recently found its own stored deletions.
+    found_deletions: BTreeSet<Bytes>,
     requests: RequestTimes,
     certainty: Certainty,
     snapshots: Snapshots,
@@ -224,6 +226,7 @@ impl Txn {
             statement: StatementMode::default(),
             operation: Operation::Ordinary,
             tentative_reads: Vec::new(),
+            found_deletions: BTreeSet::new(),
             requests: RequestTimes::default(),
             certainty: Certainty::default(),
             snapshots: Snapshots::default(),

@@ -41,6 +41,9 @@ use crate::api::{
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
 
+/// Bounds [`Txn::take_own_deletion`] at a few batches of writes.
+const MAX_FOUND_DELETIONS: usize = 4_096;
+
 /// Rows that one request asks for at most.
 const PAGE_ROWS: usize = 10_000;
 
@@ -118,10 +121,35 @@ impl Txn {
             return Ok(None);
         }
         self.note_read((key.clone(), successor(&key)), locked, std::iter::once(key.clone()));
-        let value = value_of(response, &key)?;
+        let value = self.value_of(response, &key, lock)?;
         self.note_row_lock(&key, locked, value.is_some());
         self.keep_locked_row(&key, value.as_deref(), locked);
         Ok(buffered.unwrap_or(value))
+    }
+
+    /// Returns the value of a key in the answer to its get.
+    fn value_of(
+        &mut self,
+        response: Response,
+        key: &Bytes,
+        lock: Option<RowLock>,
+    ) -> Result<Option<Bytes>, TxnError> {
+        let is_own = response.own_sequence > 0;
+        let value = rows_of(response)?.into_value(key);
+        if is_own && lock.is_some() && value.is_none() {
+            // Nothing asks for the keys of secondary indexes, which follow those of their rows.
+            if self.found_deletions.len() >= MAX_FOUND_DELETIONS {
+                self.found_deletions.pop_last();
+            }
+            self.found_deletions.insert(Bytes::copy_from_slice(key));
+        }
+        Ok(value)
+    }
+
+    /// Returns whether a key that a locking read has just found absent was deleted by this
+    /// transaction. Answers only once for each read.
+    pub fn take_own_deletion(&mut self, key: &Bytes) -> bool {
+        self.found_deletions.remove(key) || self.buffer.get(key).is_some()
     }
 
     /// Tries the local fast path for a point read. Returns `None` if a request is needed.
@@ -281,7 +309,7 @@ impl Txn {
                 if response.own_sequence > 0 {
                     own.push((key.clone(), response.own_sequence));
                 }
-                let value = value_of(response, key)?;
+                let value = self.value_of(response, key, lock)?;
                 self.note_row_lock(key, locked, value.is_some());
                 self.keep_locked_row(key, value.as_deref(), locked);
                 found.push(value);
@@ -783,11 +811,6 @@ impl Txn {
             }
         }
     }
-}
-
-/// The value of a key in the answer to its get.
-fn value_of(response: Response, key: &Bytes) -> Result<Option<Bytes>, TxnError> {
-    Ok(rows_of(response)?.into_value(key))
 }
 
 fn rows_of(response: Response) -> Result<Rows, TxnError> {

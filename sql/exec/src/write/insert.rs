@@ -119,6 +119,10 @@ impl Run<'_> {
             if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
             }
+            if entry.exclusive && index.id == table.primary_id() {
+                let is_freed = self.shared.pending.contains(&claimed.key);
+                crate::moves::record_reuse(&claimed.key, is_freed, self)?;
+            }
             if self.may_have_large((table, index), &entry.value) {
                 entry.value =
                     Box::pin(self.store_large((table, index), (&claimed.key, entry.value), None))

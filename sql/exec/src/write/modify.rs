@@ -284,6 +284,8 @@ impl Run<'_> {
                         return Err(error);
                     }
                     self.shared.pending.contest(after.key.clone(), error)?;
+                } else if position == 0 {
+                    moves::record_reuse(&after.key, false, self)?;
                 }
             } else if !table.holds_rows(index)
                 && store::entry(table, index, old)?.value == after.value
