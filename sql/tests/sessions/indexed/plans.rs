@@ -95,6 +95,7 @@ async fn a_limit_stops_windows_sorts_and_groups() {
             "select at from (select at, rank() over (partition by author order by at desc) r from post) x where r = 1 limit 3",
         ),
         (20, "select id from author where id = 5 and exists (select from post where id % 2 = 0)"),
+        (1, "select author, max(at) from post where author = 5 group by author"),
         (5, "select id, 1 k from post order by k, id limit 5"),
         (
             20,
@@ -147,6 +148,7 @@ async fn plans_follow_parameter_values() {
         "prepare optional (int) as select id from post where $1 is null or author = $1 order by at desc, id desc limit 3;
          prepare defaulted (int) as select count(*) from post where author = coalesce($1, author);
          prepare skewed (text) as select id from post where state = $1 and at > 300 order by id;
+         prepare prefixed (text) as select id from post where state like $1 order by id limit 1;
          prepare keyed (text, text) as select id from post where doc ->> $1 = $2",
     )
     .await;
@@ -158,6 +160,8 @@ async fn plans_follow_parameter_values() {
         (1000, "execute defaulted (null)"),
         (6, "execute skewed ('new')"),
         (200, "execute skewed ('done')"),
+        (6, "execute prefixed ('ne%')"),
+        (1000, "execute prefixed ('%e%')"),
         (2, "execute keyed ('k', '7')"),
         (1000, "execute keyed ('other', '7')"),
     ];
@@ -262,4 +266,19 @@ async fn a_hint_steers_a_prepared_statement_and_the_history_shows_it() {
     assert_eq!(history.minutes.iter().map(|it| it.calls).collect::<Vec<_>>(), [1, 1]);
     assert!(history.plans[0].outline.contains("by_b") && history.plans[1].outline.contains("by_a"));
     assert_eq!(found.plan_changed, history.plans[0].first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_wanted_row_needs_only_a_small_page() {
+    let mut pair = Pair::new(BLOG).await;
+    let prepare = "prepare page as select state from post order by id limit $1;
+        prepare near as select id from post where id::bigint between $1 and $1 + 1";
+    pair.same(prepare).await;
+    pair.same("execute near(5)").await;
+    pair.read_at_most(&[
+        (4, "execute page(1)"),
+        (8, "select p.id from post p join post q on q.id = p.author order by p.id limit 1"),
+        (8, "select exists (select from post where id > 20 and doc is not null)"),
+    ])
+    .await;
 }
