@@ -571,7 +571,7 @@ async fn a_slow_delete_leaves_no_entry_in_a_new_expression_index() {
 #[tokio::test(start_paused = true)]
 async fn an_index_job_fails_on_a_row_that_its_value_makes_too_large() {
     let setup = "create table t (id int primary key, n int); set ingest_threshold = 50;
-        insert into t select g, case g when 1 then 4000000 else 1 end from generate_series(1, 120) g;
+        insert into t select g, case g when 1 then 8000000 else 1 end from generate_series(1, 120) g;
         alter table t add body text; update t set body = repeat('x', n)";
     let [builder, _] = &mut *pair(setup).await;
     let build = "create index on t using gin ((array[body || ''])) where id > 0";
