@@ -355,10 +355,10 @@ impl Bench {
         let span = engine_span(space, &[DATA_PREFIX], KEYSPACE_END);
         self.cluster.ids().into_iter().filter_map(|id| self.cluster.engine(id)).any(|engine| {
             let snapshot = engine.snapshot();
-            // Receipts stay, so that later calls can overwrite them.
+            // Receipts stay, so that later calls can overwrite them. A record begins with its format.
             let is_receipt = |value: &[u8]| {
                 space == Space::RangeLocal
-                    && TxnRecord::decode(value).is_ok_and(|it| it.output.is_some())
+                    && TxnRecord::decode(&value[1..]).is_ok_and(|it| it.output.is_some())
             };
             snapshot.scan(span.clone()).flatten().any(|(_, value)| !is_receipt(&value))
         })

@@ -224,11 +224,11 @@ impl Binder<'_> {
             Some(Err(error)) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {
                 return Err(error);
             }
-            // The relation may exist by the time that a cached plan runs again.
-            Some(Err(_)) if !number => self.resolver.look_up(CatalogPreload::Objects),
             _ => {}
         }
         if ty.holds_names() && !number {
+            // A cached plan runs without the descriptors that its binding has loaded.
+            self.resolver.look_up(CatalogPreload::Objects);
             return later();
         }
         // The cast sends a notice, which a constant in a cached plan could not repeat.
