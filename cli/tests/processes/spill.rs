@@ -9,7 +9,7 @@ fn temporary_files_obey_their_quota_and_are_deleted() {
     let start = || Node::start_or_join(&store, &sql, &rpc, None, &["--sql-temp-storage", "16MiB"]);
     let files = || std::fs::read_dir(store.join("sql-temp")).map_or(0, Iterator::count);
     let sort = |rows: u32| {
-        format!("SELECT g FROM generate_series(1, {rows}) g ORDER BY repeat('x', 500), -g")
+        format!("SELECT g FROM generate_series(1, {rows}) g ORDER BY repeat('x', 500 + 0 * g), -g")
     };
     let mut node = start();
     node.sql("SELECT 1");
