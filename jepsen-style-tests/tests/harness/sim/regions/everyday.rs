@@ -266,7 +266,10 @@ async fn a_regional_snapshot_sees_a_remote_commit_by_a_fast_clock() {
             reader.run("SELECT v FROM t").await;
             wan.cluster.set_clock_error(NodeId(1), 200);
             let mut missed = 0;
-            for _ in 0..5 {
+            for round in 0..10 {
+                // A statement at its leaseholder takes its snapshot there, which hides the mutant.
+                let setting = ["SET remote_execution = off", "RESET remote_execution"][round / 5];
+                reader.run(setting).await;
                 let written = writer.run("UPDATE t SET v = v + 1 RETURNING v").await;
                 let seen = reader.run("BEGIN READ ONLY; SELECT v FROM t; COMMIT").await;
                 missed += u32::from(seen != written);
