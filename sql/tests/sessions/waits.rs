@@ -301,3 +301,22 @@ async fn a_repeated_parse_shares_its_tree_and_keeps_its_errors() {
         assert_eq!(node.shared_query(text).is_some(), is_valid, "{text}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_does_not_wait_for_a_child_whose_check_is_deferred() {
+    let cluster = LocalCluster::new();
+    let [first, second] = &mut *single_node(&cluster).await;
+    ok(first, "create table c (parent int primary key references t initially deferred)").await;
+    ok(first, "create table d (parent int references c); insert into c values (2)").await;
+    ok(first, BEGIN).await;
+    ok(first, "insert into c values (1)").await;
+    // The removal of a referenced key turns all of the block's writes into intents.
+    let is_put = |request: &RequestKind| matches!(request, RequestKind::Put(_));
+    let before = count(&cluster, is_put);
+    ok(first, "delete from c where parent = 2").await;
+    assert!(count(&cluster, is_put) >= before + 2);
+    ok(second, "set default_transaction_isolation = 'read committed'; set lock_timeout = '2s'")
+        .await;
+    ok(second, "delete from t where id = 1").await;
+    assert_eq!(state(first, "commit").await, "23503");
+}

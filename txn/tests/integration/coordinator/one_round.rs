@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv::api::RangeService;
 use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::sleep;
-use txn::db::{Db, Isolation, RowLock, Txn, TxnOptions};
-use txn_testing::LocalCluster;
+use txn::api::ErrorKind;
+use txn::db::{Db, Isolation, RowLock, Txn, TxnError, TxnOptions};
+use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::async_locks::{KEY_SHARE, block, commit, is_locked, set, start};
 use super::end_to_end::{bytes, get};
@@ -103,4 +105,30 @@ async fn locks_ahead_answer_their_reads_or_are_all_released() {
     cluster.change_lease(b"n");
     set(&db, "n", None).await;
     assert!(commit(txn, &["b"]).await.is_err_and(|error| error.is_retry()));
+}
+
+/// The gateway's own refresh then fails on the transaction's write.
+#[tokio::test(start_paused = true)]
+async fn a_refused_commit_whose_duplicate_succeeds_is_not_reported_as_failed() {
+    for (fails_over, expected) in [(false, Ok(())), (true, Err(TxnError::Ambiguous))] {
+        let (cluster, db) = start(None).await;
+        let txn = pushed(&db, Isolation::Serializable, false).await;
+        sleep(Duration::from_millis(1)).await;
+        for (request, fate) in
+            [("commit", SendFault::Refused(ErrorKind::RetryAt)), ("refresh", SendFault::Late(10))]
+        {
+            cluster.meet(FaultTrigger { request: request.into(), fate, times: 1 });
+        }
+        let duplicate = async {
+            sleep(Duration::from_millis(5)).await;
+            let batch = cluster.sent().into_iter().find(|it| !it.checks.is_empty()).unwrap();
+            let range = cluster.range_of(b"a").id();
+            assert_eq!(cluster.server().execute(range, Arc::new(batch)).await.unwrap().error, None);
+            if fails_over {
+                cluster.change_lease(b"a");
+            }
+        };
+        assert_eq!(tokio::join!(commit(txn, &["a", "c"]), duplicate).0, expected);
+        assert_eq!(get(&db, "c").await, 2);
+    }
 }
