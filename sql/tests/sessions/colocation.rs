@@ -23,7 +23,7 @@ const SCHEMA: &str = "CREATE TABLE shared (k int);
 const LATER: &str = "CREATE TABLE c1 (t int) WITH (colocate = 'tenants FOR VALUES IN (1)')";
 
 async fn oid(client: &mut Session, table: &str) -> u32 {
-    first(client, &format!("SELECT '{table}'::regclass::oid")).await.parse().unwrap()
+    first(client, &format!("SELECT '{table}'::regclass::oid")).await.parse().expect("an OID")
 }
 
 /// Returns for each table the position of the first one that it stays with.
@@ -31,9 +31,9 @@ async fn groups(client: &mut Session, tables: &str) -> Vec<usize> {
     let mut spans = Vec::new();
     for table in tables.split(' ') {
         let place = DatabaseId::FIRST.place(TableId(oid(client, table).await));
-        spans.push(colocated_span(&table_prefix(place)).unwrap());
+        spans.push(colocated_span(&table_prefix(place)).expect("a table key"));
     }
-    spans.iter().map(|span| spans.iter().position(|other| other == span).unwrap()).collect()
+    spans.iter().map(|span| spans.iter().position(|other| other == span).expect("listed")).collect()
 }
 
 #[tokio::test(start_paused = true)]
