@@ -109,7 +109,9 @@ pub(crate) struct RestorePlan {
 impl RestorePlan {
     /// Returns the first ID of each colocation group in the source.
     fn old_blocks(&self) -> Vec<u32> {
-        let ids = self.old_ids.iter().filter(|_| self.has_version_4);
+        // New IDs must ascend like the old ones, so groups dissolve if an ID lies above them.
+        let are_last = self.old_ids.last().is_some_and(|id| *id < colocation::REGION.end);
+        let ids = self.old_ids.iter().filter(|_| self.has_version_4 && are_last);
         let mut starts: Vec<_> =
             ids.filter_map(|id| Some(colocation::block_of(*id)?.start)).collect();
         starts.dedup();

@@ -86,12 +86,7 @@ async fn assert_caught_up(cluster: &Cluster, at: NodeId) {
 }
 
 /// Stops the leaseholder or a follower during 300 writes. Returns the snapshots that it then needs.
-async fn outage(seconds: u32, of_holder: bool, budget: u64, mutant: Option<Mutant>) -> u64 {
-    let store = StoreConfig {
-        log_budget_bytes: budget,
-        log_entries_max: 40 + u64::from(seconds),
-        ..scaled()
-    };
+async fn outage(seconds: u32, of_holder: bool, store: StoreConfig, mutant: Option<Mutant>) -> u64 {
     let cluster = start(Growth::of_size(3, false), store, mutant).await;
     let first = holder(&cluster).await;
     let gone = NODES.into_iter().find(|id| (*id == first) == of_holder).unwrap();
@@ -120,13 +115,22 @@ async fn outage(seconds: u32, of_holder: bool, budget: u64, mutant: Option<Mutan
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_catches_up_from_the_log_after_a_minute() {
-    assert_eq!(in_the_world(outage(60, true, 1 << 20, None)).await, 0);
+    // A snapshot of the data would take 32 s, and the replica gets 3 s to catch up.
+    let store = StoreConfig {
+        log_budget_bytes: 1 << 20,
+        snapshot_part_bytes: 1 << 10,
+        snapshot_bytes_per_second: 16 << 10,
+        ..scaled()
+    };
+    let snapshots = in_the_world(outage(60, true, store, None)).await;
+    assert!(snapshots <= 1, "only the meta range is smaller than its log");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_full_log_budget_causes_a_snapshot() {
     for (mutant, snapshots) in [(None, 1), (Some(Mutant::LogBudgetIgnored), 0)] {
-        assert_eq!(in_the_world(outage(6, false, 100 << 10, mutant)).await, snapshots);
+        let store = StoreConfig { log_budget_bytes: 100 << 10, log_entries_max: 46, ..scaled() };
+        assert_eq!(in_the_world(outage(6, false, store, mutant)).await, snapshots);
     }
 }
 
