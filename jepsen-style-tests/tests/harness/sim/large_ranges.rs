@@ -408,14 +408,21 @@ async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
             }
             last.values().sum()
         };
-        sleep(SECOND / 5).await;
-        let before = entries();
-        for turn in 0..WAREHOUSES * ORDERS {
-            order_and_pay(client, turn % WAREHOUSES, 1 + turn).await;
+        // Moves of replicas and leases also take entries, so wait for a round without them.
+        let mut each = Vec::new();
+        for round in 0.. {
+            sleep(10 * SECOND).await;
+            let (before, turns) = (entries(), WAREHOUSES * ORDERS);
+            for turn in 0..turns {
+                order_and_pay(client, turn % WAREHOUSES, 1 + round * turns + turn).await;
+            }
+            sleep(SECOND / 2).await;
+            each.push(entries().saturating_sub(before) as f64 / (2 * turns) as f64);
+            if each.last().is_some_and(|last| (1.0..=1.05).contains(last)) {
+                break;
+            }
+            assert!(round < 12, "entries for each transaction: {each:?}");
         }
-        sleep(SECOND / 2).await;
-        let each = (entries() - before) as f64 / (2 * WAREHOUSES * ORDERS) as f64;
-        assert!((1.0..=1.05).contains(&each), "{each} entries for each transaction");
         stop(cluster).await;
     })
     .await;
