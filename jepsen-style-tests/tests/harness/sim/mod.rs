@@ -272,8 +272,8 @@ async fn lists_without_pauses(cluster: &Rc<Cluster>, crowd: usize) -> Loads {
 }
 
 /// Returns the longest list-append transaction in a cluster without faults.
-async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
-    let cluster = Rc::new(Cluster::start(1, mutant, None).await);
+async fn longest_without_faults() -> Duration {
+    let cluster = Rc::new(Cluster::start(1, None, None).await);
     let loads = Box::pin(lists_without_pauses(&cluster, 1)).await;
     let tasks = loads.begin(Duration::from_secs(30));
     assert_eq!(drain(tasks, Duration::from_secs(60)).await, None);
@@ -283,14 +283,40 @@ async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
     Duration::from_nanos(histories[0].1.calls().iter().map(took).max().unwrap())
 }
 
+/// Drops a commit while it waits for another transaction. Returns how long its own lock has lasted.
+async fn lock_time_of_interrupted_commit(mutant: Option<Mutant>) -> Duration {
+    let cluster = Cluster::start(costs::plain_seed(), mutant, None).await;
+    let (node, _) = cluster.node(holder(&cluster).await).unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let [own, taken] = [1, 2].map(|name| bytes::Bytes::from(vec![DATA_PREFIX, name]));
+    let begin = || Box::new(node.db().begin(TxnOptions::default()));
+    let (start, mut blocker, mut interrupted) = (Instant::now(), begin(), begin());
+    blocker.get_for_update(taken.clone()).await.unwrap();
+    interrupted.get_for_update(own.clone()).await.unwrap();
+    interrupted.put(taken.clone(), taken).unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(50), interrupted.commit()).await.is_err());
+    drop(interrupted);
+    let mut next = begin();
+    next.set_lock_timeout(Some(4 * TXN_EXPIRY));
+    next.get_for_update(own).await.unwrap();
+    let held = start.elapsed();
+    drop((blocker, next, node));
+    cluster.stop().await;
+    held
+}
+
 /// Interrupted commits are cleaned up (CLEANUP-3). Faults hide this in regular seeds.
 #[tokio::test(start_paused = true)]
 async fn no_wait_needs_transaction_expiry_without_faults() {
     in_the_world(async {
-        let longest = Box::pin(longest_without_faults(None)).await;
+        let longest = Box::pin(longest_without_faults()).await;
         assert!(longest < TXN_EXPIRY / 2, "{longest:?}");
-        let longest = Box::pin(longest_without_faults(Some(Mutant::InterruptedCommitLeft))).await;
-        assert!(longest >= TXN_EXPIRY, "{longest:?}");
+        // The workload's commits take one request, which completes even if it is interrupted.
+        let held = Box::pin(lock_time_of_interrupted_commit(None)).await;
+        assert!(held < TXN_EXPIRY / 2, "{held:?}");
+        let held =
+            Box::pin(lock_time_of_interrupted_commit(Some(Mutant::InterruptedCommitLeft))).await;
+        assert!(held >= TXN_EXPIRY, "{held:?}");
     })
     .await;
 }
