@@ -336,10 +336,10 @@ impl LockWaitObserver for Holder {
                 }
             }
             if stuck.iter().any(|at| all.iter().any(|queued| queued.passes(&all[*at]))) {
-                // The record lasts until the next call has written another.
+                // The record lasts until the queued waiter has checked again.
                 let mut record = Detector::new(&leases, Waiter { awaits_lock: true, ..own });
                 if record.check().await.is_ok() {
-                    leases.env().clock.sleep(2 * REPORT_INTERVAL).await;
+                    leases.env().clock.sleep(Kind::WAIT.interval + REPORT_INTERVAL).await;
                 }
             }
         };

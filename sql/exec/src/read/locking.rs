@@ -15,8 +15,9 @@ use crate::store;
 
 /// Returns the lock to try first, if a wait could otherwise show in the statement's snapshot.
 fn without_wait(lock: db::RowLock, run: &Run<'_>) -> Option<db::RowLock> {
-    let applies =
-        lock.policy == WaitPolicy::Block && run.txn.has_snapshot() && !run.shared.is_single_read;
+    // FOR KEY SHARE must always know whether it waits.
+    let may_show = !run.shared.is_single_read || lock.strength == db::LockStrength::KeyShare;
+    let applies = lock.policy == WaitPolicy::Block && run.txn.has_snapshot() && may_show;
     applies.then_some(db::RowLock { policy: WaitPolicy::Error, ..lock })
 }
 

@@ -107,9 +107,11 @@ pub(crate) fn keeps_old(
     (old, new): (&[u8], &[u8]),
     run: &Run<'_>,
 ) -> SqlResult<bool> {
-    // A single read may as well have begun after any wait.
-    let is_late = run.shared.has_waited || run.shared.is_single_read;
-    if lock.strength != LockStrength::KeyShare || is_late || old == new || !run.txn.has_snapshot() {
+    if lock.strength != LockStrength::KeyShare
+        || run.shared.has_waited
+        || old == new
+        || !run.txn.has_snapshot()
+    {
         return Ok(false);
     }
     let keys = |stored| row::decode_row(table, &row::without_large(stored)?);
