@@ -8,9 +8,9 @@ use futures::future::join;
 use jepsen_style_tests::sim::cluster::Cluster;
 use jepsen_style_tests::sim::settings::{Growth, NODES};
 use jepsen_style_tests::sim::wire_client::WireClient;
-use kv::ids::NodeId;
+use kv::ids::{NodeId, RangeId};
 use kv::mutant::Mutant;
-use kv::range::bootstrap::FIRST_DATA_RANGE;
+use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::members::ReplicaTarget;
 use kv::store::StoreConfig;
 use node::node::Node;
@@ -397,21 +397,28 @@ async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
             holders.insert(shown.rows[0][4].clone());
         }
         assert!(holders.len() > 2, "the leases are on {holders:?}");
+        // The system range has split too, and its parts log the schema leases.
+        let data = Bytes::from_static(&[DATA_PREFIX]);
+        let is_data = |range: RangeId| {
+            let shown = |id| node(&cluster, id).store().shared().published(range);
+            cluster.ids().into_iter().filter_map(shown).any(|it| it.descriptor.start >= data)
+        };
         let entries = || -> u64 {
             let all = cluster
                 .ids()
                 .into_iter()
                 .flat_map(|id| node(&cluster, id).store().applied_indexes());
             let mut last = std::collections::BTreeMap::new();
-            for (range, index) in all.filter(|(range, _)| *range >= FIRST_DATA_RANGE) {
+            for (range, index) in all.filter(|(range, _)| is_data(*range)) {
                 last.insert(range, index.max(last.get(&range).copied().unwrap_or(0)));
             }
             last.values().sum()
         };
         // Moves of replicas and leases also take entries, so wait for a round without them.
         let mut each = Vec::new();
+        sleep(30 * SECOND).await;
         for round in 0.. {
-            sleep(10 * SECOND).await;
+            sleep(SECOND / 5).await;
             let (before, turns) = (entries(), WAREHOUSES * ORDERS);
             for turn in 0..turns {
                 order_and_pay(client, turn % WAREHOUSES, 1 + round * turns + turn).await;
