@@ -44,6 +44,8 @@ pub(super) struct State {
     pub(super) records: BTreeMap<Bytes, TxnRecord>,
     /// One-phase commits.
     pub(super) remembered: BTreeMap<Bytes, u64>,
+    /// The transactions whose one-phase commit was told to move.
+    pub(super) moved: Vec<Bytes>,
     /// Every batch that reached the router, with its range.
     pub(super) log: Vec<(u64, BatchRequest)>,
     hook: Option<Hook>,

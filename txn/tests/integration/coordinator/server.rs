@@ -33,6 +33,7 @@ impl State {
                     message: "fake".into(),
                     ..BatchError::default()
                 };
+                self.moved.push(txn.id.clone());
                 return BatchResponse { error: Some(error), ..BatchResponse::default() };
             }
             self.remembered.insert(txn.id.clone(), txn.write_ts);
@@ -139,6 +140,10 @@ impl State {
                     Some(ts) => {
                         let status = TxnStatus::Committed as i32;
                         TxnRecord { status, commit_ts: *ts, ..TxnRecord::default() }
+                    }
+                    // The leaseholder that has refused a commit can settle it (QUERY-TXN-1).
+                    None if query.settle && self.moved.contains(&query.txn_id) => {
+                        TxnRecord { status: TxnStatus::Aborted as i32, ..TxnRecord::default() }
                     }
                     None => self.records.get(&query.txn_id).cloned().unwrap_or_default(),
                 };
