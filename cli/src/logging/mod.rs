@@ -7,6 +7,7 @@ mod recent;
 
 use std::fmt;
 use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{OnceLock, PoisonError, RwLock};
 
 use node::real::log::ProcessLog;
@@ -24,6 +25,8 @@ use crate::args::{LogArgs, LogFormat};
 use fields::{Fields, json_line};
 
 static LOG: OnceLock<Log> = OnceLock::new();
+/// Set by [`without_health_reports`].
+static HIDES_HEALTH: AtomicBool = AtomicBool::new(false);
 
 struct Log {
     format: LogFormat,
@@ -62,7 +65,9 @@ impl CurrentLevel {
         // The HTTP/2 library describes every frame, which would bury the node's own messages.
         let is_frame = *metadata.level() == Level::DEBUG && metadata.target().starts_with("h2::");
         let level = if is_frame { Level::TRACE } else { *metadata.level() };
-        level <= self.get() && metadata.target() != TARGET
+        let is_hidden = HIDES_HEALTH.load(Ordering::Relaxed)
+            && metadata.target().starts_with("kv::service::health");
+        level <= self.get() && metadata.target() != TARGET && !is_hidden
     }
 }
 
@@ -128,6 +133,18 @@ pub(crate) fn install(
     library::install(level);
     node::real::log::install(log);
     Ok(exporter)
+}
+
+/// Starts several nodes in this process. The first must not report the last as unreachable.
+pub(crate) fn without_health_reports<T>(start: impl FnOnce() -> T) -> T {
+    let hide = |is_hidden| {
+        HIDES_HEALTH.store(is_hidden, Ordering::Relaxed);
+        tracing::callsite::rebuild_interest_cache();
+    };
+    hide(true);
+    let started = start();
+    hide(false);
+    started
 }
 
 /// Prints a line for the operator at any log level: as it is, or as an entry of a JSON log.

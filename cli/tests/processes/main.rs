@@ -86,7 +86,8 @@ fn demo_runs_statements_and_exits_with_their_status() {
     .concat());
     assert_eq!(text(&good.stdout), "2\n1\tx\n2\tNULL\n", "{}", text(&good.stderr));
     assert!(good.status.success());
-    assert!(text(&good.stderr).starts_with("postgresql://root@127.0.0.1:"));
+    let errors = text(&good.stderr);
+    assert!(errors.starts_with("postgresql://root@127.0.0.1:"), "{errors}");
     if std::env::var_os("MERIDIAN").is_none() {
         assert_eq!(text(&good.stderr).contains("to measure speed"), cfg!(debug_assertions));
     }

@@ -40,7 +40,8 @@ pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
         (None, None) => anyhow::bail!("cannot create a directory for the stores"),
     };
     runtime.spawn(end_on_request(temporary.as_ref().map(|directory| directory.path().to_owned())));
-    let mut cluster = Cluster::start(runtime, directory, &demo)?;
+    let mut cluster =
+        crate::logging::without_health_reports(|| Cluster::start(runtime, directory, &demo))?;
     let outcome = open_shell(runtime, &demo, &mut cluster);
     cluster.stop();
     outcome
