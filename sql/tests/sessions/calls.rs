@@ -547,6 +547,8 @@ async fn the_commit_checks_a_generated_key() {
                 id
             );
         }
+        let large = format!("insert into u (v) values (length('{}'))", "x".repeat(40_000));
+        assert!(!place(&mut client, &large).await.contains("only one request"));
         ok(&mut client, "insert into e values (3, 7)").await;
         ok(&mut client, "insert into e (v) values (2)").await;
         assert_eq!(first(&mut client, "select v from e where id = 3").await, kept);

@@ -36,6 +36,9 @@ const TIME_LIMIT: Duration = Duration::from_millis(500);
 const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(4);
 /// The most bytes of a statement's text and parameters.
 const MAX_INPUT_BYTES: usize = 256 << 10;
+/// The same if the commit checks the key. A large row may not commit in one phase, and its statement
+/// cannot run again once RETURNING has sent it.
+const MAX_NEW_ROW_BYTES: usize = 32 << 10;
 /// After this many failed attempts, the gateway runs the statement.
 const MAX_ATTEMPTS: u32 = 3;
 /// The most declined statements that a session remembers.
@@ -166,6 +169,7 @@ pub fn choose_site(
         && (present.sequence_node_cache > Some(0) || !demand.draws)
         && request.may_commit()
         && request.max_rows.is_none()
+        && request.text.len() + row_bytes(params) <= MAX_NEW_ROW_BYTES
         && open.txn.failed_attempts() == 0
     {
         open.txn.expect_new_key();
