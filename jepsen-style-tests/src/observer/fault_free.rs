@@ -38,7 +38,7 @@ const DEADLOCK: &str = "40P01";
 const UNAVAILABLE: &str = "58000";
 
 /// Retries that the client or a schema change causes, or that select another way to write.
-const REQUESTED_RETRIES: [&str; 4] = ["interrupted", "deadline", "deleted as a whole", "a new key"];
+const REQUESTED_RETRIES: [&str; 3] = ["interrupted", "deadline", "deleted as a whole"];
 /// Retries of a transaction that was considered expired. Contention does not justify them.
 const EXPIRY_RETRIES: [&str; 3] =
     ["aborted by another", "before the current lease", "has already ended"];

@@ -528,31 +528,16 @@ async fn a_statement_keeps_its_role_when_its_commit_is_retried() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_commit_checks_a_generated_key() {
-    for (mutant, kept) in [(None, "7"), (Some(Mutant::LostVersionUnchecked), "2")] {
-        let (nodes, mut client, _) = Nodes::start(mutant).await;
-        ok(&mut client, "create table u (id uuid primary key default gen_random_uuid(), v int)")
-            .await;
-        ok(&mut client, "create table e (id serial primary key using hash, v int)").await;
-        ok(&mut client, "set sequence_node_cache = 100").await;
-        for table in ["u", "e"] {
-            ok(&mut client, &format!("insert into {table} (v) values (0)")).await;
-            let before = nodes.cluster.sent().len();
-            let id =
-                first(&mut client, &format!("insert into {table} (v) values (1) returning id"))
-                    .await;
-            assert_eq!(nodes.cluster.sent().len() - before, 1, "{table}");
-            assert_eq!(
-                first(&mut client, &format!("select id from {table} where v = 1")).await,
-                id
-            );
-        }
-        let large = format!("insert into u (v) values (length('{}'))", "x".repeat(40_000));
-        assert!(!place(&mut client, &large).await.contains("only one request"));
-        ok(&mut client, "insert into e values (3, 7)").await;
-        ok(&mut client, "insert into e (v) values (2)").await;
-        assert_eq!(first(&mut client, "select v from e where id = 3").await, kept);
-    }
+async fn a_generated_key_is_checked_like_any_other() {
+    let (_nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "create table u (id uuid primary key default gen_random_uuid(), v text)").await;
+    let large = "insert into u (v) values (repeat('x', 7000000)) returning v";
+    assert_eq!(first(&mut client, large).await.len(), 7_000_000);
+    ok(&mut client, "create table e (id serial primary key using hash, v int)").await;
+    ok(&mut client, "set sequence_node_cache = 100").await;
+    ok(&mut client, "insert into e (v) values (0); insert into e values (2, 7)").await;
+    assert_eq!(outcome(&mut client, "insert into e (v) values (2)", 100).await, "23505");
+    assert_eq!(first(&mut client, "select v from e where id = 2").await, "7");
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,8 +7,6 @@
 //! - TXN-PROVISIONAL-3. The transaction commits only if the version does. A one-phase commit that
 //!   writes the key carries the check. Any other commit confirms the version first.
 //! - TXN-PROVISIONAL-4. A lost version fails the whole transaction, at every isolation level.
-//! - TXN-PROVISIONAL-5. The absence of a generated key can be unconfirmed too. Only a one-phase
-//!   commit that writes the key can check that, so a confirmation fails the transaction.
 
 use std::sync::Arc;
 
@@ -31,8 +29,6 @@ pub(super) struct ProvisionalReads {
     /// From the last response to a read.
     pub(super) offered: Option<Box<Provisional>>,
     pub(super) unconfirmed: Vec<CheckVersion>,
-    /// See [`Txn::expect_new_key`].
-    expects_new_key: bool,
 }
 
 impl ProvisionalReads {
@@ -80,23 +76,6 @@ impl Txn {
         self.get_locked(key, lock).await
     }
 
-    /// Declares that the transaction inserts one generated key, and that the caller can repeat it.
-    /// Requires `Gate::StatementCalls`.
-    pub fn expect_new_key(&mut self) {
-        self.provisional.expects_new_key = true;
-    }
-
-    /// Returns whether the caller may write `key` as a new one, without reading it
-    /// (TXN-PROVISIONAL-5).
-    pub fn assume_absent(&mut self, key: &Bytes) -> bool {
-        let is_assumed =
-            std::mem::take(&mut self.provisional.expects_new_key) && self.has_only_read();
-        if is_assumed {
-            self.provisional.unconfirmed.push(CheckVersion { key: key.clone(), ts: 0 });
-        }
-        is_assumed
-    }
-
     /// True if a read of some keys must first confirm a version (TXN-PROVISIONAL-2).
     pub(super) fn is_unconfirmed(&self, is_read: impl Fn(&Bytes) -> bool) -> bool {
         self.provisional.unconfirmed.iter().any(|it| is_read(&it.key))
@@ -142,9 +121,6 @@ impl Txn {
 
     async fn confirm(&mut self, at: usize) -> Result<(), TxnError> {
         let check = self.provisional.unconfirmed[at].clone();
-        if check.ts == 0 {
-            return Err(TxnError::retry("a new key could not be committed in one phase"));
-        }
         let key = check.key.clone();
         let batch = self.state.fixed_batch(vec![request(RequestKind::CheckVersion(check))]);
         let sent = self.sender.send_to_key(&key, Arc::new(batch), true, self.op_deadline());

@@ -73,9 +73,6 @@ impl Run<'_> {
         key: &UniqueKey<'_>,
         if_taken: IfTaken,
     ) -> SqlResult<Option<Bytes>> {
-        if self.txn.assume_absent(&key.key) {
-            self.shared.pending.know(&key.key, None)?;
-        }
         if self.shared.pending.known(&key.key).is_none()
             && (if_taken == IfTaken::Skip || !self.needs_only_lock(key, if_taken))
         {

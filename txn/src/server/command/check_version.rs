@@ -20,18 +20,6 @@ impl Command for CheckVersion {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        if self.ts == 0 && !evaluation.server.env.mutation(Mutant::LostVersionUnchecked) {
-            // TXN-PROVISIONAL-5.
-            let written = evaluation.versions.get(&self.key);
-            return match written.is_some_and(|it| it.newest.is_none()) {
-                true => Ok(Response::default()),
-                false => Err(refresh_failed(
-                    evaluation.server,
-                    &self.key,
-                    "a generated key has been used before",
-                )),
-            };
-        }
         if evaluation.has_version(&self.key, Timestamp::from_raw(self.ts))?
             || evaluation.server.env.mutation(Mutant::LostVersionUnchecked)
         {

@@ -24,7 +24,7 @@ use txn::api::{Decline, Loan};
 use txn::db::{CallOutcome, RetryCause, TxnError};
 use txn::version::Gate;
 
-use super::site::{Demand, NO_TABLE, ONE_REQUEST, SESSION_STATE, Site};
+use super::site::{Demand, NO_TABLE, SESSION_STATE, Site};
 use super::wire::{self, Call, DeferredCheck, Identity, Output, SequenceValue, UsedTable, Written};
 use crate::clock_literals::FirstRuns;
 use crate::context::{SessionContext, StatementContext};
@@ -36,9 +36,6 @@ const TIME_LIMIT: Duration = Duration::from_millis(500);
 const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(4);
 /// The most bytes of a statement's text and parameters.
 const MAX_INPUT_BYTES: usize = 256 << 10;
-/// The same if the commit checks the key. A large row may not commit in one phase, and its statement
-/// cannot run again once RETURNING has sent it.
-const MAX_NEW_ROW_BYTES: usize = 32 << 10;
 /// After this many failed attempts, the gateway runs the statement.
 const MAX_ATTEMPTS: u32 = 3;
 /// The most declined statements that a session remembers.
@@ -164,17 +161,6 @@ pub fn choose_site(
     let has_blocks = present
         .sequence_node_cache
         .map_or_else(|| session.engine.regions().is_some(), |size| size > 0);
-    // A repeated statement skips a value, and only those from a node's block may have such gaps.
-    if demand.inserts_new_key
-        && (present.sequence_node_cache > Some(0) || !demand.draws)
-        && request.may_commit()
-        && request.max_rows.is_none()
-        && request.text.len() + row_bytes(params) <= MAX_NEW_ROW_BYTES
-        && open.txn.failed_attempts() == 0
-    {
-        open.txn.expect_new_key();
-        return Err(ONE_REQUEST);
-    }
     if demand.draws && has_blocks {
         return Err("the statement draws from this node's block of a sequence");
     }

@@ -25,7 +25,6 @@ const PAGE_ROWS: u64 = 100;
 const LARGE_TABLE_ROWS: u64 = 100_000;
 
 pub(super) const SESSION_STATE: &str = "the statement uses state of the session";
-pub(super) const ONE_REQUEST: &str = "the statement needs only one request";
 pub(super) const NO_TABLE: &str = "the statement uses no table with a home";
 
 /// The leaseholder to which a statement goes.
@@ -77,8 +76,6 @@ pub(super) struct Demand {
     pub(super) runs_code: bool,
     /// It uses a sequence.
     pub(super) draws: bool,
-    /// It only writes one generated key, whose leaseholder is not known in advance.
-    pub(super) inserts_new_key: bool,
     pub(super) fingerprint: u64,
 }
 
@@ -100,7 +97,6 @@ impl Demand {
                 Effects::None | Effects::Tables => {}
             }
         }
-        demand.inserts_new_key = !runs_code && plan.ctes.is_empty() && inserts_new_key(&plan.root);
         let results = plan.columns.iter().map(|column| &column.ty);
         if plan.tables.iter().any(|(id, _)| id.0 < FIRST_USER_OID) {
             demand.obstacle = Some("the statement reads a system table");
@@ -243,7 +239,7 @@ impl Demand {
         }
         let requests: usize = used().take(8).map(|access| access.requests).sum();
         if requests + self.requests + usize::from(commits) < 2 {
-            return Err(ONE_REQUEST);
+            return Err("the statement needs only one request");
         }
         let mut found = db.leaseholders(&self.cover);
         if found == Leaseholders::Several && !self.accesses.is_empty() {
@@ -274,39 +270,6 @@ fn is_generated(expr: &Expr) -> bool {
                     && is_generated(inner)
             }
             _ => false,
-        }
-}
-
-fn inserts_new_key(root: &Node) -> bool {
-    let Node::Insert(node::Insert { table, input, rules, leaves, on_conflict: None, .. }) = root
-    else {
-        return false;
-    };
-    let Node::Values(node::Values { rows, .. }) = &**input else { return false };
-    let [row] = &rows[..] else { return false };
-    let has_one_key = |leaf: &TableDescriptor| {
-        let is_new = |id: ColumnId| {
-            let name = leaf.position(id).map(|at| &leaf.columns[at].name);
-            table
-                .columns
-                .iter()
-                .zip(row)
-                .any(|(column, it)| Some(&column.name) == name && is_generated(it))
-        };
-        matches!(&leaf.indexes[..], [index] if index.key.iter().any(|(id, _)| is_new(*id)))
-            && leaf.foreign_keys.is_empty()
-            && leaf.building.is_empty()
-            && leaf.layout.change_logs.is_empty()
-    };
-    let mut is_repeatable = row.iter().all(|it| it.is_pure() || is_generated(it));
-    root.exprs(&mut |expr| is_repeatable &= expr.is_pure());
-    is_repeatable
-        && rules.global_keys.is_none()
-        && match leaves {
-            Some(leaves) => {
-                leaves.all.iter().all(|it| it.rules.global_keys.is_none() && has_one_key(&it.table))
-            }
-            None => has_one_key(table),
         }
 }
 
