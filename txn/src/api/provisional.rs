@@ -22,7 +22,6 @@ pub struct CheckVersion {
     #[prost(bytes = "bytes", tag = "823")]
     pub key: Bytes,
     /// The version's timestamp.
-    /// Zero requires instead that a key which the batch writes has no earlier version.
     #[prost(fixed64, tag = "824")]
     pub ts: u64,
 }
