@@ -59,6 +59,7 @@ const CASES: &[Case] = &[
     ("tpcc", "tpcc", 1.0, &[1, 8], ""),
     ("tpch", "tpch", 0.1, &[1], ""),
     ("orm", "orm", 1.0, &[1], ""),
+    ("patterns", "patterns", 1.0, &[1], ""),
     ("large", "large", 1.0, &[1], ""),
     ("shapes", "shapes", 1.0, &[1], ""),
     ("search", "search", 1.0, &[1], ""),

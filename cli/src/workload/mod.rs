@@ -69,6 +69,9 @@ async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
         Kind::Oltp => db.script(&query::sized(include_str!("oltp_schema.sql"), scale)).await?,
         Kind::Web => db.script(&query::sized(include_str!("web_schema.sql"), scale)).await?,
         Kind::Shapes => db.script(&query::sized(include_str!("shapes_schema.sql"), scale)).await?,
+        Kind::Patterns => {
+            db.script(&query::sized(include_str!("patterns_schema.sql"), scale)).await?
+        }
         Kind::Bulk => db.script(&query::sized(bulk::SCHEMA, scale)).await?,
         Kind::Search => search::load(&mut db, scale).await?,
         Kind::Vector => vector::load(&mut db, scale).await?,
@@ -119,6 +122,7 @@ async fn measure(run: &Run) -> anyhow::Result<()> {
         Kind::Large => Some(query::parse(include_str!("large_queries.sql"), scale)),
         Kind::Shapes => Some(query::parse(include_str!("shapes_queries.sql"), scale)),
         Kind::Catalog => Some(query::parse(include_str!("catalog_queries.sql"), scale)),
+        Kind::Patterns => Some(query::parse(include_str!("patterns_queries.sql"), scale)),
         Kind::Bulk => Some(bulk::queries(scale)),
         Kind::Search => Some(search::queries(scale, run.seed)),
     };

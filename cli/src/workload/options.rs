@@ -115,6 +115,8 @@ pub(super) enum Kind {
     Catalog,
     /// A web application's requests; 100,000 posts at scale 1.
     Web,
+    /// Prepared statements with optional filters, partitions and triggers; 200,000 posts at scale 1.
+    Patterns,
 }
 
 impl Kind {
@@ -196,7 +198,7 @@ pub(super) struct Run {
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=10_000))]
     pub beside_clients: u32,
     /// Runs of each query after its first (query suites).
-    /// [default: 20 for orm and catalog, 49 for search, 0 for bulk, otherwise 3]
+    /// [default: 20 for orm, catalog and patterns, 49 for search, 0 for bulk, otherwise 3]
     #[arg(long, value_parser = value_parser!(u32).range(..=1_000_000))]
     pub repeat: Option<u32>,
     /// Run only these queries (query suites).

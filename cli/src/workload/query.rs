@@ -6,6 +6,10 @@ use super::options::scaled;
 
 /// Marks the one statement of a script that is timed. The others prepare and check it.
 pub(super) const TIMED: &str = "/* timed */ ";
+/// As in psql, this separates a prepared statement from its parameters.
+pub(super) const BIND: &str = " \\bind";
+/// One execution of a prepared statement is too short to time.
+const PREPARED_PER_RUN: usize = 100;
 
 /// A named query.
 pub(super) struct Query {
@@ -19,11 +23,11 @@ impl Query {
         Query { name: name.into(), templates: vec![template.into()] }
     }
 
-    /// Returns the text of a run, with random literals.
-    pub(super) fn instance(&self, run: u32, rng: &mut Rng) -> String {
-        substitute(&self.templates[run as usize % self.templates.len()], '?', |max| {
-            rng.u64(1..=max)
-        })
+    /// Returns the texts of a run, with random numbers.
+    pub(super) fn instances(&self, run: u32, rng: &mut Rng) -> Vec<String> {
+        let template = &self.templates[run as usize % self.templates.len()];
+        let count = if template.contains(BIND) { PREPARED_PER_RUN } else { 1 };
+        (0..count).map(|_| substitute(template, '?', |max| rng.u64(1..=max))).collect()
     }
 }
 

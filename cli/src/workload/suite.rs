@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 
 use super::connection::{Connection, Rows, Server};
 use super::options::{Kind, Run};
-use super::query::{Query, TIMED};
+use super::query::{BIND, Query, TIMED};
 use super::search;
+use crate::client::Parameter;
 
 /// One query's times on one server, in milliseconds.
 struct Timing {
@@ -46,7 +47,7 @@ pub(super) async fn run(
     }
     queries.retain(|query| run.queries.is_empty() || run.queries.contains(&query.name));
     let repeat = run.repeat.unwrap_or(match run.target.workload {
-        Kind::Orm | Kind::Catalog => 20,
+        Kind::Orm | Kind::Catalog | Kind::Patterns => 20,
         Kind::Search => search::VARIANTS - 1,
         Kind::Bulk => 0,
         _ => 3,
@@ -71,9 +72,14 @@ async fn time(
 ) -> anyhow::Result<Vec<Timing>> {
     let mut runs = vec![Vec::new(); connections.len()];
     for run in 0..=repeat {
-        let (text, mut answers) = (query.instance(run, &mut rng), Vec::new());
+        let (texts, mut answers) = (query.instances(run, &mut rng), Vec::new());
         for ((label, db), runs) in connections.iter_mut().zip(&mut runs) {
-            let (rows, elapsed) = run_once(db, &text).await.context(*label)?;
+            let (mut rows, mut elapsed) = (Rows::new(), Duration::ZERO);
+            for text in &texts {
+                let (answer, time) = run_once(db, text).await.context(*label)?;
+                rows.extend(answer);
+                elapsed += time;
+            }
             answers.push(rows);
             runs.push(elapsed.as_secs_f64() * 1e3);
         }
@@ -86,6 +92,12 @@ async fn time(
 
 /// Returns the rows of all statements, and the time of the marked one, or else of the whole text.
 async fn run_once(db: &mut Connection, text: &str) -> anyhow::Result<(Rows, Duration)> {
+    if let Some((statement, values)) = text.split_once(BIND) {
+        let values: Vec<&str> = values.split_whitespace().collect();
+        let values: Vec<_> = values.iter().map(|value| value as Parameter<'_>).collect();
+        let start = Instant::now();
+        return Ok((db.execute(statement, &values).await?, start.elapsed()));
+    }
     let is_script = text.contains(TIMED);
     let statements = if is_script { text.split(";\n").collect() } else { vec![text] };
     let (mut rows, mut copied, mut elapsed) = (Rows::new(), Vec::new(), Duration::ZERO);

@@ -141,3 +141,12 @@ fn scale_reports_jobs_per_row() {
         assert!(report["results"][row]["rate_per_node"].as_f64().unwrap() > 0.0, "{report}");
     }
 }
+
+#[test]
+fn a_run_of_a_prepared_query_binds_a_hundred_values() {
+    let node = Node::temporary();
+    workload(&node, "init patterns --scale 0.01").unwrap();
+    report(&node, "patterns --repeat 0");
+    let visits = "SELECT count(*) FROM workload_patterns.visits HAVING count(DISTINCT author) > 10";
+    assert_eq!(node.sql(visits), "100\n");
+}
