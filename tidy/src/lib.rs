@@ -9,9 +9,8 @@
 //! - [`links`]: links in the manual lead to existing pages and headings.
 //! - [`tables`]: no cell of a Markdown table has over 40 words.
 //! - [`targets`]: a crate that skips its test build has no tests.
-//! - [`ddl`]: schema changes run statements only where they process rows or contain a query.
 //!
-//! The other rules have no list of exceptions. Move, rename or split code that breaks a rule.
+//! The rules have no list of exceptions. Move, rename or split code that breaks a rule.
 
 #[cfg(test)]
 mod source;
@@ -21,8 +20,6 @@ mod uses;
 
 #[cfg(test)]
 mod cycles;
-#[cfg(test)]
-mod ddl;
 #[cfg(test)]
 mod labels;
 #[cfg(test)]

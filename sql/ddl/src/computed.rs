@@ -6,12 +6,10 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
-use sql_plan::{Expr, Node, Plan, node};
+use sql_plan::{Expr, Node, node};
 use sql_planner::bind::{self, Environment, as_generated};
 use sql_rows::Row;
-use sql_statement::context::StatementContext;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
-use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
@@ -39,12 +37,6 @@ pub(crate) fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
         row.iter().zip(&types).map(|(value, ty)| Expr::Const(value.clone(), *ty)).collect()
     };
     Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
-}
-
-pub(crate) async fn rows_of(cx: &mut StatementContext<'_>, root: Node) -> SqlResult<Vec<Row>> {
-    let mut rows = Collected::default();
-    cx.run(&Plan::of(root), &[], &mut rows).await?;
-    Ok(rows.0)
 }
 
 /// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
@@ -78,7 +70,7 @@ pub(crate) async fn computed(
             let mut cx = cx.as_role(role);
             cx.open.started = time.unwrap_or(started);
             cx.session.statement_time = time.unwrap_or(cx.session.statement_time);
-            Box::pin(rows_of(&mut cx.statements(), root)).await
+            Box::pin(cx.rows_of(root)).await
         };
         cx.open.started = started;
         let found = found?;

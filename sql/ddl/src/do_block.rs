@@ -10,7 +10,7 @@ impl Run<WithRows> for DoBlock {
     const NAME: &str = "DO";
 
     async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
-        cx.statements().run_block(&self.0).await?;
+        cx.run_block(&self.0).await?;
         let notices = cx.session.resources.advisory.notices();
         Ok((Self::NAME.into(), notices))
     }

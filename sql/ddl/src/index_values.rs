@@ -108,7 +108,7 @@ async fn amend_all(
         let input =
             computed::values(table, &large::decode_rows(&mut cx.open.txn, table, rows).await?);
         let root = Node::Project(node::Project { input, exprs: values.to_vec() });
-        let results = computed::rows_of(&mut cx.statements(), root).await?;
+        let results = cx.rows_of(root).await?;
         let mut amends = Vec::with_capacity(results.len());
         for ((key, value), result) in page.iter().zip(results) {
             let amended = row::with_columns(value, stored, &result)?;

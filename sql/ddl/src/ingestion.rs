@@ -176,8 +176,7 @@ pub(crate) async fn rewrite(
     let plan = rows::plan_of_rewrite(old, planned);
     let (mut execution, mut count) = (Execution::new(&plan, &cx.memory()).with_short_fetches(), 0);
     while !execution.is_done() {
-        let batch =
-            cx.statements().fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
         for row in index_expressions.complete(cx, batch).await? {
             rows::check_not_null(new, &row)?;
             writer.add(&row, count)?;

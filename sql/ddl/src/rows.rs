@@ -135,7 +135,7 @@ pub(crate) async fn check_constraint(
                 |stored| Ok(search::key_values(table, index, &row::decode_row(table, stored)?));
             let keys: Vec<Row> = page.iter().map(|(_, row)| key(row)).collect::<SqlResult<_>>()?;
             let keys: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
-            cx.statements().check_exclusion(table, index, &keys, true).await?;
+            cx.check_exclusion(table, index, &keys, true).await?;
         }
         return Ok(());
     }
@@ -147,7 +147,7 @@ pub(crate) async fn check_constraint(
     let text = format!(
         "select {names} from only {table_name} where {is_set} group by {names} having count(*) > 1 limit 1"
     );
-    match cx.statements().query(&text).await?.pop() {
+    match cx.query(&text).await?.pop() {
         Some(values) => Err(duplicated_key(table, index, &values)),
         None => Ok(()),
     }
@@ -278,7 +278,7 @@ async fn move_rows(
     let before = cx.open.txn.suspend();
     loop {
         cx.open.txn.resume(before);
-        let rows = cx.statements().fetch_rows(&plan, &mut execution, &[], BATCH).await?;
+        let rows = cx.fetch_rows(&plan, &mut execution, &[], BATCH).await?;
         if rows.is_empty() {
             return Ok(());
         }
@@ -363,11 +363,7 @@ pub(crate) async fn check_rows(
         return Ok(());
     }
     let text = format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
-    if cx.statements().query(&text).await?.is_empty() {
-        Ok(())
-    } else {
-        Err(violated(table, &check.name))
-    }
+    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, &check.name)) }
 }
 
 pub(crate) async fn check_no_nulls(
@@ -382,9 +378,5 @@ pub(crate) async fn check_no_nulls(
     // IS NULL would test each field of a composite value.
     let text =
         format!("select 1 from only {target} where {column} is not distinct from null limit 1");
-    if cx.statements().query(&text).await?.is_empty() {
-        Ok(())
-    } else {
-        Err(contains_null(table, name))
-    }
+    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
 }

@@ -48,7 +48,7 @@ use super::transition;
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
-use crate::computed::{computed, rows_of, values};
+use crate::computed::{computed, values};
 use crate::rows::{self, contains_null, duplicated, violated};
 use crate::table::{foreign_key, index};
 use crate::{index_values, ingestion};
@@ -210,7 +210,7 @@ async fn check_next_keys(
     holds: bool,
 ) -> SqlResult<()> {
     for key in table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid)) {
-        cx.statements().check_referring(table, key, rows, holds).await?;
+        cx.check_referring(table, key, rows, holds).await?;
     }
     Ok(())
 }
@@ -223,9 +223,7 @@ async fn all_satisfy(
 ) -> SqlResult<bool> {
     let condition = cx.bind_condition(condition, table).await?;
     let (input, predicate) = (values(table, rows), Expr::Not(Box::new(condition)));
-    Ok(rows_of(&mut cx.statements(), Node::Filter(node::Filter { input, predicate }))
-        .await?
-        .is_empty())
+    Ok(cx.rows_of(Node::Filter(node::Filter { input, predicate })).await?.is_empty())
 }
 
 /// Writes the entries of rows that are locked (BACKFILL-3).
@@ -276,8 +274,7 @@ async fn validate_at_once(
         (Constraint::Check(_), Some(column)) => rows::check_no_nulls(cx, table, column).await?,
         (Constraint::Check(at), None) => rows::check_rows(cx, table, &table.checks[at]).await?,
     }
-    let counted =
-        cx.statements().query(&format!("select count(*) from only {}", quoted(table))).await?;
+    let counted = cx.query(&format!("select count(*) from only {}", quoted(table))).await?;
     let [Datum::Int8(rows)] = counted.concat()[..] else {
         return Err(SqlError::internal("expected a row count"));
     };
@@ -318,7 +315,7 @@ pub async fn validate_batch(
     }
     match constraint_of(job, &table).ok_or_else(|| gone(job))? {
         Constraint::ForeignKey(at) => {
-            cx.statements().check_referring(&table, &table.foreign_keys[at], &rows, false).await?
+            cx.check_referring(&table, &table.foreign_keys[at], &rows, false).await?
         }
         Constraint::Check(at) => {
             if !all_satisfy(cx, &table, &table.checks[at].expr, &rows).await? {

@@ -12,8 +12,8 @@ use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::Progress;
 use sql_statement::context::editor::DataEditor;
+use sql_statement::context::exemption::Exemption;
 use sql_statement::context::quoted;
-use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;
@@ -54,11 +54,8 @@ pub async fn expire_batch(
     let found = found.into_iter().map(|row| row.value).collect();
     let rows: Vec<Row> = large::decode_rows(&mut reader, &table, found).await?;
     let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
-    let (candidates, mut expired) = (*values(&table, &rows), Collected::default());
-    cx.statements()
-        .run(&Plan::of(filter(candidates, is_expired.clone())), &[], &mut expired)
-        .await?;
-    let deleted = delete(cx, &table, &expired.0, is_expired).await?;
+    let expired = cx.rows_of(filter(*values(&table, &rows), is_expired.clone())).await?;
+    let deleted = delete(cx, &table, &expired, is_expired).await?;
     Ok(Progress { next: Some(next), rows: progress.rows + deleted, ..Progress::default() })
 }
 
@@ -124,5 +121,5 @@ async fn delete(
     if let Node::Delete(delete) = &mut plan.root {
         *delete.input = input;
     }
-    cx.statements().run(&plan, &[], &mut Collected::default()).await
+    cx.write_rows(&plan, Exemption::None).await
 }

@@ -276,7 +276,7 @@ async fn check_values(
             let text = format!(
                 "select 1 from (select {name} as value from {target}) t where {condition} limit 1"
             );
-            if !cx.statements().query(&text).await?.is_empty() {
+            if !cx.query(&text).await?.is_empty() {
                 let name = column_name(&table, id);
                 let text = format!("column \"{name}\" of table \"{}\" contains {what}", table.name);
                 return Err(SqlError::new(state, text).about(about(&table, Some(name), None)));

@@ -14,9 +14,8 @@ use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_planner::bind::Arguments;
 use sql_planner::bind::{Environment, QueryDescription};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
-use sql_statement::context::exemption::{Exemption, exempt};
+use sql_statement::context::exemption::Exemption;
 use sql_statement::context::{quoted, undefined};
-use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -368,7 +367,7 @@ async fn fill(
             true => format!("insert into {} {query}", quoted(table)),
             false => format!("insert into {} select * from ({query}\n) q", quoted(table)),
         };
-    sql_statement::context::fill::run(&mut cx.statements(), table.id, &text, parameters).await
+    cx.fill(table.id, &text, parameters).await
 }
 
 /// Gives a materialized view the rows of its query, which runs as the view's owner.
@@ -391,8 +390,6 @@ async fn make_rows(cx: &mut DataEditor<'_>, view: &Table) -> SqlResult<()> {
         exprs[at] = Expr::Slot(slot, column.ty);
     }
     **input = Node::Project(node::Project { input: rows, exprs });
-    exempt(&mut owner.statements(), Exemption::Target(view.id))
-        .run(&plan, &[], &mut Collected::default())
-        .await?;
+    owner.write_rows(&plan, Exemption::Target(view.id)).await?;
     cx.end_restriction(restriction)
 }

@@ -13,10 +13,9 @@ use sql_rows::row::encode_datum;
 use sql_schema::jobs::{NamedCheck, Task};
 use sql_schema::store::commit_mark::Step;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
-use sql_statement::context::exemption::{Exemption, exempt};
+use sql_statement::context::exemption::Exemption;
 use sql_statement::context::{quote, quoted};
 use sql_statement::dry_run::Origin;
-use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -754,9 +753,7 @@ async fn fill_column(cx: &mut DataEditor<'_>, table: &Table, name: &str) -> SqlR
         rules.checks.clear();
     }
     plan.refused_writes.clear();
-    exempt(&mut cx.statements(), Exemption::NamedTables)
-        .run(&plan, &[], &mut Collected::default())
-        .await?;
+    cx.write_rows(&plan, Exemption::NamedTables).await?;
     cx.open.catalog.statistics.set_written(table.id, was_written);
     Ok(())
 }
@@ -786,7 +783,7 @@ async fn constant_default(
     if expr.is_volatile() {
         return Ok(None);
     }
-    let value = cx.statements().value_of(expr, column.ty).await?;
+    let value = cx.value_of(expr, column.ty).await?;
     // It becomes part of the descriptor, which every transaction reads.
     Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
 }

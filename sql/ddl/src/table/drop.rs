@@ -117,7 +117,7 @@ async fn truncate(cx: &mut DataEditor<'_>, truncate: &Truncate) -> SqlResult<Don
     }
     for table in &tables {
         cx.check_unused("TRUNCATE", table).await?;
-        cx.statements().fire_statement(table, Event::Truncate, Timing::Before).await?;
+        cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
     }
     let truncation = Truncation {
         cascade: truncate.cascade,
@@ -139,7 +139,7 @@ async fn truncate(cx: &mut DataEditor<'_>, truncate: &Truncate) -> SqlResult<Don
         }
     }
     for table in &tables {
-        cx.statements().fire_statement(table, Event::Truncate, Timing::After).await?;
+        cx.fire_statement(table, Event::Truncate, Timing::After).await?;
     }
     Ok(("TRUNCATE TABLE".into(), notices))
 }

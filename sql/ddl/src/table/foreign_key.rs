@@ -363,7 +363,7 @@ pub(crate) async fn check_foreign_key(
         there.first().map_or("", String::as_str),
         is_set.join(if key.match_full { " or " } else { " and " })
     );
-    let Some(row) = cx.statements().query(&text).await?.pop() else { return Ok(()) };
+    let Some(row) = cx.query(&text).await?.pop() else { return Ok(()) };
     let name = &key.name;
     let text = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{name}\"",

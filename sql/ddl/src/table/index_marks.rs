@@ -6,7 +6,7 @@ use sql_catalog::descriptor::{
 };
 use sql_parse::{Cluster, FullVacuum};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
-use sql_statement::context::{statistics, undefined};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::reindex::{computed_indexes, renew_computed_indexes};
@@ -70,7 +70,7 @@ async fn vacuum_full(cx: &mut DataEditor<'_>, vacuum: &FullVacuum) -> SqlResult<
     }
     // This comes first, while the transaction has written nothing and can use another one.
     if vacuum.analyze && (vacuum.tables.is_empty() || !allowed.is_empty()) {
-        warnings.extend(Box::pin(statistics::analyze(&mut cx.statements(), &allowed)).await?);
+        warnings.extend(Box::pin(cx.analyze(&allowed)).await?);
     }
     warnings.extend(Box::pin(renew_computed_indexes(cx, tables)).await?);
     Ok(("VACUUM".into(), warnings))

@@ -218,7 +218,7 @@ async fn bound_value(
         },
         _ => error,
     })?;
-    cx.statements().value_of(expr, part.ty).await
+    cx.value_of(expr, part.ty).await
 }
 
 async fn edges(
@@ -397,7 +397,7 @@ pub(super) async fn enter_partition(
         let default = Catalog::of(cx).table_by_id(default).await?;
         let default = default.ok_or_else(|| SqlError::internal("partition not found"))?;
         let text = format!("select 1 from {} where {condition} limit 1", quoted(&default));
-        if !cx.statements().query(&text).await?.is_empty() {
+        if !cx.query(&text).await?.is_empty() {
             let text = format!(
                 "updated partition constraint for default partition \"{}\" would be violated by some row",
                 default.name
@@ -505,7 +505,7 @@ async fn check_rows_fit(
     }
     let condition = conditions.join(" and ");
     let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(child));
-    if cx.statements().query(&text).await?.is_empty() {
+    if cx.query(&text).await?.is_empty() {
         return Ok(());
     }
     let name = &child.name;

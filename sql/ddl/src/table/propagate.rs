@@ -196,12 +196,7 @@ async fn propagate_foreign_keys(
         if part.validated {
             let now = cx.begin_change(id).await?;
             // A removal of a key would not see the partition's rows, and so fail this commit.
-            if !cx
-                .statements()
-                .query(&format!("select from only {} limit 1", quoted(&now)))
-                .await?
-                .is_empty()
-            {
+            if !cx.query(&format!("select from only {} limit 1", quoted(&now))).await?.is_empty() {
                 Box::pin(foreign_key::exclude_writers(cx, part.target)).await?;
             }
             foreign_key::check_foreign_key(cx, &now, &part).await?;
@@ -328,7 +323,7 @@ pub(crate) async fn check_not_referred(cx: &mut DataEditor<'_>, part: &Table) ->
             quoted(&from),
             quoted(part)
         );
-        if let Some(row) = cx.statements().query(&text).await?.pop() {
+        if let Some(row) = cx.query(&text).await?.pop() {
             let (name, fkey) = (&part.name, &key.name);
             let text =
                 format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");

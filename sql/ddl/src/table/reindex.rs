@@ -285,8 +285,7 @@ async fn changed_values(
     let plan = rows::plan_of_rewrite(table, pairs);
     let mut execution = Execution::new(&plan, &cx.memory());
     while !execution.is_done() {
-        let batch =
-            cx.statements().fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
         if batch.iter().any(|row| row.chunks(2).any(|pair| pair[0] != pair[1])) {
             return Ok(Some(values));
         }

@@ -31,7 +31,7 @@ impl Run<WithRows> for SplitAt {
                 let text = format!("index \"{}\" has only {} key columns", index.name, types.len());
                 return Err(syntax_error(text));
             }
-            let values = cx.statements().values_of(values, &types[..values.len()]).await?;
+            let values = cx.values_of(values, &types[..values.len()]).await?;
             keys.extend(row::boundaries(&table, &index, &values)?);
         }
         for key in keys {

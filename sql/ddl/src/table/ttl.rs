@@ -111,7 +111,7 @@ pub(super) async fn apply(
     })?;
     if let Some(interval) = parameter(&table.options, EXPIRE_AFTER) {
         let query = format!("SELECT {} > CURRENT_TIMESTAMP", expiration_after(interval));
-        if cx.statements().query(&query).await? != [[Datum::Bool(true)]] {
+        if cx.query(&query).await? != [[Datum::Bool(true)]] {
             return Err(invalid_value(format!("{EXPIRE_AFTER} must be a positive interval")));
         }
     }

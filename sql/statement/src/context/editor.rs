@@ -2,36 +2,42 @@
 //!
 //! A [`CatalogEditor`] resolves names, checks privileges, takes schema locks, binds definitions and
 //! writes descriptors. It can neither run a statement nor yield anything that can. A change that may
-//! come to process rows holds a [`DataEditor`], which lends the statement context to the backfills,
-//! validations and queries that `tidy/src/ddl.rs` lists.
+//! come to process rows holds a [`DataEditor`], which adds the steps of backfills, of validation and
+//! of statements that contain a query. The statement context behind both is private to this crate.
 
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
+use sql_catalog::descriptor::trigger::{Event, Timing};
+use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, TableDescriptor, TableId};
+use sql_exec::Execution;
 use sql_exec::large_object::LargeObject;
-use sql_parse::{Maintained, Name, Query};
-use sql_plan::{Expr, Plan, RequiredPrivilege};
+use sql_parse::{Expression, Maintained, Name, Query};
+use sql_plan::{Expr, Node, Plan, RequiredPrivilege};
 use sql_planner::bind::{Arguments, Environment};
+use sql_rows::Row;
 use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 use super::authority::{CurrentRole, Definer, SessionIdentity};
+use super::exemption::{Exemption, exempt};
 use super::restricted::{self, Restriction};
 use super::routines::{self, Depth};
 use super::transaction::OpenTxn;
 use super::{
-    SessionContext, SessionResources, StatementContext, large_objects, loads, monitoring,
+    SessionContext, SessionResources, StatementContext, fill, large_objects, loads, monitoring,
     schema_change, set_config, statistics, tolerance, usage,
 };
 use crate::engine::SqlEngine;
+use crate::sinks::Collected;
 
 /// The right to process rows. It is an array because that coerces to the slice [`CatalogOnly`]: a
 /// `&mut DataEditor` serves as a `&mut CatalogEditor`, and nothing converts it back.
@@ -40,7 +46,7 @@ pub type WithRows = [(); 1];
 pub type CatalogOnly = [()];
 /// An editor that cannot run statements.
 pub type CatalogEditor<'a> = Editor<'a, CatalogOnly>;
-/// An editor that can lend the statement context.
+/// An editor that can also process rows.
 pub type DataEditor<'a> = Editor<'a, WithRows>;
 
 /// The fields of [`SessionContext`] that a schema change may use. They cannot make a new context.
@@ -110,10 +116,51 @@ impl StatementContext<'_> {
     }
 }
 
+/// Offers functions of the statement context as methods of an editor.
+macro_rules! operations {
+    ($($of:ident::$name:ident$(<$generic:ident>)?($($argument:ident: $ty:ty),*) -> $result:ty;)*) => {$(
+        #[doc = concat!("See `", stringify!($of), "::", stringify!($name), "`.")]
+        pub async fn $name$(<$generic>)?(&mut self, $($argument: $ty),*) -> SqlResult<$result> {
+            $of::$name(&mut self.context(), $($argument),*).await
+        }
+    )*};
+}
+
 impl DataEditor<'_> {
-    /// Lends the statement context to a backfill, a validation or a statement's own query.
-    pub fn statements(&mut self) -> StatementContext<'_> {
-        self.context()
+    operations! {
+        // Backfills.
+        StatementContext::fetch_rows(
+            plan: &Plan, execution: &mut Execution, params: &[Datum], max: usize
+        ) -> Vec<Row>;
+        StatementContext::value_of(expr: Expr, ty: SqlType) -> Datum;
+
+        // Validation.
+        StatementContext::query(text: &str) -> Vec<Row>;
+        StatementContext::check_referring(
+            table: &Arc<TableDescriptor>, key: &ForeignKeyDescriptor, rows: &[Row], holds: bool
+        ) -> ();
+        StatementContext::check_exclusion(
+            table: &TableDescriptor, index: &IndexDescriptor, keys: &[&[Datum]], is_new: bool
+        ) -> ();
+
+        // What a statement itself contains or implies.
+        fill::fill(table: TableId, text: &str, parameters: (&[SqlType], &[Datum])) -> u64;
+        StatementContext::values_of(arguments: &[Expression], types: &[SqlType]) -> Vec<Datum>;
+        StatementContext::run_block(text: &str) -> ();
+        StatementContext::fire_statement(table: &TableDescriptor, event: Event, when: Timing) -> ();
+        statistics::analyze(names: &[Maintained]) -> Vec<SqlError>;
+    }
+
+    /// Evaluates a filter or a projection over rows that a backfill or a validation has in hand.
+    pub async fn rows_of(&mut self, root: Node) -> SqlResult<Vec<Row>> {
+        let mut rows = Collected::default();
+        self.context().run(&Plan::of(root), &[], &mut rows).await?;
+        Ok(rows.0)
+    }
+
+    /// Runs the plan that fills a column or a view, or deletes expired rows. Returns their number.
+    pub async fn write_rows(&mut self, plan: &Plan, exemption: Exemption) -> SqlResult<u64> {
+        exempt(&mut self.context(), exemption).run(plan, &[], &mut Collected::default()).await
     }
 
     /// Borrows the editor as another role, if one is given.
@@ -139,18 +186,9 @@ impl CatalogEditor<'_> {
     }
 }
 
-/// Offers functions of the statement context, which must run no plan, as methods of an editor.
-macro_rules! catalog_operations {
-    ($($of:ident::$name:ident$(<$generic:ident>)?($($argument:ident: $ty:ty),*) -> $result:ty;)*) => {$(
-        #[doc = concat!("See `", stringify!($of), "::", stringify!($name), "`.")]
-        pub async fn $name$(<$generic>)?(&mut self, $($argument: $ty),*) -> SqlResult<$result> {
-            $of::$name(&mut self.context(), $($argument),*).await
-        }
-    )*};
-}
-
 impl<'a, Rights: ?Sized> Editor<'a, Rights> {
-    catalog_operations! {
+    // None of these may run a plan.
+    operations! {
         StatementContext::find_table(name: &Name) -> Option<Arc<TableDescriptor>>;
         StatementContext::find_object(name: &Name) -> Option<Object>;
         StatementContext::stored_table(name: &Name) -> Arc<TableDescriptor>;

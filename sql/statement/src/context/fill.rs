@@ -11,7 +11,7 @@ use crate::sinks::Collected;
 
 /// Fills a new table from a user's query and returns the row count. Checks privileges on the
 /// sources only, since the table's may already have been assigned to other roles.
-pub async fn run(
+pub(super) async fn fill(
     cx: &mut StatementContext<'_>,
     table: TableId,
     text: &str,

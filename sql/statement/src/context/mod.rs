@@ -17,7 +17,7 @@ mod epoch;
 mod execute;
 pub mod exemption;
 pub mod explain;
-pub mod fill;
+mod fill;
 pub mod footprint;
 mod history;
 mod internal_queries;

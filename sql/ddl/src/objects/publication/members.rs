@@ -146,7 +146,7 @@ async fn schemas(cx: &mut DataEditor<'_>, objects: &PublishedObjects) -> SqlResu
     for name in &objects.schemas {
         let name = match name {
             Some(name) => name.clone(),
-            None => match cx.statements().query("select current_schema").await?.concat().first() {
+            None => match cx.query("select current_schema").await?.concat().first() {
                 Some(Datum::Text(name)) => name.to_string(),
                 _ => {
                     let text = "no schema has been selected for CURRENT_SCHEMA";

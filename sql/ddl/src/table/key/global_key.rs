@@ -114,7 +114,7 @@ pub(crate) async fn check_part(
     check_columns(&child, part)?;
     let own = quoted(&child);
     if parent.family.leaving() == Some(child.id)
-        || cx.statements().query(&format!("select 1 from only {own} limit 1")).await?.is_empty()
+        || cx.query(&format!("select 1 from only {own} limit 1")).await?.is_empty()
     {
         return Ok(());
     }
@@ -128,7 +128,7 @@ pub(crate) async fn check_part(
         let other = quoted(&other);
         let text =
             format!("select {names} from only {own} a join only {other} b using ({names}) limit 1");
-        if let Some(values) = cx.statements().query(&text).await?.pop() {
+        if let Some(values) = cx.query(&text).await?.pop() {
             return Err(duplicated_key(parent, whole, &values));
         }
     }
