@@ -111,9 +111,11 @@ fn haproxy_sends_clients_to_the_leaseholder() {
         (0..3).filter(|index| check(index).is_some_and(|(code, _)| code == 200)).collect()
     };
     let proxy = haproxy(&cluster);
-    assert!(holders(&cluster, "app").is_empty());
-    wait_until("no node has the lease", || proxy.log().contains("'leaseholder' has no server"));
-    proxy.sql("CREATE DATABASE app");
+    wait_until("an unknown name looks like a database", || {
+        let real = holders(&cluster, "defaultdb");
+        real.len() == 1 && holders(&cluster, "app") == real
+    });
+    cluster.node(0).sql("CREATE DATABASE app");
     let await_routing = |cluster: &Cluster| {
         eventually("connections reach the leaseholder", || {
             let [holder] = holders(cluster, "%61pp")[..] else { return None };

@@ -169,7 +169,7 @@ async fn health(State(site): State<Site>, RawQuery(query): RawQuery) -> (StatusC
         }
         _ => match database {
             Some(name) if !site.holds_lease(name).await => {
-                "this node holds no lease of a database with that name".into()
+                "this node holds no lease of that database".into()
             }
             _ => return (StatusCode::OK, "ok".into()),
         },

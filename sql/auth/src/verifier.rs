@@ -25,6 +25,13 @@ pub struct Verifier {
     server_key: Key,
 }
 
+/// Returns a number that is stable for a name and unpredictable without `key`.
+pub fn mock_number(key: &[u8], name: &str) -> usize {
+    // Clients see the first bytes, as the salt of a mock verifier.
+    let [.., high, middle, low] = hmac(key, name.as_bytes());
+    u32::from_be_bytes([0, high, middle, low]) as usize
+}
+
 impl Verifier {
     /// Hashes a password with a random salt.
     pub fn new(password: &str, salt: [u8; SALT_BYTES]) -> Verifier {
