@@ -37,6 +37,7 @@ mod isolation;
 mod jwt;
 mod kill;
 mod large;
+mod large_range;
 mod launch;
 mod links;
 mod locks;
