@@ -36,6 +36,7 @@ use crate::ids::{NodeId, RangeId};
 use crate::keys::{self, Space};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
+use crate::range::segments::Segments;
 use crate::range::span_entry::SpanEntry;
 use crate::range::spans::SpanEntries;
 use crate::range::tracker::Slot;
@@ -58,7 +59,7 @@ pub struct RangeSnapshot {
     start: Bytes,
     end: Bytes,
     spans: Option<Arc<SpanEntries>>,
-    write_bound: Option<Timestamp>,
+    write_bound: Option<(RangeId, Timestamp)>,
 }
 
 impl RangeSnapshot {
@@ -74,14 +75,22 @@ impl RangeSnapshot {
     }
 
     /// Attaches the range's stored bound for the timestamps of its versions.
-    pub fn with_write_bound(self, write_bound: Option<Timestamp>) -> Self {
-        RangeSnapshot { write_bound, ..self }
+    pub fn with_write_bound(self, range: RangeId, bound: Option<Timestamp>) -> Self {
+        RangeSnapshot { write_bound: bound.map(|bound| (range, bound)), ..self }
     }
 
-    /// Returns a timestamp that no version is above, if the range stores one. In an [`Eval`], it
-    /// covers only the keys that have no write in flight.
-    pub fn write_bound(&self) -> Option<Timestamp> {
-        self.write_bound
+    /// Returns the ascending parts of a half-open span that may have versions above `ts`. In an
+    /// [`Eval`], that holds only for the keys that have no write in flight.
+    pub fn written_after(
+        &self,
+        span: (&Bytes, &Bytes),
+        ts: Timestamp,
+    ) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
+        Ok(match self.write_bound {
+            Some((_, bound)) if bound <= ts => Vec::new(),
+            Some((range, _)) => Segments::load(&*self.engine, range)?.written_after(span, ts),
+            None => vec![(span.0.clone(), span.1.clone())],
+        })
     }
 
     /// True iff `key` lies within the declared span, and may therefore be read.

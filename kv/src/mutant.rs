@@ -647,6 +647,12 @@ mutants! {
     /// A snapshot arrives in keys that an installation is deleting (breaks STORE-SNAPSHOT-11). The
     /// store's `snapshots` tests find it.
     InstallationsOverlap "installations-overlap" Nowhere 0;
+    /// A stream opens before the entries of the one that it replaces are removed (breaks
+    /// STORE-SNAPSHOT-13). The store's `snapshots` tests find it.
+    StreamMeetsRemoval "stream-meets-removal" Nowhere 0;
+    /// A write does not raise its segment's bound (breaks SEGMENTS-2). The harness's `large_ranges`
+    /// tests find it.
+    SegmentBoundKept "segment-bound-kept" Nowhere 0;
     /// A scan that changes to segments skips the rest of the first (breaks SEGMENTS-1). The
     /// harness's `large_ranges` tests find this and the next.
     SegmentsSkipRows "segments-skip-rows" Nowhere 0;

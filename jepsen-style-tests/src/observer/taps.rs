@@ -281,6 +281,10 @@ impl Engine for Tapped<dyn Engine> {
         })
     }
 
+    fn load(&self, batch: EngineBatch, is_last: bool) -> Result<(), EngineError> {
+        self.inner.load(batch, is_last)
+    }
+
     fn is_congested(&self) -> bool {
         self.inner.is_congested()
     }

@@ -59,6 +59,7 @@ use crate::error::failure;
 use crate::hot::{HotKeys, Part};
 use crate::journal::JournalSync;
 use crate::links::LastBatch;
+use crate::load::Load;
 use crate::pressure::{MEMTABLE_BYTES, Pressure};
 use crate::read_pool::{ReadPool, pooled, pooled_scan};
 use crate::reclaim::{self, SnapshotEpochs};
@@ -126,6 +127,7 @@ impl Default for FjallOptions {
 /// An engine on a real disk.
 pub struct FjallEngine {
     path: PathBuf,
+    load: Mutex<Option<Load>>,
     compactor: Compactor,
     ingest_bytes_min: usize,
     db: Database,
@@ -187,6 +189,7 @@ impl FjallEngine {
         let journal = JournalSync::default();
         let engine = Self {
             path,
+            load: Mutex::default(),
             compactor,
             ingest_bytes_min: options.ingest_bytes_min,
             db,
@@ -306,14 +309,7 @@ impl FjallEngine {
         let Some(bulk) = batch.sorted_bulk() else { return Ok(false) };
         ingest::await_room(&self.space, batch);
         let mut last = self.applying();
-        if !last.is_empty {
-            // An ingestion is not in the journal, so no link would cover the batch before it.
-            self.commit_empty(&mut last)?;
-        }
-        // Unlike an ingestion, this call fails if the database is poisoned.
-        let ready = self.db.persist(PersistMode::Buffer);
-        let ready = ready.and_then(|()| ingest::prepare(&self.db, &self.space));
-        if !ready.map_err(|error| self.explain(error))? {
+        if !self.prepare_ingestion(&mut last)? {
             return Ok(false);
         }
         let before = self.present();
@@ -321,13 +317,25 @@ impl FjallEngine {
         self.rows.invalidate(batches, |invalidate| {
             ingest::write(&self.space, &*before, batch, &bulk, |key| {
                 self.note_progress();
-                invalidate(key);
+                invalidate(xxh3_64(key));
             })
         })?;
         self.note_progress();
         *self.visible() = VisibleState { batches, snapshot: None };
         self.compactor.note_ingestion(batch.has_run());
         Ok(true)
+    }
+
+    /// Returns true if an ingestion would be quick.
+    fn prepare_ingestion(&self, last: &mut LastBatch) -> Result<bool, EngineError> {
+        if !last.is_empty {
+            // An ingestion is not in the journal, so no link would cover the batch before it.
+            self.commit_empty(last)?;
+        }
+        // Unlike an ingestion, this call fails if the database is poisoned.
+        let ready = self.db.persist(PersistMode::Buffer);
+        let ready = ready.and_then(|()| ingest::prepare(&self.db, &self.space));
+        ready.map_err(|error| self.explain(error))
     }
 
     /// Starts a reclamation. Fills a journal that is large beside the tables, since fjall deletes
@@ -434,6 +442,28 @@ impl Engine for FjallEngine {
         self.commit(writes, &mut last)?;
         *self.visible() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
+    }
+
+    fn load(&self, batch: EngineBatch, is_last: bool) -> Result<(), EngineError> {
+        batch.check()?;
+        self.compactor.check()?;
+        let mut open = self.load.lock().expect("lock poisoned");
+        let mut load = open.take().map_or_else(|| Load::begin(&self.space), Ok)?;
+        load.push(batch)?;
+        let mut last = self.applying();
+        self.note_progress();
+        let is_due = is_last || load.is_full() && !self.is_congested();
+        let ends = is_due && (self.prepare_ingestion(&mut last)? || is_last);
+        if !ends {
+            *open = Some(load);
+            return Ok(());
+        }
+        let batches = self.present().batches + 1;
+        self.rows.invalidate(batches, |invalidate| load.hashes.drain(..).for_each(invalidate));
+        load.finish()?;
+        *self.visible() = VisibleState { batches, snapshot: None };
+        self.compactor.note_ingestion(false);
+        Ok(())
     }
 
     fn is_congested(&self) -> bool {
@@ -805,7 +835,7 @@ mod tests {
         let old = engine.present();
         put(&engine, number(5), 2).unwrap();
         engine.rows.invalidate_all(old.batches);
-        engine.rows.invalidate(old.batches + 1, |note| note(&key(5)));
+        engine.rows.invalidate(old.batches + 1, |note| note(xxh3_64(&key(5))));
         let new = engine.present();
         let is_cached = |n: u64| engine.rows.get_cached(new.batches, &[&key(n)]).1[0].is_some();
         old.get(&key(0)).unwrap();

@@ -19,7 +19,7 @@ use crate::error::failure;
 use crate::tiers::Shape;
 
 /// See FJALL-INGEST-3.
-const MARKER: &[u8] = &[Space::Store as u8, b'~'];
+pub(crate) const MARKER: &[u8] = &[Space::Store as u8, b'~'];
 /// The largest memtable that the writer flushes itself. Other batches wait meanwhile.
 const FLUSH_BYTES_MAX: u64 = 32 << 20;
 /// An ingestion adds up to two runs to level 0, and fjall halts writes at 30.

@@ -21,6 +21,7 @@ mod tiers;
 
 mod compactor;
 mod ingest;
+mod load;
 
 mod hot;
 mod rows;

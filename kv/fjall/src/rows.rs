@@ -96,12 +96,12 @@ impl RowCache {
         }
     }
 
-    /// Like [`RowCache::write`], for the keys that `write` passes to its argument. Their new values
+    /// Like [`RowCache::write`], for the key hashes that `write` passes to its argument. The new values
     /// are not worth caching. No snapshot may see `batch` before this returns.
     pub(crate) fn invalidate<T>(
         &self,
         batch: u64,
-        write: impl FnOnce(&mut dyn FnMut(&[u8])) -> T,
+        write: impl FnOnce(&mut dyn FnMut(u64)) -> T,
     ) -> T {
         // Locking a shard for many keys at once lets their memory stalls overlap.
         let remove = |number: usize, hashes: &mut Vec<u64>| {
@@ -112,8 +112,7 @@ impl RowCache {
             }
         };
         let mut pending = [const { Vec::new() }; SHARDS];
-        let result = write(&mut |key| {
-            let hash = xxh3_64(key);
+        let result = write(&mut |hash| {
             let hashes = &mut pending[shard_of(hash)];
             hashes.push(hash);
             if hashes.len() == INVALIDATED_TOGETHER {
@@ -301,7 +300,7 @@ mod tests {
             }
         };
         read_all(0, "old");
-        cache.invalidate(1, |note| keys.clone().for_each(|key| note(&key)));
+        cache.invalidate(1, |note| keys.clone().for_each(|key| note(xxh3_64(&key))));
         read_all(0, "old");
         read_all(1, "new");
     }

@@ -197,6 +197,12 @@ pub trait Engine: Send + Sync {
     /// Applies a batch atomically and makes it visible. Each key has one writing task. May stall on
     /// compactions, so lease and election work must never wait for it.
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError>;
+    /// Adds new values in the keyed spaces to the engine's one load, whose keys ascend. Nothing else
+    /// may use those keys until the call with `is_last`. Each batch takes effect as by
+    /// [`Engine::apply`], at some time between its own call and the return of that one.
+    fn load(&self, batch: EngineBatch, _is_last: bool) -> Result<(), EngineError> {
+        self.apply(batch)
+    }
     /// Returns true while bulk writers should wait for compactions to catch up.
     fn is_congested(&self) -> bool {
         false

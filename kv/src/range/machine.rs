@@ -94,6 +94,18 @@ impl RangeState {
         {
             *bound = command.write_ts.max(*bound);
         }
+        if let CommandKind::Batch(changes) = &kind
+            && !self.segments.all.is_empty()
+        {
+            let (ops, bulk, mut size) = (&changes.ops, changes.bulk.as_ref(), self.applied.size);
+            size += changes.growth.unwrap_or_default();
+            let sizes = (self.applied.size.total(), size.total());
+            let has_risen = !mutation(Mutant::SegmentBoundKept)
+                && self.segments.note_versions(ops, bulk, command.write_ts);
+            if self.segments.note_growth(ops, bulk, sizes) || has_risen {
+                self.segments.save(self.descriptor.id(), batch);
+            }
+        }
         mutations::apply(kind, self, batch, mutation).map(Ok)
     }
 

@@ -72,7 +72,8 @@ impl Parts {
     }
 }
 
-fn put(part: &mut BytesMut, key: &[u8], value: &[u8]) {
+/// Appends an entry to a part.
+pub fn put(part: &mut BytesMut, key: &[u8], value: &[u8]) {
     part.reserve(8 + key.len() + value.len());
     for len in [key.len(), value.len()] {
         part.put_u32(u32::try_from(len).expect("an entry is far below 4 GiB"));

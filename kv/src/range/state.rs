@@ -84,6 +84,8 @@ pub struct RangeState {
     nodes: Arc<Nodes>,
     /// Range tombstones, also copy-on-write.
     pub(super) spans: Arc<SpanEntries>,
+    /// Empty unless the range has been large.
+    pub segments: Segments,
 }
 
 impl RangeState {
@@ -104,8 +106,17 @@ impl RangeState {
             merging: None,
             write_bound: None,
         };
-        let (nodes, spans) = (Arc::default(), Arc::default());
-        RangeState { descriptor, lease, applied, next_id: 0, directory: None, nodes, spans }
+        let (nodes, spans, segments) = Default::default();
+        RangeState {
+            descriptor,
+            lease,
+            applied,
+            next_id: 0,
+            directory: None,
+            nodes,
+            spans,
+            segments,
+        }
     }
 
     /// Makes this the meta range, with a directory and ID allocation from `next_id`.
@@ -198,6 +209,7 @@ impl RangeState {
             directory: directory.map(Arc::new),
             nodes: Arc::new(nodes),
             spans: Arc::new(spans),
+            segments: Segments::load(engine, range)?,
         }))
     }
 
@@ -330,7 +342,7 @@ fn node_key(range: RangeId, node: &NodeDescriptor) -> Bytes {
 }
 
 impl Segments {
-    /// Reads a range's segments. They are not kept in memory, because only long work needs them.
+    /// Reads a range's segments.
     pub(crate) fn load(view: &dyn EngineSnapshot, range: RangeId) -> Result<Self, EngineError> {
         let stored = view.get(&keys::range_id_key(range, SEGMENTS))?;
         stored.map_or_else(|| Ok(Segments::default()), |bytes| decode(&bytes, range))

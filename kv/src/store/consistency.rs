@@ -6,8 +6,8 @@
 //!       └ different ── bisect to one key ── find the replicas outside the majority
 //! ```
 //!
-//! - CONSISTENCY-1. The check covers all range data ([`crate::range::snapshot`]) at one log index.
-//!   Any difference means corruption.
+//! - CONSISTENCY-1. The check covers all data ([`crate::range::snapshot`]) of a range or segment at
+//!   one log index. Any difference means corruption.
 //! - CONSISTENCY-2. A replica that differs from an agreeing majority gives up all its data and is
 //!   refilled ([`super::damage`]). Before `Gate::DamageRepair`, its store stops instead. Without a
 //!   majority, the difference is only reported.
@@ -100,8 +100,10 @@ pub struct Difference {
 pub struct Comparison {
     /// How the replicas that took part differ, if they do.
     pub difference: Option<Difference>,
-    /// The range's keys, if all its replicas took part.
+    /// The compared keys, if all replicas took part.
     pub(crate) covered: Option<Range<Bytes>>,
+    /// The first key of the range's next segment, if only one was compared.
+    pub resume: Option<Bytes>,
 }
 
 impl Difference {
@@ -137,11 +139,20 @@ impl StoreHandle {
     /// # Errors
     /// If the check could not start.
     pub async fn check(&self, range: RangeId) -> Result<Comparison, ProposeError> {
+        self.check_part(range, None).await
+    }
+
+    /// Like [`StoreHandle::check`]. With `from`, it compares only up to the end of that key's segment.
+    pub async fn check_part(
+        &self,
+        range: RangeId,
+        from: Option<Bytes>,
+    ) -> Result<Comparison, ProposeError> {
         let index = self.propose_command(range, CommandKind::Checksum(Checksum {})).await?;
         let view = self.shared.views().find(range, index);
         // The local engine snapshot may already have been evicted.
         let Some(view) = view else { return Ok(Comparison::default()) };
-        let comparison = self.compare(range, index, &*view).await;
+        let comparison = self.compare(range, index, &*view, from).await;
         let comparison = comparison.inspect_err(|error| self.shared.read_failed(error));
         let comparison = comparison.unwrap_or_default();
         if let Some(difference) = &comparison.difference {
@@ -155,6 +166,7 @@ impl StoreHandle {
         range: RangeId,
         index: u64,
         view: &dyn EngineSnapshot,
+        from: Option<Bytes>,
     ) -> Result<Comparison, EngineError> {
         let mut difference = Difference::default();
         let Some(state) = RangeState::load(view, range)? else { return Ok(Comparison::default()) };
@@ -163,7 +175,16 @@ impl StoreHandle {
         let mut others: BTreeSet<NodeId> =
             state.descriptor.replicas.iter().map(|replica| replica.node()).collect();
         others.remove(&own);
-        for span in snapshot::spans(&state.descriptor) {
+        let mut part = state.descriptor.clone();
+        if let Some(from) = from {
+            let mut segments = state.segments.within(&part, 0).into_iter();
+            // The range may have split since the previous part.
+            let Some((span, _)) = segments.find(|(span, _)| from < span.end) else {
+                return Ok(Comparison::default());
+            };
+            (part.start, part.end) = (span.start.max(from), span.end);
+        }
+        for span in snapshot::spans(&part) {
             let (mut from, mut entries_max) = (span.start, BATCH_SIZE);
             while from < span.end && !others.is_empty() && difference.keys.len() < KEYS_MAX {
                 self.shared.views().renew(range, self.env.clock.monotonic());
@@ -197,8 +218,9 @@ impl StoreHandle {
                 self.env.tasks.give_way().await;
             }
         }
-        let keys = state.descriptor.start..state.descriptor.end;
+        let keys = part.start..part.end;
         Ok(Comparison {
+            resume: (keys.end < state.descriptor.end).then(|| keys.end.clone()),
             difference: Some(difference).filter(|found| *found != Difference::default()),
             covered: (others.len() + 1 == replicas).then_some(keys),
         })

@@ -235,6 +235,11 @@ impl Engine for FailStopEngine {
         })
     }
 
+    fn load(&self, batch: EngineBatch, is_last: bool) -> Result<(), EngineError> {
+        let _busy = self.shared.disk.begin(DiskOperation::Apply);
+        watch(&self.shared, self.engine.load(batch, is_last))
+    }
+
     fn is_congested(&self) -> bool {
         self.engine.is_congested()
     }

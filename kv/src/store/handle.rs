@@ -708,7 +708,7 @@ impl StoreHandle {
         // The earlier span entries and bound suffice: writers hold latches until publication.
         let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
             .with_spans(published.spans.clone())
-            .with_write_bound(published.write_bound);
+            .with_write_bound(range, published.write_bound);
         if self.shared.hidden() != hidden {
             // The snapshot may show a replaced replica (STORE-SNAPSHOT-7).
             return Err(self.refuse(range, Some(&published), RangeErrorReason::Unavailable));

@@ -16,6 +16,8 @@ const VERSION: u8 = 1;
 pub(super) const PART: &[u8] = b"p";
 /// Key prefix of installation markers, followed by range ID.
 const NOTE: &[u8] = b"n";
+/// Key prefix of the descriptors of snapshots that arrive in place, followed by range ID.
+const ARRIVING: &[u8] = b"a";
 
 /// Marks a snapshot installation from its start until the log has been reset.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -47,20 +49,43 @@ pub struct InstallNote {
     /// If present, the parts that are installed and no longer staged. Requires `Gate::LargeRanges`.
     #[prost(uint32, optional, tag = "9")]
     pub moved: Option<u32>,
+    /// The keyed entries are already in place (STORE-SNAPSHOT-13). Requires `Gate::LargeRanges`.
+    #[prost(bool, tag = "10")]
+    pub is_in_place: bool,
 }
 
 impl InstallNote {
     /// Adds the note to a batch.
     pub fn save(&self, batch: &mut EngineBatch) {
+        self.save_as(NOTE, batch);
+    }
+
+    /// Records that entries without a replica may lie in the descriptor's span.
+    pub(crate) fn save_arriving(&self, batch: &mut EngineBatch) {
+        self.save_as(ARRIVING, batch);
+    }
+
+    fn save_as(&self, kind: &[u8], batch: &mut EngineBatch) {
         let mut value = BytesMut::with_capacity(1 + self.encoded_len());
         value.put_u8(VERSION);
         self.encode(&mut value).expect("the buffer grows");
-        batch.put(note_key(self.descriptor.id()), value.freeze());
+        batch.put(store_key(kind, self.descriptor.id(), &[]), value.freeze());
     }
 
     /// Loads all installation markers.
     pub fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<InstallNote>, EngineError> {
-        let span = keys::store_key(NOTE)..keys::store_key(&[NOTE[0] + 1]);
+        InstallNote::load_kind(view, NOTE)
+    }
+
+    /// Loads the records of [`InstallNote::save_arriving`].
+    pub(crate) fn load_arriving(
+        view: &dyn EngineSnapshot,
+    ) -> Result<Vec<InstallNote>, EngineError> {
+        InstallNote::load_kind(view, ARRIVING)
+    }
+
+    fn load_kind(view: &dyn EngineSnapshot, kind: &[u8]) -> Result<Vec<InstallNote>, EngineError> {
+        let span = keys::store_key(kind)..keys::store_key(&[kind[0] + 1]);
         view.scan(span)
             .map(|entry| {
                 let (_, value) = entry?;
@@ -78,6 +103,10 @@ pub(super) fn store_key(kind: &[u8], range: RangeId, number: &[u8]) -> Bytes {
 
 pub(super) fn note_key(range: RangeId) -> Bytes {
     store_key(NOTE, range, &[])
+}
+
+pub(super) fn arriving_key(range: RangeId) -> Bytes {
+    store_key(ARRIVING, range, &[])
 }
 
 /// Where a part is staged.

@@ -136,6 +136,9 @@ impl Store {
         // Resume cleanup of subsumed ranges (MERGE-6).
         let gone = merge_tombstone::load_all(&*engine.snapshot())?;
         let mut remains = PendingRemovals::default();
+        for note in InstallNote::load_arriving(&*engine.snapshot())? {
+            remains.add_arrived(note.descriptor);
+        }
         engine.read_through(&mut |view| RangeState::load_all(view).map(|all| stored = all))?;
         for state in stored {
             let range = state.descriptor.id();

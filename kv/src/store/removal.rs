@@ -25,12 +25,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use crate::clock::Timestamp;
 use crate::engine::{Engine, EngineError};
 use crate::ids::{RangeId, StoreId};
 use crate::keys;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::snapshot::keyed_spans;
 use crate::range::state::RangeState;
+use crate::store::install_note::arriving_key;
 use crate::store::snapshot::install::wipe;
 
 /// Range-ID keys from this suffix on are deleted first. Earlier ones describe the range.
@@ -62,6 +64,17 @@ impl PendingRemovals {
         let behind = keys::range_id_key(range, BEHIND_DESCRIPTOR)..all.end.clone();
         let mut wipes = vec![all, behind];
         wipes.extend(keyed_spans(&state.descriptor.start, &state.descriptor.end));
+        self.by_range.insert(range, PendingRemoval { state, wipes });
+    }
+
+    /// Queues the entries that a broken stream has written in place (STORE-SNAPSHOT-13).
+    pub(crate) fn add_arrived(&mut self, mut descriptor: RangeDescriptor) {
+        let (range, record) = (descriptor.id(), arriving_key(descriptor.id()));
+        let record = std::iter::once(record.clone()..keys::successor(&record));
+        let wipes = record.chain(keyed_spans(&descriptor.start, &descriptor.end)).collect();
+        // Without members, it also blocks the next snapshot for the same replica.
+        descriptor.replicas.clear();
+        let state = RangeState::initial(descriptor, None, Timestamp::ZERO);
         self.by_range.insert(range, PendingRemoval { state, wipes });
     }
 

@@ -56,7 +56,7 @@ impl StoreHandle {
         // The published bound would miss an intent that was resolved just before the snapshot.
         let bound = applied.write_bound.map(Timestamp::from_raw);
         let snapshot =
-            RangeSnapshot::new(view, start, end).with_spans(spans).with_write_bound(bound);
+            RangeSnapshot::new(view, start, end).with_spans(spans).with_write_bound(range, bound);
         Ok(Some((snapshot, published.applied_index)))
     }
 }

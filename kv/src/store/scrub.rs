@@ -1,6 +1,7 @@
 //! The scrub: verifies each file, and compares the replicas of each range that is leased here.
 //!
-//! A round visits the files from the newest to the oldest, and then the ranges by ID. Files that
+//! A round visits the files from the newest to the oldest, and then the ranges by ID, one segment
+//! at a time. Files that
 //! appear meanwhile were written from verified blocks or from memory. The steps are spread over
 //! half of the period, and the position is stored after each, so restarts do not starve the end of
 //! a round. A range whose lease moves may wait for the next round.
@@ -22,6 +23,7 @@ use crate::keys;
 use crate::range::bootstrap::{KEYSPACE_END, META_PREFIX};
 use crate::range::descriptor::RangeDescriptor;
 use crate::rpc::{CheckResult, CheckScope, CheckStatus, KeySpan};
+use crate::store::consistency::Comparison;
 use crate::store::damage::damaged_ranges;
 use crate::store::fail_stop::FailStopEngine;
 use crate::store::handle::StoreHandle;
@@ -53,11 +55,21 @@ struct Position {
     /// The ranges through this ID are done. `u64::MAX` between rounds.
     #[prost(uint64, tag = "5")]
     range: u64,
+    /// If present, that last range is done only up to this key. Requires `Gate::LargeRanges`.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    resume: Option<Bytes>,
 }
 
 impl Position {
     fn begin(now_ms: u64, completed_ms: u64) -> Position {
-        Position { began_ms: now_ms, stepped_ms: now_ms, completed_ms, file: u64::MAX, range: 0 }
+        Position {
+            began_ms: now_ms,
+            stepped_ms: now_ms,
+            completed_ms,
+            file: u64::MAX,
+            range: 0,
+            resume: None,
+        }
     }
 
     fn is_over(&self) -> bool {
@@ -124,7 +136,10 @@ impl Scrubber {
             return Duration::MAX;
         }
         let leases = self.store.shared.table().leases_of(self.store.holder);
-        let steps = u32::try_from(self.engine.stats().tables + leases + 1).unwrap_or(u32::MAX);
+        let segment_bytes = self.store.shared.default_zone_config().segment_bytes();
+        let segments = self.store.shared.table().bytes() / segment_bytes.max(1);
+        let steps = self.engine.stats().tables + leases + segments + 1;
+        let steps = u32::try_from(steps).unwrap_or(u32::MAX);
         let (since_ms, pause) = match self.position.is_over() {
             true => (self.position.began_ms, period),
             false => (self.position.stepped_ms, period / 2 / steps),
@@ -134,7 +149,7 @@ impl Scrubber {
         pause.saturating_sub(elapsed)
     }
 
-    /// Checks the next file or range. An error has stopped the store.
+    /// Checks the next file or segment. An error has stopped the store.
     async fn step(&mut self) -> Result<(), EngineError> {
         if self.position.is_over() {
             self.position = Position::begin(self.now_ms(), self.position.completed_ms);
@@ -144,8 +159,13 @@ impl Scrubber {
         if file.is_none() {
             let held = self.store.held_ranges();
             let next = held.iter().map(RangeDescriptor::id).find(|id| id.0 > self.position.range);
+            let from = self.position.resume.take();
+            let next = if from.is_some() { Some(RangeId(self.position.range)) } else { next };
             match next {
-                Some(range) => drop(self.compare(range).await),
+                Some(range) => {
+                    let compared = self.compare(range, Some(from.unwrap_or_default())).await;
+                    self.position.resume = compared.resume;
+                }
                 None => self.complete(),
             }
             self.position.range = next.map_or(u64::MAX, |range| range.0);
@@ -170,13 +190,12 @@ impl Scrubber {
         self.engine.apply(batch)
     }
 
-    /// Compares a range's replicas. Returns its keys if all of them took part.
-    async fn compare(&self, range: RangeId) -> Option<Range<Bytes>> {
-        let comparison = self.store.check(range).await;
+    /// Compares a range's replicas.
+    async fn compare(&self, range: RangeId, from: Option<Bytes>) -> Comparison {
+        let comparison = self.store.check_part(range, from).await;
         comparison
             .inspect_err(|why| tracing::debug!(%range, %why, "comparison skipped"))
-            .ok()?
-            .covered
+            .unwrap_or_default()
     }
 
     /// Runs a requested check, and publishes its result.
@@ -195,7 +214,7 @@ impl Scrubber {
         let mut compared = SpanSet::default();
         for range in self.store.held_ranges() {
             if (only.is_empty() || !only.overlapping(&range.start, &range.end).is_empty())
-                && let Some(keys) = self.compare(range.id()).await
+                && let Some(keys) = self.compare(range.id(), None).await.covered
             {
                 result.ranges += 1;
                 compared.insert(keys);

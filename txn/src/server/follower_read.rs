@@ -23,7 +23,7 @@ use super::plan::Plan;
 use super::read::answer;
 use super::view::View;
 use crate::api::{BatchRequest, Changes, RequestKind, Response};
-use crate::mvcc::{self, Candidates, ChangeQuery, Order, Outcome, Owners, Reader, Refreshed};
+use crate::mvcc::{self, ChangeQuery, Order, Outcome, Owners, Reader, Refreshed};
 use crate::observer::{self, TxnEvent};
 
 impl ServerState {
@@ -105,9 +105,7 @@ impl ServerState {
         let from = Timestamp::from_raw(changes.from_ts);
         let (owners, with_old_values) = (&Owners::default(), changes.with_old_values);
         let query = ChangeQuery { snapshot: view, owners, times: (from, ts), with_old_values };
-        let unwritten = view.write_bound().filter(|bound| *bound <= from);
-        let candidates = unwritten.map(|_| Candidates::nothing(end));
-        let found = self.report_damage(find_changes(&self.env, query, (start, end), candidates))?;
+        let found = self.report_damage(find_changes(&self.env, query, (start, end), None))?;
         // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
         if self.ranges.look_back(range, (start, end), from)?.is_none() {
             return Ok(None);

@@ -694,7 +694,7 @@ impl Ranges for LocalCluster {
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let spans = self.spans.lock().unwrap().clone();
         let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end).with_spans(spans);
-        Ok(Some(snapshot.with_write_bound(Some(self.write_bound(range)))))
+        Ok(Some(snapshot.with_write_bound(range, Some(self.write_bound(range)))))
     }
 
     fn held(&self) -> Vec<HeldRange> {
@@ -775,7 +775,7 @@ impl Ranges for LocalCluster {
         Ok(Eval {
             lease: lease.clone(),
             descriptor: Arc::new(descriptor.clone()),
-            snapshot: snapshot.with_write_bound(Some(self.write_bound(range))),
+            snapshot: snapshot.with_write_bound(range, Some(self.write_bound(range))),
             slot: slot.expect("no test revokes a lease"),
             gc_threshold,
         })

@@ -1,6 +1,6 @@
 //! Ranges that hold a whole database, with segments of 32 KiB instead of 128 MiB.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +8,8 @@ use futures::future::join;
 use jepsen_style_tests::sim::cluster::Cluster;
 use jepsen_style_tests::sim::settings::{Growth, NODES};
 use jepsen_style_tests::sim::wire_client::WireClient;
-use kv::ids::{NodeId, RangeId};
+use kv::api::Replicas;
+use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::members::ReplicaTarget;
@@ -92,8 +93,8 @@ async fn outage(seconds: u32, of_holder: bool, store: StoreConfig, mutant: Optio
     let gone = NODES.into_iter().find(|id| (*id == first) == of_holder).unwrap();
     let gateway = node(&cluster, NODES.into_iter().find(|id| *id != gone).unwrap());
     // These entries get truncated. A log that still held them would be larger than a snapshot.
-    for row in 1_000..1_128 {
-        write(&gateway, FIRST, [row], 4 << 10).await;
+    for row in 1_000..1_208 {
+        write(&gateway, FIRST, [row], 2_520).await;
     }
     sleep(15 * SECOND).await;
     cluster.crash(gone).await;
@@ -117,13 +118,14 @@ async fn outage(seconds: u32, of_holder: bool, store: StoreConfig, mutant: Optio
 async fn a_replica_catches_up_from_the_log_after_a_minute() {
     // A snapshot of the data would take 32 s, and the replica gets 3 s to catch up.
     let store = StoreConfig {
+        // As with the defaults, the writes exceed this limit and the meta range's lease renewals do not.
+        log_entries_max: 200,
         log_budget_bytes: 1 << 20,
         snapshot_part_bytes: 1 << 10,
         snapshot_bytes_per_second: 16 << 10,
         ..scaled()
     };
-    let snapshots = in_the_world(outage(60, true, store, None)).await;
-    assert!(snapshots <= 1, "only the meta range is smaller than its log");
+    assert_eq!(in_the_world(outage(60, true, store, None)).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,6 +174,89 @@ async fn a_large_range_moves_under_writes_and_a_small_one_overtakes_it() {
         assert!(small < 3 * SECOND && large > 6 * SECOND, "{small:?} and {large:?}");
         assert_caught_up(&cluster, new).await;
         assert_eq!(node(&cluster, new).store().snapshots_installed(), 2);
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_outlasts_a_crash_of_its_receiver() {
+    in_the_world(async {
+        let store = StoreConfig {
+            snapshot_part_bytes: 1 << 10,
+            snapshot_bytes_per_second: 32 << 10,
+            ..scaled()
+        };
+        let cluster = start(Growth::of_size(4, false), store, None).await;
+        let (gateway, new) = (node(&cluster, holder(&cluster).await), NodeId(4));
+        write(&gateway, FIRST, 0..100, 1 << 10).await;
+        let places: Vec<_> = NODES.into_iter().chain([new]).map(ReplicaTarget::first_of).collect();
+        let grow = async {
+            while gateway.router().move_replicas(key(FIRST, 0), places.clone()).await.is_err() {
+                assert!(cluster.age() < 120 * SECOND);
+            }
+        };
+        let crash = async {
+            sleep(2 * SECOND).await;
+            cluster.crash(new).await;
+            cluster.restart(new);
+        };
+        Box::pin(join(grow, crash)).await;
+        assert_caught_up(&cluster, new).await;
+        assert_eq!(node(&cluster, new).store().snapshots_installed(), 1);
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_and_comparisons_read_single_segments() {
+    in_the_world(async {
+        for mutant in [None, Some(Mutant::SegmentBoundKept)] {
+            let cluster = start(Growth::of_size(3, false), scaled(), mutant).await;
+            let gateway = node(&cluster, holder(&cluster).await);
+            write(&gateway, FIRST, 0..300, 1 << 10).await;
+            sleep(6 * SECOND).await;
+            let since = gateway.env().clock.now();
+            write(&gateway, FIRST, [150], 10).await;
+            sleep(SECOND).await;
+            let (first, end) = (key(FIRST, 0), key(FIRST, 300));
+            for replica in NODES.map(|id| node(&cluster, id)) {
+                let view =
+                    Replicas::view(replica.store(), FIRST_DATA_RANGE, (&first, &end), 0, since);
+                let parts = view.unwrap().unwrap().written_after((&first, &end), since).unwrap();
+                let is_read = |row: &u16| {
+                    parts.iter().any(|(from, to)| (from..to).contains(&&key(FIRST, *row)))
+                };
+                assert_eq!(is_read(&150), mutant.is_none());
+                assert!((0..300).filter(is_read).count() <= 32, "{parts:?}");
+            }
+            let (mut from, mut steps) = (Some(Bytes::new()), 0);
+            while from.is_some() {
+                let compared = gateway.store().check_part(FIRST_DATA_RANGE, from).await.unwrap();
+                assert_eq!(compared.difference, None);
+                (from, steps) = (compared.resume, steps + 1);
+            }
+            assert!((9..=11).contains(&steps), "{steps} steps");
+            stop(cluster).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_table_in_a_large_range_shows_its_growth_at_once() {
+    in_the_world(async {
+        let cluster = start(Growth::of_size(3, false), scaled(), None).await;
+        let gateway = node(&cluster, holder(&cluster).await);
+        write(&gateway, FIRST, (0..100).map(|row| 100 * row), 1 << 10).await;
+        write(&gateway, FIRST, 20_000..20_150, 8 << 10).await;
+        sleep(6 * SECOND).await;
+        write(&gateway, FIRST, 5_001..5_100, 1 << 10).await;
+        sleep(SECOND / 10).await;
+        let table = key(FIRST, 0)..key(FIRST, 10_000);
+        let kib = gateway.db().begin(TxnOptions::default()).bytes_in(table).await.unwrap() >> 10;
+        assert!((195..210).contains(&kib), "{kib} KiB");
         stop(cluster).await;
     })
     .await;
@@ -348,7 +433,8 @@ async fn load_warehouses(client: &mut WireClient, count: u64) {
             "INSERT INTO warehouse (w_id, w_ytd) VALUES ({w}, 0);
             INSERT INTO district (d_w_id, d_id, d_ytd, d_next_o_id) VALUES ({w}, 1, 0, 0);
             INSERT INTO customer (c_w_id, c_d_id, c_id, c_balance) VALUES ({w}, 1, 1, 0);
-            INSERT INTO stock SELECT {w}, n, 100, repeat('x', 240) FROM generate_series(1, 150) n"
+            INSERT INTO stock SELECT {w}, n, 100, repeat('x', 240 * (n % 149 <> 1)::int)
+                FROM generate_series(1, 600) n"
         );
         value(client, &rows).await;
     }
@@ -382,9 +468,10 @@ async fn order_and_pay(client: &mut WireClient, w: u64, order: u64) {
 #[tokio::test(start_paused = true)]
 async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
     const WAREHOUSES: u64 = 4;
-    const ORDERS: u64 = 10;
+    const ORDERS: u64 = 25;
     in_the_world(async {
-        let store = StoreConfig { range_bytes_max: SEGMENT, ..StoreConfig::recommended() };
+        // Each half segment of growth takes an entry for the new sizes, so a segment must hold many orders.
+        let store = StoreConfig { range_bytes_max: 4 * SEGMENT, ..StoreConfig::recommended() };
         let cluster = start(Growth::of_size(12, true), store, None).await;
         let client = &mut WireClient::open(&cluster, NodeId(12)).await.unwrap();
         load_warehouses(client, WAREHOUSES).await;
@@ -397,39 +484,33 @@ async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
             holders.insert(shown.rows[0][4].clone());
         }
         assert!(holders.len() > 2, "the leases are on {holders:?}");
-        // The system range has split too, and its parts log the schema leases.
-        let data = Bytes::from_static(&[DATA_PREFIX]);
-        let is_data = |range: RangeId| {
-            let shown = |id| node(&cluster, id).store().shared().published(range);
-            cluster.ids().into_iter().filter_map(shown).any(|it| it.descriptor.start >= data)
-        };
-        let entries = || -> u64 {
-            let all = cluster
-                .ids()
-                .into_iter()
-                .flat_map(|id| node(&cluster, id).store().applied_indexes());
-            let mut last = std::collections::BTreeMap::new();
-            for (range, index) in all.filter(|(range, _)| is_data(*range)) {
-                last.insert(range, index.max(last.get(&range).copied().unwrap_or(0)));
+        // Each data range's last index, and its generation and lease, whose changes also take entries.
+        let logs = || {
+            let mut last = BTreeMap::new();
+            for node in cluster.ids().into_iter().map(|id| node(&cluster, id)) {
+                for (range, index) in node.store().applied_indexes() {
+                    let shown = node.store().shared().published(range).unwrap();
+                    if shown.descriptor.start.first() >= Some(&DATA_PREFIX) {
+                        let lease = shown.lease.as_ref().map(|lease| lease.sequence);
+                        let own = (index, shown.descriptor.generation, lease);
+                        last.insert(range, own.max(last.get(&range).copied().unwrap_or(own)));
+                    }
+                }
             }
-            last.values().sum()
+            last
         };
-        // Moves of replicas and leases also take entries, so wait for a round without them.
-        let mut each = Vec::new();
+        // The replicas of the new ranges are still spreading.
         sleep(30 * SECOND).await;
-        for round in 0.. {
-            sleep(SECOND / 5).await;
-            let (before, turns) = (entries(), WAREHOUSES * ORDERS);
-            for turn in 0..turns {
-                order_and_pay(client, turn % WAREHOUSES, 1 + round * turns + turn).await;
-            }
-            sleep(SECOND / 2).await;
-            each.push(entries().saturating_sub(before) as f64 / (2 * turns) as f64);
-            if each.last().is_some_and(|last| (1.0..=1.05).contains(last)) {
-                break;
-            }
-            assert!(round < 12, "entries for each transaction: {each:?}");
+        let (before, turns) = (logs(), WAREHOUSES * ORDERS);
+        for turn in 0..turns {
+            order_and_pay(client, turn % WAREHOUSES, 1 + turn).await;
         }
+        sleep(SECOND / 2).await;
+        let after = logs();
+        let [old, new] =
+            [&before, &after].map(|logs| logs.values().map(|it| it.0).sum::<u64>() as f64);
+        let each = (new - old) / (2 * turns) as f64;
+        assert!((1.0..=1.05).contains(&each), "{each} entries each:\n{before:?}\n{after:?}");
         stop(cluster).await;
     })
     .await;

@@ -41,8 +41,10 @@ impl Kind for Recount {
     ) -> Result<SideEffects, EngineError> {
         state.applied.size += recount.difference;
         state.applied.is_counted = recount.includes_intents;
-        if let Some(segments) = recount.segments {
+        if let Some(mut segments) = recount.segments {
+            segments.inherit_bounds(&state.segments, state.applied.write_bound);
             segments.save(state.descriptor.id(), batch);
+            state.segments = segments;
         }
         Ok(SideEffects::default())
     }

@@ -74,6 +74,9 @@ impl Kind for Split {
             batch.put(place, entry.stored());
         }
         state.spans = Arc::new(state.spans.within(&split.left.start, &split.left.end));
+        if state.segments.cut_bounds(&split.left.end) {
+            state.segments.save(split.left.id(), batch);
+        }
         state.descriptor = split.left;
         state.save_descriptor(batch);
         Ok(SideEffects { created: Some(Box::new(right)), ..SideEffects::default() })

@@ -65,16 +65,44 @@ impl Applier {
         Ok((new, replaced))
     }
 
-    /// Frees a stream's slot. Its parts take disk space until a compaction.
-    fn end_stream(&mut self, range: RangeId) -> Option<Staging> {
-        let staging = self.staging.remove(&range)?;
+    /// Opens the stream of a first part, or returns why not.
+    fn open_stream(
+        &mut self,
+        part: &SnapshotPart,
+        now: Duration,
+    ) -> Result<Option<String>, EngineError> {
+        let (mut new, replaced) = match self.admit(part, now) {
+            Ok(admitted) => admitted,
+            Err(why) => return Ok(Some(why)),
+        };
+        replaced.into_iter().try_for_each(|range| self.discard(range))?;
+        // Those streams may have left entries whose removal would hit this one's.
+        if let Err(why) = self.check_snapshot(&new.head, ReplicaId(part.replica_id))
+            && !self.env.mutation(Mutant::StreamMeetsRemoval)
+        {
+            return Ok(Some(why));
+        }
+        let mut local = self.states.values().chain(self.remains.states());
+        if new.is_large() && !local.any(|it| it.descriptor.overlaps(&new.head.descriptor)) {
+            new.write_in_place(&*self.engine, self.shared.damage.losses())?;
+        }
+        self.staging.insert(RangeId(part.range_id), new);
+        Ok(None)
+    }
+
+    /// Notes that what a stream has written takes disk space until a compaction.
+    fn note_garbage(&self, staging: &Staging) {
         self.shared.removed.fetch_add(staging.large_bytes_staged(), Ordering::Relaxed);
-        Some(staging)
     }
 
     /// Ends a stream without installing it.
     pub(super) fn discard(&mut self, range: RangeId) -> Result<(), EngineError> {
-        self.end_stream(range).map_or(Ok(()), |staging| staging.discard(&*self.engine))
+        let Some(staging) = self.staging.remove(&range) else { return Ok(()) };
+        self.note_garbage(&staging);
+        if staging.in_place_since().is_some() {
+            self.remains.add_arrived(staging.head.descriptor.clone());
+        }
+        staging.discard(&*self.engine)
     }
 
     fn abandoned(&self) -> Option<RangeId> {
@@ -95,17 +123,12 @@ impl Applier {
     pub fn stage(&mut self, stage: Stage) -> Result<(), EngineError> {
         let now = self.env.clock.monotonic();
         let range = RangeId(stage.part.range_id);
-        if stage.part.number == 0 && !stage.part.is_probe {
-            match self.admit(&stage.part, now) {
-                Ok((begun, replaced)) => {
-                    replaced.into_iter().try_for_each(|range| self.discard(range))?;
-                    self.staging.insert(range, begun);
-                }
-                Err(why) => {
-                    let _ = stage.answer.send(Err(why));
-                    return Ok(());
-                }
-            }
+        if stage.part.number == 0
+            && !stage.part.is_probe
+            && let Some(why) = self.open_stream(&stage.part, now)?
+        {
+            let _ = stage.answer.send(Err(why));
+            return Ok(());
         }
         match self.staging.get_mut(&range) {
             Some(staging) if staging.continues(&stage.part) => {
@@ -151,7 +174,8 @@ impl Applier {
             old.into_iter().filter_map(|old| self.unpublish_superseded(old)).collect();
         tracing::info!(%range, index, "a snapshot is being installed");
         let ended = note.superseded.iter().map(|old| (old.id(), old.next_id())).collect();
-        let losses = self.shared.damage.losses();
+        let losses = self.staging.get(&range).and_then(Staging::in_place_since);
+        let losses = losses.unwrap_or_else(|| self.shared.damage.losses());
         let is_large = self.staging.get(&range).is_some_and(Staging::is_large);
         let at = if is_large { 0 } else { self.installing.len() };
         self.installing.insert(at, (Install::begin(&*self.engine, note)?, answer, losses));
@@ -210,7 +234,9 @@ impl Applier {
         // The snapshot may have made this node the leaseholder.
         self.shared.report(range);
         self.states.insert(range, state);
-        self.end_stream(range);
+        if let Some(staging) = self.staging.remove(&range).filter(|_| !install.note.is_in_place) {
+            self.note_garbage(&staging);
+        }
         self.shared.installed.fetch_add(1, Ordering::Relaxed);
         let installed = shown.map(|state| Installed { state, answer: Some(answer) });
         if self.env.mutation(Mutant::LogResetBeforeSync) {

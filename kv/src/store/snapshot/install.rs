@@ -9,7 +9,9 @@ use crate::ids::RangeId;
 use crate::keys;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::snapshot::{self, keyed_spans};
-use crate::store::install_note::{InstallNote, PART, delete_parts, note_key, part_key};
+use crate::store::install_note::{
+    InstallNote, PART, arriving_key, delete_parts, note_key, part_key,
+};
 use crate::store::merge_tombstone;
 
 /// Entries that are removed by one batch.
@@ -66,6 +68,9 @@ impl Install {
     pub(crate) fn begin(engine: &dyn Engine, note: InstallNote) -> Result<Install, EngineError> {
         let mut batch = EngineBatch::default();
         note.save(&mut batch);
+        if note.is_in_place {
+            batch.delete(arriving_key(note.descriptor.id()));
+        }
         for old in &note.superseded {
             merge_tombstone::note(old, &mut batch);
         }
@@ -80,7 +85,10 @@ impl Install {
         // over. After it, the staged parts may already be partly deleted. The old data is also
         // gone once a part has moved.
         let moved = note.moved.unwrap_or(0);
-        if !note.is_done && moved == 0 {
+        let starts_over = !note.is_done && moved == 0;
+        if starts_over && note.is_in_place {
+            wipes.push(keys::range_id_span(note.descriptor.id()));
+        } else if starts_over {
             wipes = snapshot::spans(&note.descriptor);
             // The old replica may cover keys that the snapshot does not, if it missed a split.
             if !note.old_start.is_empty() {

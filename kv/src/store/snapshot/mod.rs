@@ -39,6 +39,9 @@
 //!   removes no replica that the earlier one may still merge with.
 //! - STORE-SNAPSHOT-12. The leader keeps the log after a snapshot for as long as the receiver
 //!   answers that it is installing (TRUNCATION-2).
+//! - STORE-SNAPSHOT-13. A large snapshot that replaces no replica stages only the range's state, and
+//!   writes its other entries in place. A record precedes them, and goes only with the start of the
+//!   installation or after their removal, which blocks other snapshots (REMOVAL-4).
 //!
 //! A store has two slots for sending and two for receiving: one for ranges of several segments, which
 //! take minutes, and one for the others. Together they send at most
@@ -48,6 +51,7 @@
 //!
 //! Not supported: resuming a stream after a restart, and senders other than the leader.
 
+mod in_place;
 pub(crate) mod install;
 mod send;
 mod stage;

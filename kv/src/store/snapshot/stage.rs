@@ -10,6 +10,7 @@ use crate::range::state::RangeState;
 use crate::rpc::{SnapshotHead, SnapshotPart};
 use crate::store::install_note::{InstallNote, delete_parts, part_key};
 use crate::store::shared::{Answer, LostSpans, Staged};
+use crate::store::snapshot::in_place::InPlace;
 use crate::store::snapshot::install::INGESTED_BYTES;
 
 /// Silence after which a stream can lose the staging slot. A new stream for the same range takes it
@@ -38,6 +39,8 @@ pub(crate) struct Staging {
     ahead: BTreeSet<u32>,
     /// Parts that await a batch large enough to become a table file, and their bytes.
     unwritten: (EngineBatch, usize),
+    /// With the store's count of losses before the first write.
+    in_place: Option<(InPlace, u64)>,
     last_part_at: Duration,
     is_whole: bool,
 }
@@ -66,9 +69,25 @@ impl Staging {
             next: 0,
             ahead: BTreeSet::new(),
             unwritten: Default::default(),
+            in_place: None,
             last_part_at: now,
             is_whole: false,
         })
+    }
+
+    /// Makes a new stream write in place (STORE-SNAPSHOT-13).
+    pub(crate) fn write_in_place(
+        &mut self,
+        engine: &dyn Engine,
+        losses: u64,
+    ) -> Result<(), EngineError> {
+        self.in_place = Some((InPlace::begin(engine, &self.head.descriptor)?, losses));
+        Ok(())
+    }
+
+    /// If the stream writes in place, returns the store's count of losses when it began.
+    pub(crate) fn in_place_since(&self) -> Option<u64> {
+        self.in_place.as_ref().map(|(_, losses)| *losses)
     }
 
     pub(crate) fn is_large(&self) -> bool {
@@ -114,6 +133,10 @@ impl Staging {
 
     /// Deletes the staged parts.
     pub(crate) fn discard(self, engine: &dyn Engine) -> Result<(), EngineError> {
+        if self.in_place.is_some() && !self.is_whole {
+            // The removal must see all entries.
+            engine.load(EngineBatch::default(), true)?;
+        }
         let mut batch = EngineBatch::default();
         delete_parts(
             self.range,
@@ -132,18 +155,24 @@ impl Staging {
     ) -> Result<Option<Staged>, EngineError> {
         let Stage { part, answer } = stage;
         self.last_part_at = now;
-        if crc32fast::hash(&part.entries) != part.checksum
-            || snapshot::entries(part.entries.clone()).is_none()
-        {
+        let is_intact = crc32fast::hash(&part.entries) == part.checksum;
+        let Some(entries) = snapshot::entries(part.entries.clone()).filter(|_| is_intact) else {
             let _ = answer.send(Err("corrupt snapshot part".into()));
             return Ok(None);
-        }
-        self.unwritten.1 += part.entries.len();
-        self.unwritten.0.put(part_key(self.range, part.number), part.entries);
-        if part.is_last || self.unwritten.1 >= INGESTED_BYTES {
-            let (mut batch, _) = std::mem::take(&mut self.unwritten);
-            batch.mark_bulk_load();
-            engine.apply(batch)?;
+        };
+        if let Some((in_place, _)) = &mut self.in_place {
+            in_place.take(engine, part.number, entries)?;
+            if part.is_last {
+                in_place.finish(engine)?;
+            }
+        } else {
+            self.unwritten.1 += part.entries.len();
+            self.unwritten.0.put(part_key(self.range, part.number), part.entries);
+            if part.is_last || self.unwritten.1 >= INGESTED_BYTES {
+                let (mut batch, _) = std::mem::take(&mut self.unwritten);
+                batch.mark_bulk_load();
+                engine.apply(batch)?;
+            }
         }
         self.ahead.insert(part.number);
         while self.ahead.remove(&self.next) {
@@ -159,7 +188,8 @@ impl Staging {
             descriptor: self.head.descriptor.clone(),
             index: self.head.index,
             term: self.head.term,
-            parts: self.next,
+            parts: if self.in_place.is_some() { 1 } else { self.next },
+            is_in_place: self.in_place.is_some(),
             ..InstallNote::default()
         };
         let (range, replica, from) = (self.range, self.replica, ReplicaId(self.head.from));

@@ -240,3 +240,35 @@ fn only_bulk_loads_report_progress() {
     apply(&engine, |batch| ingest(batch, &mut model, 10..20, &rng));
     assert!(engine.progress() >= 10);
 }
+
+#[test]
+fn a_load_replaces_cached_absences_and_keeps_other_writes() {
+    let (dir, rng, mut model) = (tempfile::tempdir().unwrap(), Seeded::new(1), Model::new());
+    let mut batch = |numbers: Range<u64>| {
+        let mut batch = EngineBatch::default();
+        for number in numbers {
+            let value = noise(&rng).slice(..50);
+            model.insert(key(number), value.clone());
+            batch.put(key(number), value);
+        }
+        batch
+    };
+    let engine = open(dir.path());
+    for part in 0..20 {
+        engine.load(batch(10 * part..10 * part + 10), false).unwrap();
+        engine.apply(batch(500 + part..501 + part)).unwrap();
+    }
+    assert_eq!(engine.snapshot().get(&key(7)).unwrap(), None);
+    assert_eq!(visited(&*engine.snapshot(), key(0)..key(900), false).len(), 20);
+    engine.load(batch(200..201), true).unwrap();
+    assert!(engine.stats().tables <= 2, "one flush and one ingestion");
+    engine.apply(batch(8..9)).unwrap();
+    assert_eq!(engine.snapshot().get(&key(7)).unwrap().as_ref(), model.get(&key(7)));
+    assert_eq!(visited(&*engine.snapshot(), key(0)..key(900), false), model);
+    // A load that the close interrupts leaves nothing.
+    let mut unfinished = EngineBatch::default();
+    unfinished.put(key(300), noise(&rng));
+    engine.load(unfinished, false).unwrap();
+    drop(engine);
+    assert_eq!(contents(&*open(dir.path()).snapshot()), model);
+}

@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use kv::engine::{Engine, EngineBatch};
+use kv::keys::{self, Space};
 use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
 use kv::range::descriptor::RangeDescriptor;
+use kv::range::snapshot;
 use kv::rpc::{SnapshotHead, SnapshotPart};
 use kv::store::internals::{Applier, Stage, Work};
+use kv::store::{Store, StoreConfig};
 use kv_sim::disk::SimDisk;
-use kv_sim::store::store_with;
+use kv_sim::store::{frozen_env, store_with};
 use tokio::sync::{mpsc, oneshot};
 
 use super::copies::Unobserved;
@@ -54,6 +58,49 @@ fn a_small_snapshot_waits_for_an_installation_that_deletes_its_keys() {
         assert!(!is_refused(applier, probe));
         let right = first_part(RangeDescriptor { range_id: 9, start: middle, ..whole }, 0);
         assert_eq!(is_refused(applier, right), mutant.is_none());
+    }
+}
+
+fn finish_batches(applier: &mut Applier) {
+    while applier.has_batches() {
+        applier.chunk().unwrap();
+    }
+}
+
+#[test]
+fn a_stream_in_place_leaves_only_its_own_keys_and_none_if_it_breaks() {
+    let key = |name: u8| keys::engine_key(Space::Data, &[DATA_PREFIX, name], &[]);
+    let stored = |engine: &dyn Engine| -> Vec<Bytes> {
+        engine.snapshot().scan(key(1)..key(99)).map(|entry| entry.unwrap().0).collect()
+    };
+    let start = |store: Store| store.into_parts(Arc::new(Unobserved), mpsc::channel(1).1).1;
+    for (restarts, mutant) in
+        [(true, None), (false, None), (false, Some(Mutant::StreamMeetsRemoval))]
+    {
+        let (store, log, engine) = store_with(SimDisk::new(), mutant);
+        let mut applier = start(store);
+        let first = first_part(applier.states[&FIRST_DATA_RANGE].descriptor.clone(), 1);
+        applier.work(Work::Remove(FIRST_DATA_RANGE)).unwrap();
+        finish_batches(&mut applier);
+        let mut revived = EngineBatch::default();
+        revived.put(key(15), "old".into());
+        engine.apply(revived).unwrap();
+        for (number, name) in [(0, 10), (2, 30), (1, 20)] {
+            let mut entries = BytesMut::new();
+            snapshot::put(&mut entries, &key(name), b"new");
+            let (checksum, entries) = (crc32fast::hash(&entries), entries.freeze());
+            let part = SnapshotPart { number, checksum, entries, ..first.clone() };
+            assert!(!is_refused(&mut applier, part));
+        }
+        assert_eq!(stored(&*engine), [10, 20, 30].map(key));
+        if restarts {
+            let config = StoreConfig::recommended();
+            applier = start(Store::open(frozen_env(), config, engine.clone(), log).unwrap());
+        }
+        assert_eq!(is_refused(&mut applier, first.clone()), mutant.is_none());
+        finish_batches(&mut applier);
+        assert!(stored(&*engine).is_empty());
+        assert!(!is_refused(&mut applier, first));
     }
 }
 

@@ -4,7 +4,7 @@
 //!   timestamp, because the request enters the timestamp cache like a scan. Feeds thus need no
 //!   coordination with writers, and the guarantee survives lease changes.
 //! - COMMAND-CHANGES-2. The response is that of a scan. The request reads fewer keys only where the
-//!   list of [recent writes](crate::server::recent_writes) is complete, or the range has no later
+//!   list of [recent writes](crate::server::recent_writes) is complete, or a segment has no later
 //!   version.
 
 use bytes::Bytes;
@@ -39,7 +39,6 @@ impl Command for Changes {
         let times = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
         let (server, eval) = (evaluation.server, evaluation.eval);
         let bound = server.newest.bound(eval);
-        let bound = eval.snapshot.write_bound().map_or(bound, |stored| stored.min(bound));
         let candidates = server.recent.candidates(eval, (start, end), times.0);
         let candidates =
             candidates.or_else(|| (bound <= times.0).then(|| Candidates::nothing(end)));
@@ -74,8 +73,17 @@ pub(in crate::server) fn find(
     (start, end): (&Bytes, &Bytes),
     candidates: Option<Candidates>,
 ) -> Result<Changed, EngineError> {
-    let is_observed = candidates.is_some() && env.tasks.observer().is_some();
-    let found = query.first((start, end), candidates)?;
+    let candidates = match candidates {
+        Some(known) => known,
+        None => {
+            let spans = query.snapshot.written_after((start, end), query.times.0)?;
+            Candidates { spans, ..Candidates::nothing(end) }
+        }
+    };
+    let is_scan = matches!(&candidates.spans[..], [(from, to)] if from == start && to == end)
+        && candidates.intents.is_none();
+    let is_observed = !is_scan && env.tasks.observer().is_some();
+    let found = query.first((start, end), Some(candidates))?;
     let reach = found.resume.as_ref().unwrap_or(end);
     // The scan may meet a damaged block that the request does not need.
     if is_observed
