@@ -49,6 +49,7 @@ impl Sessions {
             .show_default(node.db().settings(), crate::auth::DEFAULT_CLAIM);
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
+        engine.presences.keep_catalogs_near();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
         Sessions {
             _host: sql::session::Host::start(&engine),

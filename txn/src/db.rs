@@ -78,6 +78,10 @@ impl Db {
         Db { reports: Reports::new(env.clone()), sender: Sender::new(env, routing, config) }
     }
 
+    pub(crate) fn sender(&self) -> &Sender {
+        &self.sender
+    }
+
     /// Returns the node's diagnostic reports.
     pub fn reports(&self) -> &Reports {
         &self.reports

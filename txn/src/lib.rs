@@ -45,6 +45,7 @@ pub mod ingest;
 
 pub mod db;
 
+pub mod leaseholder_call;
 mod protection;
 
 pub mod server;

@@ -104,7 +104,11 @@ impl Packet {
 
 /// Summarizes a batch's range, first request and transaction, to diagnose waits in a trace.
 fn summary(request: &RpcRequest) -> Option<String> {
-    let Some(RequestBody::Range(request)) = &request.body else { return None };
+    let request = match request.body.as_ref()? {
+        RequestBody::Range(request) => request,
+        RequestBody::Report(report) => return Some(format!(" {}", report.name)),
+        _ => return None,
+    };
     let batch = BatchRequest::decode(request.payload.clone()).ok()?;
     let (first, count) = (batch.requests.first()?.kind.as_ref()?.name(), batch.requests.len());
     let id = batch.txn.iter().flat_map(|txn| txn.id.iter().take(4));

@@ -44,6 +44,8 @@
 //!   for SCHEMA-LEASE-10 under the same lock, is ordered like one that has used the lease
 //!   throughout.
 
+mod together;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -56,6 +58,7 @@ use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_catalog::function::Registry;
 use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::leaseholder_call::LeaseholderCall;
 use txn::trips::Meter;
 use txn::{Env, Timestamp};
 
@@ -67,10 +70,12 @@ use crate::ids::Ids;
 use crate::keys;
 use crate::lease_state::{Held, LeaseRecord, Period, epoch_of};
 pub use crate::lease_state::{Lease, Taken};
+pub use crate::lease_writer::Request;
+use crate::lease_writer::{self, IfLocked, Terms, Written};
 use crate::level::Level;
 use crate::lock_notices::{LockNotices, POLL_INTERVAL};
 use crate::renewals::Renewals;
-use crate::schema_lock_state::{HeldLock, held_lock, held_schema_locks};
+use crate::schema_lock_state::{HeldLock, held_schema_locks};
 use crate::statistics::Statistics;
 use crate::survey::Survey;
 use crate::warm_leases::WarmLeases;
@@ -87,14 +92,6 @@ const SWEEP: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum lease rows scanned per table. Each node incarnation has one.
 pub(crate) const MAX_LEASES: usize = 10_000;
-
-/// A lease that may be taken behind a schema lock that is held but not shut.
-#[derive(Clone, Copy)]
-pub struct Request {
-    level: Level,
-    /// The epoch that a renewal must find.
-    epoch: Option<u64>,
-}
 
 #[derive(Default)]
 struct State {
@@ -159,6 +156,7 @@ pub struct Leases {
     sweep: Sweep,
     pub(crate) lock_notices: LockNotices,
     pub(crate) renewals: Renewals,
+    orders: Arc<LeaseholderCall>,
     survey: Survey,
     warm: WarmLeases,
     state: Mutex<State>,
@@ -186,6 +184,7 @@ impl Leases {
         let lock_notices = LockNotices::new(claims.db.reports().clone(), claims.env.clone());
         let renewals = Renewals::new(&claims);
         Arc::new(Leases {
+            orders: LeaseholderCall::new(&claims.db, "sql.take-leases", lease_writer::serve),
             survey: Survey::new(claims.clone()),
             warm: WarmLeases::default(),
             claims,
@@ -383,10 +382,15 @@ impl Leases {
     /// Requests a lease and waits briefly for it.
     pub(crate) async fn acquire(self: &Arc<Self>, table: QualifiedTableId) {
         self.want(table);
+        self.await_settled(&[table.id]).await;
+    }
+
+    /// Waits briefly for the requests that are under way for these leases.
+    pub(crate) async fn await_settled(&self, ids: &[TableId]) {
         let wait = async {
             loop {
                 let settled = self.settled.notified();
-                if !self.state().busy.contains(&table.id) {
+                if !ids.iter().any(|id| self.state().busy.contains(id)) {
                     return;
                 }
                 settled.await;
@@ -421,10 +425,7 @@ impl Leases {
             }
             renewable
         };
-        if table.id != ROLES {
-            // This read usually ends before the lease's write, so even the first plan has statistics.
-            self.statistics.prefetch(table);
-        }
+        self.prefetch_statistics(table);
         let leases = self.clone();
         let task = async move {
             if let Some(cached) = renewable {
@@ -441,6 +442,24 @@ impl Leases {
             leases.settled.notify_waiters();
         };
         self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
+    }
+
+    /// This read usually ends before a lease's write, so even the first plan has statistics.
+    fn prefetch_statistics(&self, table: QualifiedTableId) {
+        if table.id != ROLES {
+            self.statistics.prefetch(table);
+        }
+    }
+
+    /// Returns the terms of a lease that is requested now.
+    fn terms(&self, database: DatabaseId) -> Terms {
+        let until = self.env().clock.now().saturating_add(Kind::SCHEMA_LEASE.lifetime).raw();
+        Terms {
+            database: database.0,
+            holder: self.holder,
+            node: self.lock_notices.address(),
+            until,
+        }
     }
 
     /// Returns whether extending `cached` at all levels would satisfy the request in time.
@@ -482,40 +501,18 @@ impl Leases {
         QualifiedTableId { database, id }: QualifiedTableId,
         request: Option<Request>,
     ) -> Result<Option<Taken>, TxnError> {
-        let claim =
-            self.claims.claim(Kind::SCHEMA_LEASE, keys::lease(id, self.holder), self.holder);
-        let node = self.lock_notices.address();
-        let found = claim.write(TxnOptions::default(), move |txn, term| {
+        let terms = self.terms(database);
+        let found = self.db().run(TxnOptions::default(), move |txn| {
             Box::pin(async move {
-                let schema_lock = held_lock(txn, id).await?;
-                let shared = schema_lock
-                    .map_or(Some(Level::Privileges), |schema_lock| schema_lock.level.unaffected());
-                let level = shared.max(request.map(|request| request.level));
-                let is_allowed = |level: &Level| {
-                    schema_lock.is_none_or(|schema_lock| !schema_lock.is_shut_for(*level))
-                };
-                let Some(level) = level.filter(is_allowed) else { return Ok(None) };
-                let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
-                    return Ok(None);
-                };
-                let table = codec::read_table(&bytes, txn.version()).map_err(invalid)?;
-                if let Some(Request { level, epoch: Some(epoch) }) = request
-                    && level.epoch(table.version) != epoch
-                {
-                    return Ok(None);
-                }
-                // A concurrent attempt on this node may have written a later expiration. Keep it.
-                let written: LeaseRecord =
-                    codec::get(txn, term.key.clone()).await?.unwrap_or_default();
-                let record = LeaseRecord { version: table.version, node, ..written }
-                    .with_ends(|at, old| if at <= level { old.max(term.until) } else { old })
-                    .gated(txn.version());
-                term.put(txn, &record)?;
-                Ok(Some((table, level, shared, txn.read_ts())))
+                let mut written =
+                    lease_writer::write(txn, terms, &[id], IfLocked::Narrow(request)).await?;
+                Ok::<_, TxnError>((written.pop(), txn.read_ts()))
             })
         });
-        let (Some((table, level, shared, read_at)), _) = found.await? else { return Ok(None) };
-        let end = claim.deadline.get();
+        let (Some(Written { table, level, shared, .. }), read_at) = found.await? else {
+            return Ok(None);
+        };
+        let end = Timestamp::from_raw(terms.until);
         // The version is current from its read timestamp until `end` (SCHEMA-LEASE-9).
         let start = self.env().clock.reach(read_at).await;
         Ok(Some(Taken { table, level, start, end, shared }))

@@ -70,6 +70,8 @@ mod lease_state;
 mod schema_lock_state;
 mod warm_leases;
 
+mod lease_writer;
+
 pub mod lease;
 
 mod deadlock;

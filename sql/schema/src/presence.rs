@@ -47,6 +47,8 @@ const TICK: Duration = Duration::from_millis(100);
 const TICKS: u32 = 5;
 /// Timeout for polling the row.
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a node renews its interest in the read leases of its databases' catalogs.
+const CONTACT_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum rows scanned per database: one per node, plus abandoned ones.
 const MAX_ROWS: usize = 10_000;
 /// The call that asks a node to release an unused row (PRESENCE-6), its interval and its time
@@ -166,6 +168,22 @@ impl Presences {
         presences
     }
 
+    /// Starts a task that keeps the catalogs of the databases in use readable in this region, however
+    /// long their sessions are idle.
+    pub fn keep_catalogs_near(self: &Arc<Self>) {
+        let (weak, clock) = (Arc::downgrade(self), self.leases.env().clock.clone());
+        let task = async move {
+            loop {
+                clock.pace(CONTACT_INTERVAL).await;
+                let Some(own) = weak.upgrade() else { return };
+                let mut used = vec![DatabaseId::FIRST];
+                used.extend(open(&own.known).keys().copied());
+                nearby::contact_catalogs(own.leases.db(), own.leases.env(), &used);
+            }
+        };
+        self.leases.env().tasks.spawn("catalog contact", Box::pin(task));
+    }
+
     fn unwritten(&self, database: Database) -> Arc<Presence> {
         let owner = self.leases.env().rng.next_u64();
         Arc::new(Presence {
@@ -201,6 +219,8 @@ impl Presences {
             known.idle_ticks.store(0, Ordering::Relaxed);
             return Ok(known);
         }
+        // The read leases arrive while the row is written.
+        nearby::contact_catalogs(self.leases.db(), self.leases.env(), &[database.id]);
         let presence = self.unwritten(database);
         if !self.poll(&presence, TxnOptions::default()).await.or_sql()? {
             return Err(databases::unknown(&presence.database.name));

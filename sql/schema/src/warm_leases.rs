@@ -1,6 +1,6 @@
 //! Chooses the schema leases that a node renews while no transaction uses them.
 //!
-//! Taking a lease costs several round trips to the catalog's region. In a database with regions, a
+//! Taking a lease costs a commit in the catalog's region. In a database with regions, a
 //! node therefore keeps it for [`KEEP_WARM`] after its last use. A change revokes it like any other.
 
 use std::collections::BTreeMap;

@@ -7,17 +7,45 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{BoxFuture, FutureExt};
 use txn::Clock;
 use txn::db::{Db, TxnOptions};
 
 use crate::engine::SqlEngine;
 use crate::node_blocks::{self, NodeBlocks, TRUSTED};
-use crate::sequence_steps::{Known, Request, read_mark, take_ahead};
+use crate::sequence_call::{self, MAX_LOCK_WAIT};
+use crate::sequence_steps::{Known, Request, read_mark, take, take_ahead};
 
 /// The time between the starts of two checks. The rest of [`TRUSTED`] is left for the read.
 const CHECK_INTERVAL: Duration = Duration::from_millis(400);
 /// The time limit of a reservation ahead, during which statements without values wait for it.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Checks the node's block, or reserves one, for a statement that is about to draw from it.
+pub(crate) fn before_use(engine: &SqlEngine, request: Request) -> BoxFuture<'_, ()> {
+    let (blocks, clock, id) = (&engine.node_blocks, &engine.env.clock, request.id);
+    let request = Request { lock_timeout: Some(MAX_LOCK_WAIT), ..request };
+    let work = async move {
+        // A call that is under way renews the block itself.
+        let _head = engine.sequence_queues.wait(request.database, id).now_or_never()?;
+        let check = blocks.begin_check(request.known?.version, clock.monotonic());
+        if blocks.has_values(id) {
+            let mut txn = engine.db.begin(TxnOptions::default());
+            blocks.finish_check(id, check, read_mark(&mut txn, request).await.ok()?.ok()?);
+            return Some(());
+        }
+        let reserved = match sequence_call::send(&engine.sequence_call, request).await {
+            Some(reserved) => reserved,
+            None => {
+                let taken = engine.db.run(TxnOptions::default(), move |txn| take(txn, request));
+                taken.await.ok()?.ok()?
+            }
+        };
+        blocks.refill(id, check, reserved.mark?, reserved.revision.stamp, reserved.block);
+        Some(())
+    };
+    Box::pin(async move { _ = clock.timeout(RESERVE_TIMEOUT, work).await })
+}
 
 /// Starts the work that is due after a value was issued from a block of `request.size` values.
 pub(crate) fn after_use(engine: &SqlEngine, request: Request, known: Known) {

@@ -125,6 +125,7 @@ pub struct SqlEngine {
     prepared_texts: Arc<ParseCache<OnceLock<Option<Box<Parsed>>>>>,
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
+    pub(crate) sequence_call: Arc<txn::leaseholder_call::LeaseholderCall>,
     pub(crate) sequence_reserves: Arc<Reserves>,
     pub(crate) node_blocks: Arc<NodeBlocks>,
 }
@@ -144,6 +145,7 @@ impl SqlEngine {
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
             admission: Admission::new(env.clone(), memory.clone(), db.settings()),
+            sequence_call: crate::sequence_call::register(&db),
             events: EventLog::new(db.clone(), env.clone()),
             database,
             presence,

@@ -27,6 +27,7 @@ mod sequence_steps;
 pub mod sinks;
 pub mod snapshot;
 
+mod sequence_call;
 mod sequence_reserve;
 
 mod call_state;

@@ -69,7 +69,7 @@ impl Request {
         }
     }
 
-    fn place(&self, known: Known) -> Place {
+    pub(crate) fn place(&self, known: Known) -> Place {
         Place::new(self.database.place(self.id), &known.definition)
     }
 }
@@ -98,11 +98,12 @@ pub(crate) struct Revision {
 }
 
 /// How a reservation has used the sequence's stock.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
 pub(crate) enum StockUse {
-    None,
-    Drawn,
-    Filled,
+    None = 0,
+    Drawn = 1,
+    Filled = 2,
 }
 
 /// The result of a reservation.

@@ -1,4 +1,4 @@
-//! Requests a statement's locks on several ranges in one round trip, before it reads their keys.
+//! Requests a statement's locks on other nodes in one round trip, before it reads their keys.
 //!
 //! - LOCK-AHEAD-1. A response is only kept for the locking read that follows, which records it as
 //!   usual. It serves that read only under the same timestamp and transaction ID.
@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::Leaseholders;
 
 use super::error::TxnError;
 use super::locks::EarlyReads;
@@ -53,8 +54,14 @@ impl Txn {
         let Some((anchor, _)) = wanted.first().cloned() else { return Ok(()) };
         let range = self.sender.lookup(&anchor, self.op_deadline()).await;
         let range = range.map_err(TxnError::from_send)?;
+        let is_remote = || {
+            let holder =
+                self.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
+            matches!(holder, Leaseholders::One(node) if node != self.sender.env.node_id)
+        };
         if !self.may_lock_ahead()
-            || wanted.iter().all(|(key, _)| range.contains_key(key))
+            || wanted.len() == 1
+            || wanted.iter().all(|(key, _)| range.contains_key(key)) && !is_remote()
             || self.locks.keys.len() + wanted.len() > self.sender.config.max_locks
         {
             return Ok(());

@@ -84,6 +84,15 @@ pub(super) fn view(
     let index = server.held.admit(env, range, spans.into_iter().map(clip), (read_ts, limit));
     if server.held.start_renewals() {
         env.tasks.spawn("renew-read-leases", renew(server.own.clone(), env.clone()).boxed());
+    } else if index.is_none() && server.held.has_new() {
+        // A cold statement asks one round trip before it reads, so a first request awaits no round.
+        let own = server.own.clone();
+        let task = async move {
+            if let Some(server) = own.upgrade().filter(|server| server.held.has_new()) {
+                request_round(&server);
+            }
+        };
+        env.tasks.spawn("request-read-leases", task.boxed());
     }
     let Some(index) = index else { return Ok(None) };
     let index = if env.mutation(Mutant::ReadLeaseBeforeApplied) { 0 } else { index };

@@ -74,6 +74,16 @@ impl Block {
     /// No values.
     pub const EMPTY: Block = Block { next: 0, increment: 0, left: 0 };
 
+    /// Returns `left` values from `next` on.
+    pub fn from_parts(next: i64, increment: i64, left: u64) -> Block {
+        Block { next, increment, left }
+    }
+
+    /// The inverse of [`Block::from_parts`].
+    pub fn into_parts(self) -> (i64, i64, u64) {
+        (self.next, self.increment, self.left)
+    }
+
     /// True iff no value is left.
     pub fn is_empty(&self) -> bool {
         self.left == 0

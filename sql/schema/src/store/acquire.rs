@@ -424,6 +424,13 @@ impl TxnCatalog {
         id: TableId,
         level: Level,
     ) -> SqlResult<(Option<Lease>, bool)> {
+        // This passes no schema lock, so it need not look for one first.
+        if self.leases_together(txn)
+            && !(txn.is_borrowed() && self.leases.env().regions.are_several())
+            && self.cached_lease(id, Level::Structure).is_none()
+        {
+            self.lease_together(vec![id]).await;
+        }
         if txn.is_borrowed() {
             return Ok((self.lease_without_wait(txn, id, level).await?, false));
         }
@@ -618,7 +625,9 @@ impl TxnCatalog {
             beside.peek(keys::descriptor(self.database, id)).await,
             self.leases.db().version(),
         )?;
-        if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {
+        if table.is_some() && self.leases_together(txn) {
+            self.leases.want_together(self.database, &[id]);
+        } else if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {
             self.leases.want(self.place(id));
         }
         Ok(table)

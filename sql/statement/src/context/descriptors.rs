@@ -18,6 +18,7 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
 
 use super::transaction::OpenTxn;
+use super::warm_up::{self, Planner};
 use super::{RunMode, StatementContext, row_security};
 use crate::sinks::append_names;
 
@@ -44,6 +45,26 @@ pub(crate) async fn bind<T>(
     parameters: &[SqlType],
     browses: bool,
     bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
+) -> SqlResult<(T, Option<Vec<QualifiedName>>)> {
+    bind_rounds(cx, parameters, browses, bind, None).await
+}
+
+/// As [`bind`], for a whole statement, whose leases a trial plan may predict.
+pub(super) async fn bind_plan(
+    cx: &mut StatementContext<'_>,
+    parameters: &[SqlType],
+    browses: bool,
+    planner: Planner<'_>,
+) -> SqlResult<(Plan, Option<Vec<QualifiedName>>)> {
+    bind_rounds(cx, parameters, browses, planner, Some(planner)).await
+}
+
+async fn bind_rounds<T>(
+    cx: &mut StatementContext<'_>,
+    parameters: &[SqlType],
+    browses: bool,
+    bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
+    mut planner: Option<Planner<'_>>,
 ) -> SqlResult<(T, Option<Vec<QualifiedName>>)> {
     if !cx.session.identity.is_first(cx.session.settings.present()) {
         // Name resolution skips the schemas that the role may not use.
@@ -91,6 +112,10 @@ pub(crate) async fn bind<T>(
         if browses && catalog.prefers_keys() && catalog.browse_keys(txn, &missing).await? {
             continue;
         }
+        if !browses && catalog.leases_together(txn) {
+            Box::pin(warm_up::for_lookups(cx, &missing, parameters, &mut planner)).await?;
+        }
+        let OpenTxn { txn, catalog, .. } = &mut *cx.open;
         repeated += usize::from(missing.is_subset(&fetched));
         let has_ids = missing.iter().any(|what| matches!(what, Missing::Id(_)));
         let relatives = if has_ids { catalog.relatives() } else { BTreeSet::new() };

@@ -62,6 +62,7 @@ mod triggers;
 mod unattended;
 pub mod usage;
 mod variants;
+mod warm_up;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

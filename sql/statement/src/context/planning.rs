@@ -19,7 +19,7 @@ use super::names::has_names;
 use super::pruned::{Acquisition, Selection};
 use super::reached::Reached;
 use super::transaction::OpenTxn;
-use super::{StatementContext, descriptors, plan_cache};
+use super::{StatementContext, descriptors, plan_cache, warm_up};
 use crate::boxed::pin_in_place;
 use crate::plan_cache::Shape;
 
@@ -164,6 +164,10 @@ impl StatementContext<'_> {
         {
             return Ok(true);
         }
+        let cold = warm_up::cold_tables(self, plan);
+        if !cold.is_empty() {
+            pin_in_place(|| warm_up::for_plan(self, plan, cold)).await;
+        }
         let (written, selection) = match (is_template, self.defers_leaves) {
             (true, _) => (Reached::targets(plan), Selection::Template),
             (false, true) => (Reached::targets(plan), Selection::Fixed),
@@ -258,7 +262,8 @@ impl StatementContext<'_> {
         let (mut attempts, needed) = (0, self.open.catalog.looked_up());
         loop {
             // The binder may have seen descriptors that were only browsed. Each round acquires one.
-            let (mut bound, absent) = descriptors::bind(self, parameters, browses, &plan).await?;
+            let (mut bound, absent) =
+                descriptors::bind_plan(self, parameters, browses, &plan).await?;
             // Naming a table, as in `pg_relation_size('t')`, needs no privilege and must block nobody.
             let mut unused = &self.open.catalog.looked_up() - &needed;
             for (id, _) in &bound.tables {

@@ -58,7 +58,7 @@ use crate::sequence_reserve::{LOW_STOCK, Policy};
 use crate::sequence_steps::{
     Known, Request, ReservedBlock, Step, StockUse, draw, found, missing, read_mark, set, take,
 };
-use crate::{block_upkeep, node_blocks};
+use crate::{block_upkeep, node_blocks, sequence_call};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
@@ -375,6 +375,15 @@ impl<'a> StatementSequences<'a> {
         }
     }
 
+    /// Reserves values, if possible on the sequence's leaseholder.
+    async fn reserve(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
+        // The request for a sequence that the transaction has changed has no definition, and stays here.
+        match sequence_call::send(&self.engine.sequence_call, request).await {
+            Some(reserved) => Ok(reserved),
+            None => self.step(txn, request, take).await,
+        }
+    }
+
     /// Reads a sequence's latest descriptor and state.
     async fn read(&self, txn: &mut Txn, id: TableId) -> SqlResult<(Descriptor, SequenceState)> {
         let place = self.catalog.database().place(id);
@@ -484,7 +493,7 @@ impl<'a> StatementSequences<'a> {
             request.size = head.demand();
         }
         let ReservedBlock { mut block, revision, is_cached, stock, .. } =
-            self.step(txn, request, take).await?;
+            self.reserve(txn, request).await?;
         let stamp = Some(revision.stamp);
         if let Some(policy) = policy.filter(|_| stock == StockUse::Filled) {
             self.engine.sequence_reserves.watch(Request { stamp, ..request }, policy);
@@ -539,7 +548,7 @@ impl<'a> StatementSequences<'a> {
                 return Ok(value);
             }
         }
-        let ReservedBlock { mut block, mark, revision, .. } = self.step(txn, request, take).await?;
+        let ReservedBlock { mut block, mark, revision, .. } = self.reserve(txn, request).await?;
         let whole = block;
         let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
         if let Some(mark) = mark {

@@ -31,6 +31,8 @@ struct Table {
     /// The highest read under the leases that have left the table.
     highest_dropped: Timestamp,
     is_renewing: bool,
+    /// A lease is wanted that no round has requested yet.
+    has_new: bool,
 }
 
 #[derive(Default)]
@@ -63,13 +65,14 @@ impl HeldLeases {
         (read_ts, limit): (Timestamp, Timestamp),
     ) -> Option<u64> {
         let (mut table, mut required) = (self.table(), Some(0));
-        let Table { leases, round, .. } = &mut *table;
+        let Table { leases, round, has_new, .. } = &mut *table;
         for span in spans {
             let key = (range, span);
             if !leases.contains_key(&key) && leases.len() < MAX_LEASES {
                 // A dropped entry may have had a request in flight, and missed its revocation.
                 let wanted = Held { stale_round: *round, ..Held::default() };
                 leases.insert((range, key.1.detached()), wanted);
+                *has_new = true;
             }
             let held = leases.get_mut(&key)?;
             held.last_used = env.clock.monotonic();
@@ -91,6 +94,11 @@ impl HeldLeases {
         !std::mem::replace(&mut self.table().is_renewing, true)
     }
 
+    /// Returns whether a lease is wanted that no round has requested yet.
+    pub(super) fn has_new(&self) -> bool {
+        self.table().has_new
+    }
+
     /// Passes each lease in use to `request`, and drops those for which it returns false. Returns
     /// the round's number, or `None` if no lease is left and the task must end.
     pub(super) fn next_round(
@@ -99,7 +107,8 @@ impl HeldLeases {
         mut request: impl FnMut(RangeId, &Span) -> bool,
     ) -> Option<u64> {
         let (mut table, now) = (self.table(), env.clock.monotonic());
-        let Table { leases, round, highest_dropped, is_renewing } = &mut *table;
+        let Table { leases, round, highest_dropped, is_renewing, has_new } = &mut *table;
+        *has_new = false;
         leases.retain(|(range, span), held| {
             let stays = now < held.last_used + MAX_IDLE && request(*range, span);
             if !stays {

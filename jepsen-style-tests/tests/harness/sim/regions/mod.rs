@@ -1,5 +1,6 @@
 //! Nine nodes in three regions, with production settings.
 
+mod cold;
 mod commits;
 mod counters;
 mod everyday;
@@ -36,9 +37,13 @@ struct Wan {
 impl Wan {
     /// Starts the nodes, and waits until they know each other.
     async fn start(mutant: Option<Mutant>) -> Wan {
-        let growth = Some(Growth::in_regions());
         let trace = std::env::var_os("MERIDIAN_TRACE")
             .map(|_| Arc::new(|line: &str| eprintln!("{line}")) as TraceSink);
+        Wan::start_traced(mutant, trace).await
+    }
+
+    async fn start_traced(mutant: Option<Mutant>, trace: Option<TraceSink>) -> Wan {
+        let growth = Some(Growth::in_regions());
         let cluster = Box::pin(Cluster::start_with(plain_seed(), mutant, trace, growth)).await;
         cluster.ids().into_iter().for_each(|id| cluster.disk(id).set_latency(None));
         setup::await_members(&cluster).await.unwrap();

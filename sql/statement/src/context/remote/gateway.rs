@@ -166,6 +166,13 @@ pub fn choose_site(
     }
     let site =
         demand.site(session, params, &|id| open.catalog.is_glanced(id), request.may_commit())?;
+    // The leaseholder may be cold too, which would cost more than an insert's checks do from here.
+    if let sql_plan::Node::Insert(insert) = &request.plan.root
+        && session.engine.regions().is_some()
+        && open.catalog.is_newly_leased(&open.txn, insert.table.id)
+    {
+        return Err("the node has not used the table lately");
+    }
     open.txn.obstacle_to_call().map_or(Ok(()), Err)?;
     if !open.catalog.is_committed_catalog() || open.has_locked_table {
         return Err("the transaction has changed the schema or locked a table");

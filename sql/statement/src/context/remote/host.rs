@@ -289,6 +289,10 @@ impl Host {
         cx: &mut StatementContext<'_>,
         call: &Call,
     ) -> Option<(Arc<Plan>, Vec<Datum>)> {
+        if !call.warm_tables.is_empty() && cx.open.catalog.is_near() {
+            let cold = cx.open.catalog.unleased(&mut call.warm_tables.iter().copied().map(TableId));
+            cx.open.catalog.lease_together(cold).await;
+        }
         let cold = call.warm_tables.iter().filter(|id| !cx.open.catalog.keep_warm(TableId(**id)));
         (cold.count() == 0).then_some(())?;
         let parsed = self.parse(&call.text, call.has_template).ok()?;

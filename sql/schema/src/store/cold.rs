@@ -1,0 +1,94 @@
+//! Lets a statement take all the leases that its node lacks at once.
+//!
+//! Everything here is a hint. The statement goes on to acquire each descriptor as usual (`acquire`).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_values::error::SqlResult;
+use txn::db::{Leaseholders, Txn, TxnOptions};
+
+use super::{Missing, TxnCatalog};
+use crate::keys;
+
+/// A preview gives up on a change that is being committed.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Committed descriptors that nothing protects, with which a statement predicts what it will need.
+pub struct Preview {
+    /// Holds the descriptors.
+    pub catalog: TxnCatalog,
+    txn: Txn,
+}
+
+impl Preview {
+    /// Loads the descriptors that exist among `wanted`.
+    #[txn::boxed]
+    pub async fn load(&mut self, mut wanted: BTreeSet<Missing>) -> SqlResult<()> {
+        let Preview { catalog, txn } = self;
+        wanted.retain(|what| match what {
+            Missing::Id(id) => catalog.known_by_id(*id).is_none(),
+            _ => true,
+        });
+        catalog.browse_keys(txn, &wanted).await.map(drop)
+    }
+}
+
+impl TxnCatalog {
+    /// Returns whether the statement would wait for its leases, and they may involve another node. A
+    /// schema change would only have to revoke those of related objects again.
+    pub fn leases_together(&self, txn: &Txn) -> bool {
+        self.is_plain()
+            && (!self.statement.is_read_only || self.may_begin_later(txn))
+            && self.leases.db().has_peers()
+    }
+
+    /// Returns those of `ids` on which neither the transaction nor its node has a lease.
+    pub fn unleased(&self, ids: &mut dyn Iterator<Item = TableId>) -> Vec<TableId> {
+        let is_new = |id: &TableId| self.used.get(id).is_none_or(|used| used.is_browsed);
+        self.leases.lacking(&mut ids.filter(|id| id.0 >= FIRST_USER_OID && is_new(id)))
+    }
+
+    /// Returns whether the node has a lease under none of the schemas in which a name is wanted.
+    pub fn has_unleased_name(&self, txn: &Txn, wanted: &[(String, String)]) -> bool {
+        let leased: BTreeSet<&String> = wanted
+            .iter()
+            .filter(|it| self.leases.id_of(self.database, &it.0, &it.1, txn.read_ts()).is_some())
+            .map(|it| &it.1)
+            .collect();
+        wanted.iter().any(|(_, name)| !leased.contains(name) && !self.overloads_built_in(name))
+    }
+
+    /// Begins to lease descriptors and their related objects. The result waits briefly for that.
+    pub fn lease_together(&self, ids: Vec<TableId>) -> BoxFuture<'static, ()> {
+        let leases = self.leases.clone();
+        leases.want_together(self.database, &ids);
+        Box::pin(async move { leases.await_settled(&ids).await })
+    }
+
+    /// Returns whether the catalog's leaseholder is in this node's region.
+    pub fn is_near(&self) -> bool {
+        let (start, end) = keys::descriptors(self.database);
+        let holder = self.leases.db().leaseholders(&(start..end));
+        matches!(holder, Leaseholders::One(node) if !self.leases.env().regions.is_remote(node))
+    }
+
+    /// Returns whether the node has leased a table only after the transaction began.
+    pub fn is_newly_leased(&self, txn: &Txn, id: TableId) -> bool {
+        let lease = self.used.get(&id).and_then(|used| used.lease.as_ref());
+        lease.is_some_and(|lease| txn.began() < lease.start)
+    }
+
+    /// Begins a preview with the descriptors that the transaction knows.
+    pub fn preview(&self, txn: &Txn) -> Box<Preview> {
+        let mut catalog = TxnCatalog::of_session(self.leases.clone(), self.presence.clone());
+        (catalog.schemas, catalog.temporary) = (self.schemas.clone(), self.temporary.clone());
+        self.known().for_each(|table| catalog.enter_read(table.clone(), true));
+        let mut txn = self.begin_beside(txn, TxnOptions::default());
+        txn.set_lock_timeout(Some(LOCK_TIMEOUT));
+        Box::new(Preview { catalog, txn })
+    }
+}
