@@ -23,7 +23,7 @@ use sql_catalog::descriptor::{Descriptor, Header, IndexId, TableId};
 use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::api::{Draw, Drawn};
-use txn::db::{Txn, TxnError};
+use txn::db::{RowLock, Txn, TxnError, WaitPolicy};
 use txn::version::Gate;
 
 use crate::{ALL_ROWS, codec, keys};
@@ -174,6 +174,16 @@ pub async fn lock_marked(
     }
     let found = txn.get_for_update(place.key()).await?;
     Ok(marked(found).filter(|(_, mark)| mark.version == version))
+}
+
+/// Locks those states that no other transaction holds, and returns the ones with a mark.
+#[txn::boxed]
+pub async fn lock_free_marked(
+    txn: &mut Txn,
+    keys: &[Bytes],
+) -> Result<Vec<Option<(SequenceState, Mark)>>, TxnError> {
+    let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+    Ok(txn.get_many_locked(keys, skip).await?.into_iter().map(marked).collect())
 }
 
 /// Reads a sequence's state alone. Returns it if it has a mark.

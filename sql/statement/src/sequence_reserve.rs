@@ -13,12 +13,16 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
 use txn::db::{Db, TxnOptions};
 
-use crate::sequence_steps::{Request, draw, extend_stock, return_stock};
+use crate::sequence_steps::{Request, draw, return_stock, top_up};
 
 /// A sequence is busy after this many calls on one node without a pause.
 const BUSY_STREAK: u64 = 8;
 /// In a cluster, the call that brings a stock down to this size has it refilled in the background.
-pub(crate) const LOW_STOCK: u64 = 16;
+pub(crate) const LOW_STOCK: u64 = 6;
+/// The most values that a crash skips, as in PostgreSQL.
+const MAX_STOCK: u64 = 32;
+/// The most other sequences that share a refill's commit.
+const MAX_SHARING: usize = 15;
 
 /// The size of a stock, and the pause after which it is returned.
 #[derive(Clone, Copy)]
@@ -30,12 +34,11 @@ pub(crate) struct Policy {
 impl Policy {
     pub(crate) fn new(is_single_node: bool, definition: &SequenceDescriptor) -> Policy {
         if is_single_node {
-            // A PostgreSQL crash skips as many.
-            return Policy { size: 32, idle: Duration::from_millis(100) };
+            return Policy { size: MAX_STOCK, idle: Duration::from_millis(100) };
         }
         // A failover must not use up a short sequence.
         let values = definition.max.abs_diff(definition.min) / definition.increment.unsigned_abs();
-        Policy { size: (values / 1_000).min(128), idle: Duration::from_secs(2) }
+        Policy { size: (values / 1_000).min(MAX_STOCK), idle: Duration::from_secs(2) }
     }
 }
 
@@ -50,6 +53,8 @@ pub(crate) struct Reserves {
 struct Use {
     streak: u64,
     idle_at: Duration,
+    /// The last call, with the size of a full stock.
+    call: Option<Request>,
     /// The node's last refill, with the resulting stamp.
     refill: Option<Request>,
 }
@@ -73,18 +78,33 @@ impl Reserves {
         let used = uses.entry(key).or_default();
         used.streak = if now < used.idle_at { used.streak + 1 } else { 0 };
         used.idle_at = now + policy.idle;
+        used.call = Some(Request { ahead: policy.size, stamp: None, ..*request });
         used.streak >= BUSY_STREAK
     }
 
-    /// Adds to the stock of the state with the request's stamp, in the background.
+    /// Returns the last calls of the other sequences that are in use in a request's database.
+    fn others_in_use(&self, request: &Request) -> Vec<Request> {
+        let (uses, now, database) = (self.uses(), self.env.clock.monotonic(), request.database);
+        let all = uses.range((database, TableId(0))..=(database, TableId(u32::MAX)));
+        let recent = all.filter(|((_, id), used)| *id != request.id && now < used.idle_at);
+        let mut recent: Vec<&Use> = recent.map(|(_, used)| used).collect();
+        recent.sort_by_key(|used| std::cmp::Reverse(used.idle_at));
+        recent.into_iter().filter_map(|used| used.call).take(MAX_SHARING).collect()
+    }
+
+    /// Refills the stock of the state with the request's stamp, in the background. Other stocks share
+    /// the commit, so that a transaction's share of a log entry does not grow with its sequences.
     pub(crate) fn extend(self: &Arc<Self>, request: Request, policy: Policy) {
-        let (own, request) = (self.clone(), Request { ahead: policy.size, ..request });
+        let mut all = self.others_in_use(&request);
+        all.insert(0, Request { ahead: policy.size, ..request });
+        let own = self.clone();
         let task = async move {
-            let extended = own.db.run(TxnOptions::default(), move |txn| extend_stock(txn, request));
+            let filled = own
+                .db
+                .run(TxnOptions::default(), move |txn| Box::pin(top_up(txn, all.clone())))
+                .await;
             // After a failure, the call that finds the stock empty fills it.
-            if let Ok(Ok(stamp @ Some(_))) = extended.await {
-                own.watch(Request { stamp, ..request }, policy);
-            }
+            filled.into_iter().flatten().for_each(|request| own.watch(request, policy));
         };
         self.env.tasks.spawn("sequence stock", Box::pin(task));
     }

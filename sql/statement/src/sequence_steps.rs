@@ -1,7 +1,9 @@
 //! The transactions that read and change a sequence's state, for `context::sequences`.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -145,16 +147,41 @@ fn fill_stock(
     Ok(Some(state.stamp))
 }
 
-/// Adds to the stock, if the state still has the request's stamp. Returns the new stamp.
-pub(crate) fn extend_stock(txn: &mut Txn, request: Request) -> Outcome<'_, Option<u64>> {
-    Box::pin(async move {
-        let Some(known) = request.known else { return Ok(Ok(None)) };
-        let found = sequence::lock_marked(txn, request.place(known), known.version).await?;
-        match found.filter(|(state, _)| Some(state.stamp) == request.stamp) {
-            Some((state, mark)) => fill_stock(txn, request, state, mark, true).map(Ok),
-            None => Ok(Ok(None)),
+/// Fills stocks up to [`Request::ahead`] values: the first, if its state still has the request's
+/// stamp, and the others that share its range. Returns their requests with the new stamps.
+pub(crate) async fn top_up(txn: &mut Txn, all: Vec<Request>) -> Result<Vec<Request>, TxnError> {
+    let (mut keys, mut requests, mut range) = (Vec::new(), Vec::new(), None::<Range<Bytes>>);
+    for request in all {
+        let Some(known) = request.known else { continue };
+        let key = request.place(known).key();
+        if range.is_none() {
+            range = Some(txn.range_around(key.clone()).await?);
         }
-    })
+        if range.as_ref().is_some_and(|range| range.contains(&key)) {
+            keys.push(key);
+            requests.push((request, known.version));
+        }
+    }
+    // A wait for one sequence while holding another could be an undetected deadlock.
+    let states = sequence::lock_free_marked(txn, &keys).await?;
+    let stamp = states.first().copied().flatten().map(|(state, _)| state.stamp);
+    if requests.first().is_none_or(|(first, _)| first.stamp != stamp) {
+        return Ok(Vec::new());
+    }
+    // Under the locks, the stocks can only shrink.
+    let (stocks, mut filled) = (txn.stocks(keys.clone()).await?, Vec::new());
+    for ((key, (request, version)), found) in keys.iter().zip(requests).zip(states) {
+        if let Some((state, mark)) = found.filter(|(_, mark)| mark.version == version)
+            && let Some(left) = stocks.get(key).map(|it| it.stock)
+            // Another sequence's stock may have been returned for a backup or a schema change.
+            && (left > 0 || request.stamp.is_some())
+            && let ahead = request.ahead.saturating_sub(left)
+            && let Some(stamp) = fill_stock(txn, Request { ahead, ..request }, state, mark, true)?
+        {
+            filled.push(Request { stamp: Some(stamp), ..request });
+        }
+    }
+    Ok(filled)
 }
 
 pub(crate) fn return_stock(txn: &mut Txn, request: Request) -> Outcome<'_, ()> {

@@ -232,7 +232,7 @@ async fn only_a_failover_skips_a_stock() {
         let last = make_busy(&mut one, last + 1).await;
         cluster.change_lease(&key);
         let skipped = take(&mut one, NEXT).await[0] - last - 1;
-        assert_eq!((100..=128).contains(&skipped), mutant.is_none(), "{skipped}");
+        assert_eq!((1..=32).contains(&skipped), mutant.is_none(), "{skipped}");
     }
 }
 

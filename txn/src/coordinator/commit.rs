@@ -103,7 +103,7 @@ pub(super) struct CommitState {
     /// Set for a commit on behalf of another node (`loan`).
     pub(super) receipt: Option<Box<Receipt>>,
     /// See [`Txn::restock_at_commit`].
-    pub(super) restock: Option<Box<Restock>>,
+    pub(super) restock: Vec<Restock>,
     /// The leaseholder has handed back a commit with checks, which the gateway now runs itself.
     pub(super) has_sent_checks: bool,
     /// The batches of a parallel commit ask whether its cleanup may be deferred.
@@ -333,7 +333,7 @@ impl Txn {
         requests.extend(self.deletions());
         requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
         requests.extend(self.provisional.checks());
-        if let Some(restock) = self.commit.restock.as_deref().filter(|_| !is_joint) {
+        for restock in self.commit.restock.iter().filter(|_| !is_joint) {
             requests.push(request(RequestKind::Restock(restock.clone())));
         }
         // The server unlocks written keys implicitly.

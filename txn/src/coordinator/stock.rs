@@ -53,6 +53,13 @@ impl Txn {
     /// Gives a stock to a key that the transaction has written. Only a one-phase commit on one range
     /// can do so. After any other, the units are skipped.
     pub fn restock_at_commit(&mut self, restock: Restock) {
-        self.commit.restock = Some(Box::new(restock));
+        self.commit.restock.push(restock);
+    }
+
+    /// Returns the bounds of a key's range, within which one commit can restock several keys.
+    #[kv::boxed]
+    pub async fn range_around(&mut self, key: Bytes) -> Result<std::ops::Range<Bytes>, TxnError> {
+        let range = self.sender.lookup(&key, self.op_deadline()).await;
+        range.map(|range| range.start..range.end).map_err(TxnError::from_send)
     }
 }

@@ -279,3 +279,37 @@ async fn a_commit_has_a_known_outcome_although_its_leaseholder_fails() {
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sequences_share_their_refills_and_a_failover_skips_at_most_32_values() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        NODES.into_iter().for_each(|id| cluster.disk(id).set_latency(None));
+        cluster.shape_links(LinkProfile::LAN);
+        let at = holder(&cluster).await;
+        let gateway = NODES.into_iter().find(|id| *id != at).unwrap();
+        let mut client = WireClient::open(&cluster, gateway).await.unwrap();
+        run(&mut client, "CREATE TABLE t (a serial PRIMARY KEY, b serial, c serial)").await;
+        run(&mut client, "SELECT nextval('t_b_seq')").await;
+        sleep(Duration::from_secs(1)).await;
+        deal_leases(&cluster, &[at]).await;
+        let mut before = 0;
+        for number in 1..=120 {
+            let key = run(&mut client, "INSERT INTO t DEFAULT VALUES RETURNING a").await;
+            assert_eq!(key, Some(number.to_string()));
+            if number == 20 {
+                before = data_entries(&cluster, at);
+            }
+        }
+        let entries = data_entries(&cluster, at) - before;
+        assert!(entries <= 105, "{entries} entries for 100 inserts");
+        cluster.crash(at).await;
+        for (name, last) in [("a", 120), ("b", 121), ("c", 120)] {
+            let next = run(&mut client, &format!("SELECT nextval('t_{name}_seq')")).await;
+            let skipped = next.unwrap().parse::<i64>().unwrap() - last - 1;
+            assert!((0..=32).contains(&skipped), "{name} has skipped {skipped}");
+        }
+        cluster.stop().await;
+    })
+    .await;
+}

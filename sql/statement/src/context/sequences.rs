@@ -26,7 +26,7 @@
 //!   node trusts them any more.
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
-//! must therefore lock and wait for nothing but its sequence.
+//! must therefore wait for nothing but its sequence.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
