@@ -40,6 +40,8 @@ pub struct PlanOptions {
     pub stamp: u64,
     /// The time of planning in microseconds since 2000, for estimates of conditions on `now()`.
     pub time: Option<i64>,
+    /// Rows satisfy their CHECK constraints. The queries that validate them must not assume that.
+    pub trusts_checks: bool,
     /// Whether plans depend on parameter values.
     pub mode: PlanCacheMode,
     /// The methods that the session's settings turn off.

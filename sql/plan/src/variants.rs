@@ -26,8 +26,6 @@ pub struct Variants {
     pub common_tables: Option<Vec<(TableId, u64)>>,
     /// The tables whose partitions those are.
     pub parents: Vec<TableId>,
-    /// True if the plan is itself a variant.
-    pub is_variant: bool,
     known: Mutex<BTreeMap<VariantKey, Variant>>,
 }
 

@@ -5,9 +5,10 @@ use std::pin::pin;
 
 use sql_exec::sink::ResultSink;
 use sql_plan::Plan;
-use sql_statement::context::autocommit;
+use sql_statement::context::autocommit::{self, Permits};
 use sql_statement::context::remote::is_elsewhere;
 use sql_values::error::SqlResult;
+use sql_values::types::Datum;
 
 use super::Session;
 use super::context::session_context;
@@ -22,7 +23,8 @@ impl Session {
         prepared: &Prepared,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Option<u64>> {
-        let Some((plan, permit)) = prepared.permitted_plan() else { return Ok(None) };
+        let permitted = self.portals.get("").and_then(|it| prepared.permitted_plan(&it.params));
+        let Some((plan, permit)) = permitted else { return Ok(None) };
         if self.may_call()
             && let Some(portal) = self.portals.get("")
             && is_elsewhere(&session_context!(self), &plan, &portal.params)
@@ -73,7 +75,16 @@ impl Session {
     }
 
     /// Lets later executions of a statement that has just run alone do without a transaction.
-    pub(super) async fn issue_permit(&mut self, prepared: &Prepared, plan: &Plan) -> SqlResult<()> {
+    pub(super) async fn issue_permit(
+        &mut self,
+        prepared: &Prepared,
+        plan: &Plan,
+        params: &[Datum],
+    ) -> SqlResult<()> {
+        let generic = prepared.plan(self.settings.present());
+        if !generic.is_some_and(|generic| Permits::can_find(generic, params, plan)) {
+            return Ok(());
+        }
         let permit = autocommit::issue(&mut self.statement_context()?, plan).await?;
         prepared.keep_permit(plan, permit);
         Ok(())

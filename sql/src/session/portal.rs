@@ -19,7 +19,7 @@ use sql_plan::{CursorSource, OutputColumn, Plan};
 use sql_rows::Row;
 use sql_statement::boxed::pin_in_place;
 use sql_statement::clock_literals;
-use sql_statement::context::autocommit::Permit;
+use sql_statement::context::autocommit::{Permit, Permits};
 use sql_statement::context::footprint::needs_values;
 use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
@@ -105,7 +105,7 @@ struct OwnPlan {
     shadows: u64,
     version: PostgresVersion,
     without: Option<sql_planner::DisabledOptimization>,
-    permit: Option<Arc<Permit>>,
+    permits: Permits,
 }
 
 impl Prepared {
@@ -148,18 +148,17 @@ impl Prepared {
         self.plan.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the cached plan if it has a permit, which covers the settings too.
-    pub(super) fn permitted_plan(&self) -> Option<(Arc<Plan>, Arc<Permit>)> {
+    /// Returns the cached plan for these values if it has a permit, which covers the settings too.
+    pub(super) fn permitted_plan(&self, params: &[Datum]) -> Option<(Arc<Plan>, Arc<Permit>)> {
         let own = self.own_plan();
-        let OwnPlan { plan, permit: Some(permit), .. } = own.as_ref()? else { return None };
-        Some((plan.upgrade()?, Arc::clone(permit)))
+        let own = own.as_ref()?;
+        own.permits.find(own.plan.upgrade()?, params)
     }
 
-    /// Replaces the permit, if `plan` is the cached one.
+    /// Replaces the permit of the cached plan, or of one of its variants.
     pub(super) fn keep_permit(&self, plan: &Plan, permit: Option<Permit>) {
-        let mut own = self.own_plan();
-        if let Some(own) = own.as_mut().filter(|own| std::ptr::eq(own.plan.as_ptr(), plan)) {
-            own.permit = permit.map(Arc::new);
+        if let Some(own) = self.own_plan().as_mut() {
+            own.permits.keep(plan, permit);
         }
     }
 
@@ -227,7 +226,7 @@ impl Prepared {
             shadows: present.shadows,
             version: present.version,
             without: present.without,
-            permit: None,
+            permits: Permits::default(),
         });
         *self.own_plan() = own;
     }
@@ -736,7 +735,7 @@ impl Session {
         };
         self.apply_loads(false).await?;
         if wants_permit && !plan.writes && called.is_none() {
-            self.issue_permit(prepared, &plan).await?;
+            self.issue_permit(prepared, &plan, params).await?;
         }
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;

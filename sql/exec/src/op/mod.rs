@@ -151,7 +151,7 @@ fn passes_demand(node: &Node) -> bool {
             | Node::Limit(_)
             | Node::LockRows(_)
             | Node::LockSources(_)
-    )
+    ) || matches!(node, Node::Sort(sort) if sort.merged().is_some())
 }
 
 /// Begins to run a subquery's plan.

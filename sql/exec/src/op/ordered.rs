@@ -167,6 +167,10 @@ impl Merge {
                 none.insert(inputs.into_iter().map(|input| (input, None)).collect())
             }
         };
+        // Each input starts with its share of the wanted rows, and its pages grow from there.
+        if !is_in_turn && run.shared.demand != u64::MAX {
+            run.shared.demand = run.shared.demand.div_ceil(waiting.len().max(1) as u64);
+        }
         while let Some((input, op)) = waiting.pop_front() {
             let mut op = op.unwrap_or_else(|| Op::open(&append.inputs[input]));
             let Some(batch) = op.next(&append.inputs[input], run).await? else { continue };

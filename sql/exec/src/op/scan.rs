@@ -182,6 +182,10 @@ impl Scan {
                 }
                 let left = limit.unwrap_or(u64::MAX);
                 let wanted = left.min(run.shared.demand).min(run.shared.likely_demand).max(1);
+                // A merge wants only a share of each input's limit.
+                let reads_to_limit = filter.is_none()
+                    && limit
+                        .is_some_and(|rows| rows.saturating_sub(self.skip) <= run.shared.demand);
                 // Every row read is locked, so do not read past the limit.
                 let page = match how {
                     ReadMode::Locked(_) => {
@@ -190,7 +194,7 @@ impl Scan {
                     ReadMode::Plain if wanted < 4 && !run.shared.is_paused => 4 * wanted as usize,
                     ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
                     // One request serves a typical page of results.
-                    ReadMode::Plain if filter.is_none() && limit.is_some() => 2 * FIRST_PAGE,
+                    ReadMode::Plain if reads_to_limit => 2 * FIRST_PAGE,
                     // The same for a limit that is a parameter.
                     ReadMode::Plain
                         if filter.is_none() && run.shared.demand <= 2 * FIRST_PAGE as u64 =>
@@ -203,9 +207,7 @@ impl Scan {
                 };
                 // Secondary entries are small, so one request can read all that the limit needs.
                 let (page, fetch) = match how {
-                    ReadMode::Plain if !may_push_down && filter.is_none() && limit.is_some() => {
-                        (MAX_ROWS, page)
-                    }
+                    ReadMode::Plain if !may_push_down && reads_to_limit => (MAX_ROWS, page),
                     _ => (page, MAX_ROWS),
                 };
                 none.insert(ScanState {

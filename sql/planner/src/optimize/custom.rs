@@ -112,7 +112,10 @@ impl CustomPlans {
     /// True if [`Self::class`] needs no environment.
     pub fn is_simple(&self) -> bool {
         let mut exprs = self.questions.iter().flat_map(Question::exprs);
-        exprs.all(|expr| matches!(expr, Expr::Param(..) | Expr::Const(..)))
+        let mut needs_more = |part: &Expr| {
+            !matches!(part, Expr::Param(..) | Expr::Const(..) | Expr::IsNull(_) | Expr::Not(_))
+        };
+        exprs.all(|expr| !expr.any(&mut needs_more))
     }
 
     /// Returns the class of these values.

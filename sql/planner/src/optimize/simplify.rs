@@ -35,11 +35,18 @@ pub(crate) fn constants(node: &mut Node, env: &Environment<'_>) -> SqlResult<()>
 }
 
 /// Computes an expression over constants and parameters, unless that fails or depends on settings.
-/// Without `env`, only returns a constant or a parameter.
+/// Without `env`, only knows constants, parameters, IS NULL and NOT.
 pub(super) fn value(expr: &Expr, params: &[Datum], env: Option<&Environment<'_>>) -> Option<Datum> {
     match expr {
         Expr::Const(value, _) => return Some(value.clone()),
         Expr::Param(at, _) => return params.get(*at).cloned(),
+        Expr::IsNull(input) | Expr::Not(input) => {
+            return Some(match grow_stack(|| value(input, params, env))? {
+                tested if matches!(expr, Expr::IsNull(_)) => Datum::Bool(tested.is_null()),
+                Datum::Bool(holds) => Datum::Bool(!holds),
+                null => null,
+            });
+        }
         _ => {}
     }
     let mut expr = grow_stack(|| expr.clone());

@@ -11,7 +11,6 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::statistics::StatisticsStamp;
 use txn::Timestamp;
 
-use super::shared::stands_alone;
 use super::{QualifiedName, TxnCatalog, Used};
 use crate::lease::Leases;
 use crate::lease_state::Period;
@@ -62,7 +61,8 @@ impl TxnCatalog {
         let mut period = Period { withdrawals, start: Timestamp::ZERO, until: Timestamp::MAX };
         for (id, version) in tables {
             let (table, own) = self.leases.shared(self.place(*id), now)?;
-            (table.version == *version && stands_alone(&table)).then_some(())?;
+            // A table that gains or loses a child gets a new version, which ends the period.
+            (table.version == *version).then_some(())?;
             period = period.and(own)?;
         }
         let mut absent_until: Option<Duration> = None;

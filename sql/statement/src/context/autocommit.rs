@@ -6,6 +6,9 @@
 //! - AUTOCOMMIT-2. A read under a permit has no side effects, and keeps its rows until the catalog
 //!   has confirmed the versions. If anything has changed, the statement runs in the ordinary way.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::roles::ROLES;
@@ -23,11 +26,47 @@ use super::transaction::{OpenTxn, of_txn};
 use super::{SessionContext, StatementContext, epoch, requirements, variants};
 use crate::boxed::pin_in_place;
 
+/// The most variants of one prepared statement that have a permit.
+const MAX_PERMITS: usize = 512;
+
 /// The proof that a session may run a plan, for as long as nothing changes (AUTOCOMMIT-1).
 pub struct Permit {
     settings: SettingsEpoch,
     catalog: CatalogEpoch,
     approval: Approval,
+}
+
+/// The permits of a prepared statement's plan and its variants, by address. A permit refuses another
+/// plan at the same address.
+#[derive(Default)]
+pub struct Permits(BTreeMap<usize, Arc<Permit>>);
+
+impl Permits {
+    /// True if [`Self::find`] would look for the permit of `plan`.
+    pub fn can_find(generic: Arc<Plan>, params: &[Datum], plan: &Plan) -> bool {
+        ShortQuery::suffices_for(plan)
+            && variants::known(generic, params).is_some_and(|known| std::ptr::eq(&*known, plan))
+    }
+
+    /// Returns the plan for these values, if it has a permit.
+    pub fn find(&self, generic: Arc<Plan>, params: &[Datum]) -> Option<(Arc<Plan>, Arc<Permit>)> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let plan = variants::known(generic, params)?;
+        let permit = self.0.get(&Arc::as_ptr(&plan).addr())?.clone();
+        Some((plan, permit))
+    }
+
+    /// Replaces or removes the permit of a plan.
+    pub fn keep(&mut self, plan: &Plan, permit: Option<Permit>) {
+        let address = std::ptr::from_ref(plan).addr();
+        self.0.remove(&address);
+        if self.0.len() >= MAX_PERMITS {
+            self.0.clear();
+        }
+        self.0.extend(permit.map(|permit| (address, Arc::new(permit))));
+    }
 }
 
 /// The transaction state that built-in functions see under a permit. It never reads or writes, so a
@@ -43,7 +82,6 @@ pub async fn issue(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<Opti
     let catalog = &cx.open.catalog;
     // A session with `debug_plan_without` is the reference of a test.
     if !ShortQuery::suffices_for(plan)
-        || !variants::may_serve_alone(plan)
         || plan.looks_up > CatalogPreload::Nothing
         || present.without.is_some()
         || present.commit_wait
@@ -79,10 +117,7 @@ impl Permit {
         params: &[Datum],
     ) -> SqlResult<Option<RowList>> {
         let (engine, present) = (session.engine, session.settings.present());
-        if self.settings != present.epoch
-            || !variants::is_known_to_serve(plan, params)
-            || !self.catalog.keeps_statistics(&plan.statistics)
-        {
+        if self.settings != present.epoch || !self.catalog.keeps_statistics(&plan.statistics) {
             return Ok(None);
         }
         let query = self.approval.renew(plan).and_then(ShortQuery::of);

@@ -49,6 +49,7 @@ use super::exemption::{Exemption, exempt};
 use super::removals::is_easy_to_validate;
 use super::triggers::PendingTriggers;
 use super::{RunMode, StatementContext, by_id, quote};
+use crate::plan_cache::Shape;
 use crate::sinks::Collected;
 
 /// Maximum keys per check query.
@@ -886,7 +887,9 @@ impl StatementContext<'_> {
         let parse = |text: &str| sql_parse::parse(text)?.pop().ok_or_else(no_query);
         let parsed = self.session.engine.parsed_statements.get(text, parse)?;
         let Statement::Query(query) = &parsed.statement else { return Err(no_query()) };
-        let plan = exempt(self, Exemption::NamedTables).plan(query, text, types).await?;
+        let plan = exempt(self, Exemption::NamedTables)
+            .plan_run((query, text), (types, values), Shape::Plain)
+            .await?;
         let mut rows = Collected::default();
         // A referential action runs BEFORE triggers and defaults as the table's owner.
         let owner = match &plan.root {

@@ -9,16 +9,14 @@ use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
 use super::pruned::{Selection, scanned_by};
-use super::reached::{Reached, restrictions};
+use super::reached::{Reached, chosen};
 use crate::engine::SqlEngine;
 use crate::plan_cache::plan_bytes;
 
 /// Returns the variant for these values, or `None` if the plan itself is as good.
 pub(super) fn variant(engine: &SqlEngine, plan: &Plan, params: &[Datum]) -> Option<Arc<Plan>> {
     plan.variants.common_tables.as_ref()?;
-    let mut key = Vec::new();
-    plan.ctes.iter().chain([&plan.root]).for_each(|root| add_choices(root, params, &mut key));
-    key.push(Reached::by(plan, params).tables.into_iter().collect());
+    let key = partitions(plan, params);
     let key_bytes: usize = key.iter().map(|ids| size_of_val(ids) + size_of_val(&ids[..])).sum();
     let key = VariantKey::Partitions(key);
     plan.variants.find(&key).unwrap_or_else(|| {
@@ -29,6 +27,14 @@ pub(super) fn variant(engine: &SqlEngine, plan: &Plan, params: &[Datum]) -> Opti
     })
 }
 
+/// Returns the partitions that each Append reads, and then those that are written.
+pub(super) fn partitions(plan: &Plan, params: &[Datum]) -> Vec<Vec<TableId>> {
+    let mut key = Vec::new();
+    plan.ctes.iter().chain([&plan.root]).for_each(|root| add_choices(root, params, &mut key));
+    key.push(Reached::by(plan, params).tables.into_iter().collect());
+    key
+}
+
 /// Drops the partitions that the optimizer has pruned from a plan that gets no variants.
 pub(super) fn without_parameters(mut plan: Plan) -> Plan {
     narrowed(&plan, &[]).unwrap_or_else(|| {
@@ -37,21 +43,13 @@ pub(super) fn without_parameters(mut plan: Plan) -> Plan {
     })
 }
 
-/// Returns the inputs that a run reads, if the parameters decide that.
-fn chosen(append: &node::Append, params: &[Datum]) -> Option<Vec<usize>> {
-    let choice = append.choice.as_ref()?;
-    let (asked, family) = (restrictions(choice, params)?, &choice.table.family);
-    let is_read = |at: &usize| asked.iter().any(|asked| family.may_have(choice.places[*at], asked));
-    Some((0..append.inputs.len()).filter(is_read).collect())
-}
-
 fn add_choices(node: &Node, params: &[Datum], key: &mut Vec<Vec<TableId>>) {
     grow_stack(|| {
         node.subplans().into_iter().for_each(|plan| add_choices(plan, params, key));
-        let Node::Append(append @ node::Append { inputs, choice: Some(choice) }) = node else {
+        let Node::Append(node::Append { inputs, choice: Some(choice) }) = node else {
             return node.inputs(&mut |input, _| add_choices(input, params, key));
         };
-        let read = chosen(append, params).unwrap_or_else(|| (0..inputs.len()).collect());
+        let read = chosen(choice, params).unwrap_or_else(|| (0..inputs.len()).collect());
         key.push(
             read.iter().map(|at| choice.table.family.children[choice.places[*at]].table).collect(),
         );
@@ -73,7 +71,6 @@ fn narrowed(plan: &Plan, params: &[Datum]) -> Option<Plan> {
     variant.refused_writes.retain(|(id, _)| kept.contains(id));
     variant.only_filled.retain(|id| kept.contains(id));
     variant.pruned_parents.clone_from(&plan.variants.parents);
-    variant.variants.is_variant = true;
     variant.ctes.iter_mut().chain([&mut variant.root]).for_each(|root| prune(root, params));
     Some(variant)
 }
@@ -81,8 +78,8 @@ fn narrowed(plan: &Plan, params: &[Datum]) -> Option<Plan> {
 fn prune(node: &mut Node, params: &[Datum]) {
     let is_merge = matches!(node, Node::Sort(sort) if sort.merged().is_some());
     if let Node::Append(append) = node
-        && let Some(read) = chosen(append, params)
         && let Some(choice) = &mut append.choice
+        && let Some(read) = chosen(choice, params)
     {
         // One input supplies the types, and the Append's own pruning skips it.
         let kept = if read.is_empty() { &[0][..] } else { &read[..] };

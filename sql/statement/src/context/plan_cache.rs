@@ -47,7 +47,7 @@ pub(super) fn key(
 pub(super) fn options(cx: &StatementContext<'_>, text: &str) -> PlanOptions {
     let query_id = || sql_auth::normalize::planned_query_id(text);
     let options = cx.session.settings.present().planning.options(cx.session.database, &query_id);
-    PlanOptions { time: Some(cx.session.statement_time), ..options }
+    PlanOptions { time: Some(cx.session.statement_time), trusts_checks: true, ..options }
 }
 
 /// Binds a plan, and also returns the owner of its types and of those in its key.

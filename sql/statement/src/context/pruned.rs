@@ -22,7 +22,7 @@ use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::Txn;
 
-use super::reached::{Reached, restrictions};
+use super::reached::{Reached, chosen};
 
 /// The longest list of tables that is searched for each partition.
 const FEW_TABLES: usize = 64;
@@ -196,11 +196,9 @@ fn add_scanned(node: &Node, params: Option<&[Datum]>, found: &mut BTreeSet<Table
         && !choice.spans.is_empty()
     {
         let Some(known) = params else { return };
-        if let Some(asked) = restrictions(choice, known) {
-            for (input, at) in inputs.iter().zip(&choice.places) {
-                if asked.iter().any(|asked| choice.table.family.may_have(*at, asked)) {
-                    grow_stack(|| add_scanned(input, params, found));
-                }
+        if let Some(read) = chosen(choice, known) {
+            for at in read {
+                grow_stack(|| add_scanned(&inputs[at], params, found));
             }
             return;
         }

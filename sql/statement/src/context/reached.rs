@@ -143,12 +143,10 @@ impl Reached {
             self.tables.insert(scan.table.id);
         }
         if let Node::Append(node::Append { inputs, choice: Some(choice) }) = node
-            && let Some(asked) = restrictions(choice, params)
+            && let Some(read) = chosen(choice, params)
         {
-            for (input, at) in inputs.iter().zip(&choice.places) {
-                if asked.iter().any(|asked| choice.table.family.may_have(*at, asked)) {
-                    grow_stack(|| self.add_scanned(input, leaves, params));
-                }
+            for at in read {
+                grow_stack(|| self.add_scanned(&inputs[at], leaves, params));
             }
             return;
         }
@@ -254,8 +252,23 @@ fn known(expr: &Expr, params: &[Datum]) -> Option<Datum> {
     }
 }
 
+/// Returns the inputs of an Append that a run reads, if the parameters decide that.
+pub(super) fn chosen(choice: &Choice, params: &[Datum]) -> Option<Vec<usize>> {
+    let (asked, family) = (restrictions(choice, params)?, &choice.table.family);
+    let is_read = |at: &usize| asked.iter().any(|asked| family.may_have(choice.places[*at], asked));
+    Some(match &asked[..] {
+        // A whole key is searched for, as that of a new row is.
+        [key] if key.equal.len() == family.partitioning.as_ref()?.key.len() => {
+            let input =
+                family.place(&key.equal).and_then(|at| choice.places.binary_search(&at).ok());
+            input.into_iter().filter(is_read).collect()
+        }
+        _ => (0..choice.places.len()).filter(is_read).collect(),
+    })
+}
+
 /// Returns the keys by which the executor will prune an Append, if they are known.
-pub(super) fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>> {
+fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>> {
     // Several spans may each expand an array, and only the executor accounts for that memory.
     let [span] = choice.spans.as_slice() else { return None };
     let values = span.exprs().into_iter().map(|it| known(it, params)).collect::<Option<_>>()?;

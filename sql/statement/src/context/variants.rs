@@ -21,16 +21,18 @@ use crate::plan_cache::{Shape, plan_bytes};
 /// The estimated size of a variant's key and entry.
 const ENTRY_BYTES: usize = 128;
 
-/// True if [`is_known_to_serve`] can ever be true for a plan that the caller has got.
-pub(super) fn may_serve_alone(plan: &Plan) -> bool {
-    !plan.variants.is_variant && CustomPlans::of(plan).is_none_or(CustomPlans::is_simple)
-}
-
-/// True if no custom plan is better for these values.
-pub(super) fn is_known_to_serve(plan: &Plan, params: &[Datum]) -> bool {
-    CustomPlans::of(plan).is_none_or(|custom| {
-        matches!(plan.variants.find(&VariantKey::Class(custom.class(params, None))), Some(None))
-    })
+/// Returns what [`StatementContext::plan_for_values`] would choose, if it has met such values before
+/// and they can be classified without a catalog.
+pub(super) fn known(mut plan: Arc<Plan>, params: &[Datum]) -> Option<Arc<Plan>> {
+    if let Some(custom) = CustomPlans::of(&plan) {
+        let key = VariantKey::Class(custom.is_simple().then(|| custom.class(params, None))?);
+        plan = plan.variants.find(&key)?.unwrap_or(plan);
+    }
+    if plan.variants.common_tables.is_some() {
+        let key = VariantKey::Partitions(narrowed::partitions(&plan, params));
+        plan = plan.variants.find(&key)?.unwrap_or(plan);
+    }
+    Some(plan)
 }
 
 impl StatementContext<'_> {
@@ -129,9 +131,10 @@ impl StatementContext<'_> {
         let differs =
             |plan: &Plan| grow_stack(|| plan.root != generic.root || plan.ctes != generic.ctes);
         let plan = made.filter(|(plan, _)| differs(plan)).map(|(mut plan, types)| {
-            (plan.types, plan.looks_up, plan.variants.is_variant) = (types, generic.looks_up, true);
+            (plan.types, plan.looks_up) = (types, generic.looks_up);
             // It is outdated exactly when the generic plan is, which then takes it along.
             plan.statistics.clone_from(&generic.statistics);
+            plan.absent_names.clone_from(&generic.absent_names);
             Footprint::record(&plan);
             Arc::new(plan)
         });
