@@ -156,11 +156,11 @@ pub fn is_single_row(plan: &Plan) -> bool {
     Program::of(plan).is_single_row
 }
 
-/// Returns whether the plan updates one row by its key, returns nothing, and has no effect but
-/// that write. Running it again then repeats nothing that a client can see.
+/// Returns whether the plan updates one row by its key, and has no effect but that write. Running
+/// it again before its result is sent repeats nothing that a client can see.
 pub fn is_pure_update(plan: &Plan) -> bool {
     let Node::Update(update) = &plan.root else { return false };
-    update.returning.is_none()
+    update.returning.iter().flatten().all(|expr| expr.is_pure())
         && update.leaves.is_none()
         && update.table.triggers.is_empty()
         && plan.ctes.is_empty()
@@ -191,6 +191,10 @@ pub async fn run_profiled(
 /// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
 /// statement cannot be retried once rows have been sent.
 pub async fn flush_if_full(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
+    // Such a statement has one row, and must be able to run again if its commit fails.
+    if txn.is_optimistic() {
+        return Ok(());
+    }
     if sink.is_full() && sink.can_discard() {
         txn.resolve_uncertainty().await.or_sql()?;
     }

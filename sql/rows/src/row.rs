@@ -48,9 +48,9 @@ pub use value::large::{
     LARGE_BYTES, Reference, is_partial, references, split, with_values_of, without_large,
 };
 pub use value::{
-    Encoded, Projection, RowDecoder, append_column, decode_columns, decode_datum, decode_passing,
-    decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing, of_encoded,
-    with_columns,
+    Encoded, Projection, RowDecoder, append_column, append_datum, decode_columns, decode_datum,
+    decode_passing, decode_row, decode_wanted, encode_datum, encode_passing, encode_row, missing,
+    of_encoded, take_datum, with_columns,
 };
 
 /// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this

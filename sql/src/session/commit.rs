@@ -223,11 +223,11 @@ impl Session {
                 open.begin_statement().await?;
                 waiting
             }
-            _ => return self.statement_context()?.settle_all().await,
+            _ => return self.settle_deferred().await,
         };
         let mut attempts = Attempts::new(self);
         loop {
-            let Err(error) = self.statement_context()?.settle_all().await else { break };
+            let Err(error) = self.settle_deferred().await else { break };
             let State::Open(open) = &mut self.state else { return Err(error) };
             if !attempts.may_repeat_step(open, &error) {
                 return Err(error);

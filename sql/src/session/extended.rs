@@ -406,9 +406,9 @@ impl Session {
         let Some(limit) = self.start_timer() else {
             return self.take_rows(name, max, sink).await;
         };
-        let clock = self.engine.env.clock.clone();
+        let (clock, interrupt) = (self.engine.env.clock.clone(), self.interrupt.clone());
         let run = Box::pin(self.take_rows(name, max, sink));
-        let taken = clock.timeout(limit, run).await;
+        let taken = super::timeout::within(&clock, &interrupt, limit, run).await;
         self.interrupt.set_timeout(None);
         taken.unwrap_or_else(|| Err(self.timed_out()))
     }

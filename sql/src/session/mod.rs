@@ -54,6 +54,7 @@ mod row_buffer;
 mod simple;
 pub mod spans;
 mod statement;
+mod timeout;
 mod transaction_timeout;
 
 use std::sync::Arc;
@@ -441,9 +442,9 @@ impl Session {
             let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
             return payer.charge(run.as_mut()).await;
         };
-        let clock = self.engine.env.clock.clone();
+        let (clock, interrupt) = (self.engine.env.clock.clone(), self.interrupt.clone());
         let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
-        let result = clock.timeout(limit, payer.charge(run.as_mut())).await;
+        let result = timeout::within(&clock, &interrupt, limit, payer.charge(run.as_mut())).await;
         drop(run);
         match result {
             Some(Ok(Step::Done)) => {

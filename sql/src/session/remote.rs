@@ -72,7 +72,8 @@ impl Session {
         request: Request<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Sent> {
-        let site = match remote::choose_site(&mut self.statement_context()?, &request) {
+        let routed = remote::route(&mut self.statement_context()?, &request).await?;
+        let site = match routed {
             Ok(site) => site,
             Err(reason) => return Ok(Err(reason)),
         };
@@ -82,5 +83,16 @@ impl Session {
             remote::send(&mut self.statement_context()?, &mut history, &request, site, sink).await;
         self.calls = history;
         sent
+    }
+
+    /// Runs all deferred checks and triggers, the checks at their leaseholder if possible.
+    pub(super) async fn settle_deferred(&mut self) -> SqlResult<()> {
+        if self.may_call() {
+            let mut history = std::mem::take(&mut self.calls);
+            let sent = remote::send_checks(&mut self.statement_context()?, &mut history).await;
+            self.calls = history;
+            sent?;
+        }
+        self.statement_context()?.settle_all().await
     }
 }

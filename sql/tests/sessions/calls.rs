@@ -574,7 +574,8 @@ async fn a_pure_local_update_takes_no_lock_and_loses_no_other() {
     for level in ["read committed", "repeatable read"] {
         for (statement, locks) in [
             ("update t set v = v + 1 where k = 1", 0),
-            ("update t set v = v + 1 where k = 1 returning v", 1),
+            ("update t set v = v + 1 where k = 1 returning v", 0),
+            ("update t set v = v + 1 where k = 1 returning one()", 1),
             ("update t set v = v + one() where k = 1", 1),
             ("begin; update t set v = v + 1 where k = 1; commit", 1),
         ] {
@@ -592,4 +593,191 @@ async fn a_pure_local_update_takes_no_lock_and_loses_no_other() {
             assert_eq!(first(&mut client, "select v from t").await, "11", "{level}: {statement}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_awaits_the_outcome_of_a_lost_call() {
+    for (fate, code, value) in
+        [(SendFault::Silent, "57014", "0"), (SendFault::Unanswered, "00000", "1")]
+    {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        ok(&mut client, "set statement_timeout = 4000").await;
+        fail(&nodes.cluster, "call", fate);
+        fail(&nodes.cluster, "query", SendFault::Late(6_000));
+        assert_eq!(outcome(&mut client, INCREMENT, 20_000).await, code);
+        assert_eq!(first(&mut client, "select v from t where k = 1").await, value);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_call_cannot_commit_later() {
+    let (nodes, mut client, mut other) = Nodes::start(None).await;
+    fail(&nodes.cluster, "call", SendFault::Late(2_500));
+    fail(&nodes.cluster, "query", SendFault::Late(2_000));
+    let interrupt = client.interrupt().clone();
+    let cancel = async {
+        pause(10).await;
+        interrupt.raise(sql_values::interrupt::Reason::User);
+    };
+    assert_eq!(futures::join!(cancel, state(&mut client, INCREMENT)).1, "57014");
+    pause(5_000).await;
+    assert_eq!(first(&mut other, INCREMENT).await, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_query_follows_writes_privileges_and_the_schema() {
+    let (nodes, mut client, mut other) = Nodes::start(None).await;
+    ok(&mut other, "create role r; grant select on t to r").await;
+    ok(&mut client, "set role r").await;
+    let query = "select * from t where k = $1";
+    for (change, row) in
+        [("", "1,0"), (INCREMENT, "1,1"), ("alter table t add w int default 7", "1,1,7")]
+    {
+        ok(&mut other, change).await;
+        prepared(&mut client, query, &["1"]).await;
+        let before = nodes.calls();
+        for _ in 0..3 {
+            assert_eq!(prepared(&mut client, query, &["1"]).await, [row, "SELECT 1"]);
+        }
+        assert_eq!(nodes.calls() - before, 3, "{change}");
+    }
+    ok(&mut other, "revoke select on t from r").await;
+    assert_eq!(state(&mut client, "select * from t where k = 1").await, "42501");
+    client.parse("", query, &[]).await.expect("Parse succeeds");
+    client.bind("", "", &[text("1")]).await.expect("Bind succeeds");
+    let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
+    assert_eq!(executed.map_err(|error| code_of(error.state)), Err("42501"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_notifications_of_a_call_belong_to_its_transaction() {
+    let (_nodes, mut client, _) = Nodes::start(None).await;
+    let trigger = "create function tell() returns trigger language plpgsql as $$ begin
+            perform pg_notify('c', new.v::text); notify c, 'any'; return new; end $$;
+        create trigger tell after update on t for each row execute function tell()";
+    for statement in [trigger, INCREMENT, "listen c"] {
+        ok(&mut client, statement).await;
+    }
+    assert_eq!(place(&mut client, INCREMENT).await, "node 1");
+    let undone = "savepoint s; update t set v = 9; rollback to s";
+    ok(&mut client, &format!("begin; {undone}; {INCREMENT}; {INCREMENT}; commit")).await;
+    client.wait_for_own_notifications().await;
+    let received: Vec<_> =
+        std::iter::from_fn(|| Some(client.next_notification()?.payload)).collect();
+    assert_eq!(received, ["2", "any", "3", "any", "4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_checks_travel_both_ways() {
+    for level in LEVELS {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        ok(&mut client, "create table c (k int references t deferrable, u int unique deferrable)")
+            .await;
+        ok(&mut client, "insert into c values (1, 1); update t set v = 0").await;
+        for (statements, code) in [
+            (["insert into c values (4, 2)", "insert into t values (4, 0)"], "00000"),
+            (["insert into c values (1, 3)", "insert into c values (9, 4)"], "23503"),
+            (["insert into c values (1, 3)", "insert into c values (2, 1)"], "23505"),
+            (["delete from t where k = 1", "delete from t where k = 3"], "23503"),
+            (["delete from t where k = 1", "delete from c where k = 1"], "00000"),
+        ] {
+            ok(
+                &mut client,
+                &format!("begin isolation level {level}; set constraints all deferred"),
+            )
+            .await;
+            for statement in statements {
+                assert_eq!(place(&mut client, statement).await, "node 1", "{level}: {statement}");
+            }
+            let before = nodes.calls();
+            assert_eq!(
+                outcome(&mut client, "commit", 1_000).await,
+                code,
+                "{level}: {statements:?}"
+            );
+            assert!(statements[0].starts_with("delete") || nodes.calls() == before + 1);
+        }
+        assert_eq!(rows(&mut client, "table c").await, ["4,2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cached_sequence_values_go_with_the_call() {
+    for (cache, node_cache) in [(20, 0), (1, 20)] {
+        let (nodes, mut client, mut other) = Nodes::start(None).await;
+        let id = format!("int generated always as identity (cache {cache}) primary key");
+        ok(&mut client, &format!("create table e (id {id}, v bigint); create role r")).await;
+        let (set, insert) = (
+            format!("set sequence_node_cache = {node_cache}"),
+            "insert into e (v) values (0), (0)",
+        );
+        ok(&mut client, &set).await;
+        ok(&mut client, insert).await;
+        assert_eq!(place(&mut client, insert).await, "node 1");
+        assert_eq!(first(&mut client, "select lastval()").await, "4");
+        ok(&mut other, &format!("{set}; set role r")).await;
+        assert_eq!(state(&mut other, insert).await, "42501");
+        for fate in [SendFault::Lost, SendFault::Unanswered] {
+            fail(&nodes.cluster, "call", fate);
+            ok(&mut client, insert).await;
+        }
+        assert_eq!(first(&mut client, "select count(*) || '/' || max(id) from e").await, "8/8");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_from_a_declined_call_is_void_after_a_restart() {
+    for (change, expected) in [("", "2"), ("alter sequence s restart with 50", "50")] {
+        let (_nodes, mut client, mut other) = Nodes::start(None).await;
+        // The leaseholder draws a value, and declines after a wait. The gateway takes the other branch.
+        let draw = "create sequence s; create function draw() returns bigint language plpgsql as $$ begin
+            if clock_timestamp() < now() + '200ms' then perform nextval('s'); perform from t for update; end if;
+            perform pg_sleep(5); return nextval('s'); end $$";
+        for statement in
+            [draw, "select nextval('s')", "set default_transaction_isolation = 'read committed'"]
+        {
+            ok(&mut client, statement).await;
+        }
+        ok(&mut other, &format!("begin; {INCREMENT}")).await;
+        let restart = async {
+            pause(1_000).await;
+            ok(&mut other, "rollback").await;
+            ok(&mut other, change).await
+        };
+        assert_eq!(tokio::join!(first(&mut client, "select draw()"), restart).0, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_called_deletion_of_a_parent_leaves_no_orphan() {
+    for level in LEVELS {
+        let (nodes, mut client, mut other) = Nodes::start(None).await;
+        ok(&mut client, "create table c (k int primary key references t)").await;
+        ok(&mut client, &format!("set default_transaction_isolation = '{level}'")).await;
+        ok(&mut client, "insert into c values (3)").await;
+        assert_eq!(state(&mut client, "delete from t where k = 3").await, "23503");
+        assert_eq!(place(&mut client, "delete from t where k = 2").await, "node 1");
+        // The deletion loses its lock between its check and its commit.
+        fail(&nodes.cluster, "commit", SendFault::Late(100));
+        let refer = async {
+            pause(50).await;
+            nodes.cluster.change_lease(b"\x03");
+            outcome(&mut other, "insert into c values (1)", 9_000).await
+        };
+        let codes = tokio::join!(outcome(&mut client, "delete from t where k = 1", 9_000), refer);
+        assert_eq!(codes, ("23503", "00000"), "{level}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_temporary_objects_keep_a_statement_on_the_gateway() {
+    let (_nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "create temp table own (k int)").await;
+    assert_eq!(place(&mut client, INCREMENT).await, "node 1");
+    let schemas = "select current_schemas(true)::text || pg_my_temp_schema()";
+    let expected = first(&mut client, schemas).await;
+    assert_eq!(first(&mut client, &format!("{schemas} from t")).await, expected);
+    ok(&mut client, "create temp table t as select 1 k, 7 v").await;
+    assert_eq!(first(&mut client, INCREMENT).await, "8");
+    assert!(place(&mut client, INCREMENT).await.contains("temporary"));
 }

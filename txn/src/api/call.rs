@@ -84,6 +84,13 @@ pub struct CallReply {
     pub(crate) waited_ms: u32,
 }
 
+impl CallReply {
+    /// Answers a statement that was a whole transaction, and has only read.
+    pub fn of_read(output: Bytes) -> CallReply {
+        CallReply { has_run: true, output, ..CallReply::default() }
+    }
+}
+
 /// Durable proof of a one-phase commit, which is stored like a transaction's record.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Receipt {

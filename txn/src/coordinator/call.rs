@@ -4,6 +4,8 @@
 //!   statement.
 //! - CALL-2. A call that commits stores its result in a `receipt`. Without a reply, the gateway
 //!   runs the statement only once that has proved to be missing.
+//! - CALL-3. A cancelled call that may commit ends only with its outcome, even if that needs a new
+//!   leaseholder. As for any commit, the outcome is unknown after the operation timeout.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -29,8 +31,8 @@ use crate::api::{
 
 /// How long the gateway waits for a reply. The leaseholder gives a statement far less.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a cancelled statement tries to learn its outcome, or a lost one to release its locks.
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a lost call tries to release its locks.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The lock numbers that are set aside for one call (LOAN-3).
 const LOCK_NUMBERS: u32 = 1 << 20;
 
@@ -40,6 +42,8 @@ pub enum CallOutcome {
     Ran(Box<Loan>),
     /// The statement has run and committed. The gateway's transaction has nothing left to do.
     Committed(Timestamp),
+    /// The statement was the whole transaction and has only read, so no state comes back.
+    Read,
     /// The statement has had no effect, except that the transaction may hold further locks.
     Declined(Decline),
 }
@@ -141,12 +145,7 @@ impl Txn {
         let reply = match (reply.filter(|reply| !reply.is_in_doubt), &receipt) {
             (Some(reply), _) => reply,
             (None, Some(receipt)) if !self.mutation(Mutant::CallSentAgain) => {
-                let settle = |limit| Box::pin(settle(&sender, &lent, receipt, limit));
-                let settled = match unless(is_cancelled, settle(sender.config.op_timeout)).await {
-                    Some(settled) => settled,
-                    None => settle(CANCEL_TIMEOUT).await,
-                };
-                settled.ok_or(TxnError::Ambiguous)?
+                Box::pin(settle(&sender, &lent, receipt)).await.ok_or(TxnError::Ambiguous)?
             }
             (None, _) => CallReply::default(),
         };
@@ -159,7 +158,7 @@ impl Txn {
                 Resolve { txn_id, spans, rolled_back, ..Resolve::default() },
                 None,
             );
-            unless(is_cancelled, sender.env.clock.timeout(CANCEL_TIMEOUT, released)).await;
+            unless(is_cancelled, sender.env.clock.timeout(RELEASE_TIMEOUT, released)).await;
         }
         Ok(self.end_call(reply))
     }
@@ -184,20 +183,16 @@ impl Txn {
                 CallOutcome::Committed(Timestamp::from_raw(reply.commit_ts))
             }
             Some(loan) if reply.has_run => CallOutcome::Ran(loan),
+            None if reply.has_run => CallOutcome::Read,
             _ => CallOutcome::Declined(Decline::try_from(reply.decline).unwrap_or(Decline::Error)),
         };
         (outcome, reply.output)
     }
 }
 
-/// Finds out whether a call has committed, and returns a reply that says so (CALL-2).
-async fn settle(
-    sender: &Sender,
-    lent: &TxnMeta,
-    receipt: &Receipt,
-    limit: Duration,
-) -> Option<CallReply> {
-    let (deadline, min_ts) = (sender.deadline_in(limit), lent.min_ts);
+/// Finds out whether a call has committed, and returns a reply that says so (CALL-2, CALL-3).
+async fn settle(sender: &Sender, lent: &TxnMeta, receipt: &Receipt) -> Option<CallReply> {
+    let (deadline, min_ts) = (sender.deadline_in(sender.config.op_timeout), lent.min_ts);
     let (txn_id, anchor) = (lent.id.clone(), lent.anchor.clone());
     // After any answer, the transaction has committed or never will.
     let own = sender

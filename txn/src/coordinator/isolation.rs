@@ -115,6 +115,11 @@ impl Txn {
         self.locks.are_optional = true;
     }
 
+    /// True after [`Txn::allow_unlocked_reads`]. The caller then sends no result before the commit.
+    pub fn is_optimistic(&self) -> bool {
+        self.locks.are_optional
+    }
+
     /// Treats a key from [`Txn::get_unlocked`] as kept, with a lock that is already lost
     /// (ISOLATION-5).
     pub fn keep_unlocked(&mut self, key: Bytes) {

@@ -1,7 +1,7 @@
 //! Updates that build on a version which is not durable yet (`server::provisional`).
 //!
 //! - TXN-PROVISIONAL-1. A provisional value is returned only to a *blind* update: one that writes
-//!   only that key, and reports the same result as it would for the key's durable value.
+//!   only that key, and before its commit reports only what it would for the key's durable value.
 //! - TXN-PROVISIONAL-2. A later read of the key first *confirms* the version: it waits until that
 //!   is durable. Until then the key's write stays in the buffer, which refuses to return it.
 //! - TXN-PROVISIONAL-3. The transaction commits only if the version does. A one-phase commit that

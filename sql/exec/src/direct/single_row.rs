@@ -34,7 +34,8 @@ pub(crate) async fn rows(
     let measurement = run.begin_measuring();
     let mut written = WriteResult::new(run);
     run.begin_write(root).await?;
-    let update = matches!(root, Node::Update(node::Update { returning: None, .. })).then_some(root);
+    let hides_row = |it: &node::Update| it.returning.is_none() || run.txn.is_optimistic();
+    let update = matches!(root, Node::Update(it) if hides_row(it)).then_some(root);
     if let Some(row) = row_under(update, (input, scan), run).await? {
         written.write_all(root, vec![row], run).await.map_err(|(_, error)| error)?;
     }

@@ -1,9 +1,9 @@
 //! The locking read of an UPDATE that need not wait until the row's last commit is durable
 //! (TXN-PROVISIONAL-1).
 //!
-//! The statement must write only its row, have no other effect and return no rows. If it then
-//! changes both the provisional and the durable row, the client receives `UPDATE 1` whichever of
-//! them survives.
+//! The statement must write only its row and have no other effect. If it then changes both the
+//! provisional and the durable row, the client receives `UPDATE 1` whichever of them survives.
+//! RETURNING is allowed only if its row waits for the commit, which proves the version.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::layout::XMIN;
@@ -21,7 +21,7 @@ use crate::store;
 /// Evaluates an expression. Returns `None` if it fails or could have an effect.
 type Evaluate<'a> = &'a dyn Fn(&Expr, &[Datum]) -> Option<Datum>;
 
-/// Locks and reads the row of a direct UPDATE without RETURNING.
+/// Locks and reads the row of a direct UPDATE that sends no row before its commit.
 pub(super) async fn lock_row(
     update: &Node,
     key: Bytes,
@@ -42,8 +42,7 @@ pub(super) async fn lock_row(
 }
 
 fn writes_only_its_row(update: &node::Update) -> bool {
-    let node::Update { table, rules, assignments, leaves: None, returning: None, .. } = update
-    else {
+    let node::Update { table, rules, assignments, leaves: None, .. } = update else {
         return false;
     };
     table.is_stored()
@@ -103,7 +102,7 @@ fn input_row(
 
 /// Returns `Some(true)` if the statement would change the row without an error.
 fn succeeds(update: &node::Update, stored: &[u8], value: Evaluate<'_>) -> Option<bool> {
-    let node::Update { table, input, rules, assignments, .. } = update;
+    let node::Update { table, input, rules, assignments, returning, .. } = update;
     // Large values have keys of their own.
     (!row::is_partial(stored)).then_some(())?;
     let old =
@@ -122,6 +121,7 @@ fn succeeds(update: &node::Update, stored: &[u8], value: Evaluate<'_>) -> Option
     Some(
         row_bytes(&new) < row::LARGE_BYTES
             && !table.columns.iter().zip(&new).any(|(column, it)| column.not_null && it.is_null())
+            && returning.iter().flatten().all(|it| value(it, &new).is_some())
             && checks.all(|it| matches!(value(it, &new), Some(Datum::Bool(true) | Datum::Null)))
             && demands.all(|it| value(it, &new) == Some(Datum::Bool(true))),
     )

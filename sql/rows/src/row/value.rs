@@ -277,6 +277,16 @@ pub fn decode_datum(mut bytes: &[u8]) -> SqlResult<Datum> {
     if bytes.is_empty() { Ok(value) } else { Err(corrupted("value has trailing bytes")) }
 }
 
+/// Like [`encode_datum`], for one of several datums in a buffer.
+pub fn append_datum(out: &mut BytesMut, value: &Datum) -> SqlResult<()> {
+    put_datum(out, value, MAX_DEPTH)
+}
+
+/// Decodes and removes the first datum of such a buffer.
+pub fn take_datum(bytes: &mut &[u8]) -> SqlResult<Datum> {
+    get_datum(bytes, MAX_DEPTH)
+}
+
 /// Encodes a datum for use within an execution, allowing deeper nesting than stored rows do.
 pub fn encode_passing(value: &Datum) -> SqlResult<BytesMut> {
     let mut out = BytesMut::with_capacity(16);

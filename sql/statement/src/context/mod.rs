@@ -175,7 +175,7 @@ impl SessionResources {
 
     /// Skips the values of sequences that a declined call has left, and its statement did not use.
     pub fn forget_drawn_values(&self) {
-        self.sequences.take_drawn();
+        self.sequences.replace_ahead(Default::default());
     }
 }
 

@@ -9,12 +9,15 @@
 //!   drawn sequence values remain, and the gateway uses them when it runs the statement.
 //! - REMOTE-3. The gateway accepts an uncommitted result only if it has had leases, since the
 //!   snapshot, on the versions of all descriptors that the host has used.
+//! - REMOTE-4. A whole transaction that only reads ends at the host, under the host's leases.
 
+mod deferred;
 mod gateway;
 mod host;
+mod kept;
 mod site;
 mod wire;
 
-pub use gateway::{CallHistory, Request, Sent, choose_site, send};
+pub use gateway::{CallHistory, Request, Sent, choose_site, route, send, send_checks};
 pub use host::Host;
 pub use site::{Site, is_elsewhere};

@@ -75,7 +75,7 @@ const MAX_TRIES: usize = 5;
 const MAX_RETURN: Duration = Duration::from_millis(250);
 
 /// Each value's sequence, the version of its descriptor, and the value.
-type DrawnValues = VecDeque<(TableId, u64, i64)>;
+pub(crate) type DrawnValues = VecDeque<(TableId, u64, i64)>;
 
 /// A session's state for the sequences it has used.
 #[derive(Default)]
@@ -88,6 +88,8 @@ struct SequenceCache {
     latest: Option<TableId>,
     /// The values that a statement has drawn at its leaseholder (`remote`).
     drawn: DrawnValues,
+    /// The values that were drawn for the running statement before it needed them.
+    ahead: DrawnValues,
 }
 
 #[derive(Default)]
@@ -135,17 +137,22 @@ impl SessionSequences {
         std::mem::take(&mut self.known().drawn)
     }
 
-    /// Makes a declined statement draw the same values again, so that it leaves no gap.
-    pub(crate) fn reuse(&self, drawn: DrawnValues) {
-        self.known().drawn = drawn;
+    /// Sets the values that the statement uses before it draws any, and returns the previous ones.
+    pub(crate) fn replace_ahead(&self, values: DrawnValues) -> DrawnValues {
+        std::mem::replace(&mut self.known().ahead, values)
     }
 
-    fn next_reused(&self, request: &Request) -> Option<i64> {
-        let drawn = &mut self.known().drawn;
+    /// Returns the statement's next value of a sequence, if that has been drawn.
+    pub(crate) fn peek_ahead(&self, id: TableId) -> Option<i64> {
+        self.known().ahead.iter().find(|it| it.0 == id).map(|it| it.2)
+    }
+
+    fn next_ahead(&self, request: &Request) -> Option<i64> {
+        let ahead = &mut self.known().ahead;
         // A restart changes the version, and would issue the value again.
         let version = request.known?.version;
-        drawn.front().filter(|it| (it.0, it.1) == (request.id, version))?;
-        drawn.pop_front().map(|(.., value)| value)
+        let at = ahead.iter().position(|it| (it.0, it.1) == (request.id, version))?;
+        ahead.remove(at).map(|(.., value)| value)
     }
 
     fn took(&self, id: TableId, value: i64, cached: Option<Cached>) -> SqlResult<()> {
@@ -431,15 +438,12 @@ impl<'a> StatementSequences<'a> {
         self.check_may_write(id, "nextval")?;
         let mut request = self.request(id);
         let announced = self.count_call(id);
-        if txn.is_borrowed() {
-            // A session's values would no longer ascend if they came from the caches of two nodes.
-            let is_cached =
-                |it: Known| it.definition.cache > 1 || self.node_block_size(id, it).is_some();
-            if request.known.is_none_or(is_cached) {
-                txn.require_gateway(Decline::Session).or_sql()?;
-            }
-        } else if let Some(value) = self.session.next_reused(&request) {
+        if let Some(value) = self.session.next_ahead(&request) {
             return self.session.took(id, value, None).map(|()| value);
+        }
+        // A session's values would no longer ascend if they came from the caches of two nodes.
+        if txn.is_borrowed() && self.is_cached(id) {
+            txn.require_gateway(Decline::Session).or_sql()?;
         }
         if let Some(taken) = self.taken().get_mut(&id) {
             if let Some(value) = taken.rest.next() {
@@ -509,6 +513,34 @@ impl<'a> StatementSequences<'a> {
         }
         self.session.took(id, value, cached.filter(|_| !is_own))?;
         Ok(value)
+    }
+
+    /// True if the sequence's values may come from a cache of the session or of its node.
+    pub(crate) fn is_cached(&self, id: TableId) -> bool {
+        let known = self.request(id).known;
+        known.is_none_or(|it| it.definition.cache > 1 || self.node_block_size(id, it).is_some())
+    }
+
+    /// Sets a cached value aside for the statement. Returns `None` if the cache needs a request.
+    pub(crate) fn draw_ahead(&self, id: TableId) -> Option<()> {
+        let request = self.request(id);
+        let known = request.known?;
+        let of_node = || {
+            let size = self.node_block_size(id, known)?;
+            let now = self.engine.env.clock.monotonic();
+            let value = self.engine.node_blocks.issue(id, known.version, now)?;
+            if self.engine.regions().is_some() {
+                let request = Request { size, is_for_node: true, ..request };
+                block_upkeep::after_use(self.engine, request, known);
+            }
+            Some(value)
+        };
+        let mut session = self.session.known();
+        let cached = session.sequences.get_mut(&id).and_then(|used| used.cached.as_mut());
+        let cached = cached.filter(|cached| cached.version == known.version);
+        let value = cached.and_then(|cached| cached.block.next()).or_else(of_node)?;
+        session.ahead.push_back((id, known.version, value));
+        Some(())
     }
 
     /// Returns the size of the node's blocks, if the statement takes its values from them
@@ -627,6 +659,7 @@ impl<'a> StatementSequences<'a> {
         }
         self.engine.node_blocks.note_reset();
         let mut known = self.session.known();
+        known.ahead.retain(|it| it.0 != request.id);
         let used = known.entry(request.id)?;
         used.cached = None;
         if request.is_called {

@@ -147,7 +147,6 @@ async fn counters_agree_with_the_time(wan: &Wan, quorum: u64) {
     let plan = first.run("EXPLAIN ANALYZE TABLE plain").await.concat();
     assert!(!plan.contains("Cross-Region"), "{plan}");
     for client in [&mut first, &mut second] {
-        client.run("SET remote_execution = off").await;
         client.run("TABLE plain").await;
     }
     let before = total(&mut observer).await;
@@ -156,17 +155,10 @@ async fn counters_agree_with_the_time(wan: &Wan, quorum: u64) {
     let block = "BEGIN READ ONLY; TABLE plain; COMMIT";
     tokio::join!(first.run(block), second.run(block));
     // The second reader waits for the poll that is under way, and then for its own.
-    assert_eq!(total(&mut observer).await - before, 3 * read + 3);
-    // In a call the leaseholder polls, which costs no more once it has the table's lease.
-    first.run("RESET remote_execution").await;
-    let mut costs = Vec::new();
-    for _ in 0..4 {
-        let before = total(&mut observer).await;
-        first.run(block).await;
-        costs.push(total(&mut observer).await - before);
-        sleep(Duration::from_secs(1)).await;
-    }
-    assert_eq!(costs[3], read + 1, "{costs:?}");
+    let spent = total(&mut observer).await - before;
+    let each =
+        "SELECT query, calls, cross_region_round_trips, max_exec_time FROM pg_stat_statements";
+    assert_eq!(spent, 3 * read + 3, "{:#?}", observer.run(each).await);
 }
 
 /// Without a live replica in ap, its gateway must choose us, at 150 ms, over eu, at 220 ms.

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::statistics::RowChanges;
-use sql_exec::changes::{AffectedConstraint, ConstraintChanges, KeyChange, Side};
+use sql_exec::changes::Side;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Query, QueryKind};
 use sql_plan::{OutputColumn, Plan};
-use sql_rows::row::decode_datum;
 use sql_rows::{OrSql, from_txn};
 use sql_schema::level::Level;
 use sql_schema::store::TableUse;
@@ -24,18 +23,23 @@ use txn::api::{Decline, Loan};
 use txn::db::{CallOutcome, RetryCause, TxnError};
 use txn::version::Gate;
 
-use super::site::{Demand, NO_TABLE, SESSION_STATE, Site};
-use super::wire::{self, Call, DeferredCheck, Identity, Output, SequenceValue, UsedTable, Written};
+use super::deferred;
+use super::site::{Demand, NO_TABLE, SESSION_STATE, SEVERAL, Site, site_of_tables};
+use super::wire::{self, Call, Identity, Output, SequenceValue, Written};
 use crate::clock_literals::FirstRuns;
+use crate::context::sequences::StatementSequences;
+use crate::context::transaction::OpenTxn;
 use crate::context::{SessionContext, StatementContext};
 
 /// The time that a host gives a statement before its commit. No message cancels it there.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
-/// With a shorter timeout the gateway commits. It could not otherwise wait for a new leaseholder to
-/// report the outcome of a lost call.
+/// With a shorter timeout the gateway commits. A lost call would otherwise overrun the timeout, while
+/// it waits for a new leaseholder to report its outcome.
 const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(4);
 /// The most bytes of a statement's text and parameters.
 const MAX_INPUT_BYTES: usize = 256 << 10;
+/// The most keys whose deferred checks go to a leaseholder.
+const MAX_CHECKED_KEYS: usize = 256;
 /// After this many failed attempts, the gateway runs the statement.
 const MAX_ATTEMPTS: u32 = 3;
 /// The most declined statements that a session remembers.
@@ -110,6 +114,8 @@ impl CallHistory {
                 user: session.identity.connected.name().to_owned(),
                 region: engine.env.regions.own().map(|region| region.to_string()),
                 settings: session.settings.export(),
+                temporary: session.temporary.map(|schema| schema.name().to_string()),
+                temporary_oid: session.temporary.map_or(0, |schema| schema.oid()),
             };
             (epoch.clone(), identity.encode_to_vec().into())
         };
@@ -151,17 +157,12 @@ pub fn choose_site(
 ) -> Result<Site, &'static str> {
     let (session, open, Request { query, params, .. }) = (&cx.session, &mut *cx.open, request);
     let (present, map) = (session.settings.present(), &query.source_map);
-    if present.never_runs_remotely {
-        return Err("a setting turns remote execution off");
-    }
-    if !open.txn.version().is_active(Gate::StatementCalls) {
-        return Err("the cluster's upgrade is not finalized");
-    }
+    check_enabled(session, open)?;
     let demand = Demand::of(request.plan, &open.catalog);
     let has_blocks = present
         .sequence_node_cache
         .map_or_else(|| session.engine.regions().is_some(), |size| size > 0);
-    if demand.draws && has_blocks {
+    if demand.draws && has_blocks && demand.sure_draws.is_empty() {
         return Err("the statement draws from this node's block of a sequence");
     }
     let site =
@@ -173,31 +174,127 @@ pub fn choose_site(
     {
         return Err("the node has not used the table lately");
     }
-    open.txn.obstacle_to_call().map_or(Ok(()), Err)?;
-    if !open.catalog.is_committed_catalog() || open.has_locked_table {
-        return Err("the transaction has changed the schema or locked a table");
-    }
-    if session.temporary.is_some() {
-        return Err("the session has a temporary schema");
+    check_lendable(session, open)?;
+    let is_temporary =
+        |id: TableId| open.catalog.known_by_id(id).is_some_and(|it| it.is_temporary());
+    if session.temporary.is_some()
+        && (demand.runs_code || request.plan.tables.iter().any(|(id, _)| is_temporary(*id)))
+    {
+        return Err("the statement may use temporary objects");
     }
     if query.kind == QueryKind::Call
         || map.current_of().is_some()
         || map.literal_time.is_some()
         || map.earlier_format(&present.time_zone, present.style).is_some()
         || demand.runs_code && (request.has_cursors || open.has_function_cursors())
-        || request.plan.writes && open.constraints.modes() != (None, BTreeMap::new())
-        || session.resources.is_seeded()
-        || session.identity.connected.is_unattended()
     {
         return Err(SESSION_STATE);
-    }
-    if open.txn.failed_attempts() >= MAX_ATTEMPTS {
-        return Err("the statement has been retried several times");
     }
     if request.text.len() + row_bytes(params) > MAX_INPUT_BYTES {
         return Err("the statement's text or parameters are large");
     }
     Ok(site)
+}
+
+fn check_enabled(session: &SessionContext<'_>, open: &OpenTxn) -> Result<(), &'static str> {
+    if session.settings.present().never_runs_remotely {
+        return Err("a setting turns remote execution off");
+    }
+    if !open.txn.version().is_active(Gate::StatementCalls) {
+        return Err("the cluster's upgrade is not finalized");
+    }
+    Ok(())
+}
+
+fn check_lendable(session: &SessionContext<'_>, open: &mut OpenTxn) -> Result<(), &'static str> {
+    open.txn.obstacle_to_call().map_or(Ok(()), Err)?;
+    if !open.catalog.is_committed_catalog() || open.has_locked_table {
+        return Err("the transaction has changed the schema or locked a table");
+    }
+    if session.resources.is_seeded() || session.identity.connected.is_unattended() {
+        return Err(SESSION_STATE);
+    }
+    if open.txn.failed_attempts() >= MAX_ATTEMPTS {
+        return Err("the statement has been retried several times");
+    }
+    Ok(())
+}
+
+/// Like [`choose_site`], for a statement that is about to run. It draws the cached sequence values
+/// that go with the call, because they may decide the site.
+#[txn::boxed]
+pub async fn route(
+    cx: &mut StatementContext<'_>,
+    request: &Request<'_>,
+) -> SqlResult<Result<Site, &'static str>> {
+    let (site, session) = (choose_site(cx, request), cx.session);
+    if !matches!(site, Ok(_) | Err(SEVERAL)) || !request.plan.writes || cx.open.read_only {
+        return Ok(site);
+    }
+    let mut wanted = Demand::of(request.plan, &cx.open.catalog).sure_draws.clone();
+    // An earlier attempt may have left its values.
+    wanted.retain(|id| {
+        session.resources.sequences.peek_ahead(*id).is_none()
+            && StatementSequences::new(&session, &cx.open.lend().2, None).is_cached(*id)
+    });
+    if wanted.is_empty() {
+        return Ok(site);
+    }
+    // A role that may not insert must not use up the table's values.
+    cx.check_needs(request.plan).await?;
+    let draw = |id| StatementSequences::new(&session, &cx.open.lend().2, None).draw_ahead(id);
+    let drawn: Option<()> = wanted.into_iter().try_for_each(draw);
+    Ok(match drawn {
+        Some(()) => choose_site(cx, request),
+        None => Err("the statement refills the cache of a sequence"),
+    })
+}
+
+/// Runs a commit's deferred checks in one call, if that saves requests. Otherwise they stay queued.
+#[txn::boxed]
+pub async fn send_checks(
+    cx: &mut StatementContext<'_>,
+    history: &mut CallHistory,
+) -> SqlResult<()> {
+    let Some((site, checks)) = site_of_checks(cx).and_then(|it| Some((it, deferred::export(cx)?)))
+    else {
+        return Ok(());
+    };
+    let state = describe_state(
+        cx,
+        history.identity(&cx.session),
+        cx.session.settings.present().statement_timeout,
+    );
+    let called = exchange(cx, (site, Call { checks, is_first: false, ..state }), false).await?;
+    let (CallOutcome::Ran(loan), Ok(output)) = (called.0, Output::decode(called.1)) else {
+        return Ok(());
+    };
+    if !accept(cx, *loan, &output).await? {
+        return Ok(());
+    }
+    cx.open.constraints.later.clear();
+    output.error.map_or(Ok(()), |error| Err(error.into()))
+}
+
+fn site_of_checks(cx: &mut StatementContext<'_>) -> Option<Site> {
+    let (session, open) = (&cx.session, &mut *cx.open);
+    let checks = &open.constraints.later;
+    let keys: usize = checks.iter().map(|check| check.changes.len()).sum();
+    // At READ COMMITTED, a removed key needs an intent (CONSTRAINTS-4).
+    let needs_intents =
+        open.is_read_committed() && checks.iter().any(|it| it.concern.side == Side::Referenced);
+    if checks.len() < 2 || keys > MAX_CHECKED_KEYS || needs_intents {
+        return None;
+    }
+    let mut tables = Vec::new();
+    for check in checks {
+        let table = open.catalog.known_by_id(check.concern.table)?.relation()?;
+        (!table.is_temporary()).then_some(())?;
+        let key = table.foreign_keys.iter().find(|key| key.oid == check.concern.oid);
+        tables.extend(key.map(|key| key.target).into_iter().chain([table.id]));
+    }
+    check_enabled(session, open).and_then(|()| check_lendable(session, open)).ok()?;
+    site_of_tables(session, &tables)
 }
 
 /// Runs a statement at `site`. If it commits there, the transaction's own commit only reports that.
@@ -216,13 +313,16 @@ pub async fn send(
         return Ok(Err(declined.reason));
     }
     let (session, may_commit) = (cx.session, request.may_commit());
-    let Ok(call) = describe(cx, request, history.identity(&session)) else {
+    let Ok(mut call) = describe(cx, request, history.identity(&session)) else {
         return Ok(Err(history.note(request, Decline::TooLarge)));
     };
+    // Only a declined call gives the values back, so that none is used twice.
+    let mut ahead = session.resources.sequences.replace_ahead(Default::default());
+    call.drawn = ahead.iter().map(SequenceValue::of).collect();
     let (outcome, output) = exchange(cx, (site, call), may_commit).await?;
     let mut output = Output::decode(output).map_err(|_| from_txn(TxnError::Ambiguous))?;
     let declined = match outcome {
-        CallOutcome::Committed(_) => None,
+        CallOutcome::Committed(_) | CallOutcome::Read => None,
         CallOutcome::Ran(loan) => (!accept(cx, *loan, &output).await?).then_some(Decline::Schema),
         // Another call costs less than the statement's locks and commit would from here.
         CallOutcome::Declined(Decline::Conflict) if may_commit && output.drawn.is_empty() => {
@@ -233,15 +333,12 @@ pub async fn send(
         CallOutcome::Declined(reason) => Some(reason),
     };
     if let Some(reason) = declined {
-        session.interrupt.check()?;
-        let drawn = output.drawn.iter().map(|it| (TableId(it.id), it.version, it.value));
-        session.resources.sequences.reuse(drawn.collect());
+        output.drawn.retain(|drawn| !ahead.contains(&drawn.parts()));
+        ahead.extend(output.drawn.iter().map(SequenceValue::parts));
+        session.resources.sequences.replace_ahead(ahead);
         return Ok(Err(history.note(request, reason)));
     }
-    let is_table = |it: &UsedTable| {
-        cx.open.catalog.known_by_id(TableId(it.id)).is_none_or(|it| it.is_relation())
-    };
-    if !output.tables.iter().any(is_table) {
+    if output.is_needless {
         history.remember(request, NO_TABLE);
     } else if let Some(key) = key {
         history.declined.remove(&key);
@@ -259,20 +356,37 @@ pub async fn send(
 
 fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -> SqlResult<Call> {
     let (session, open, literals) = (&cx.session, &*cx.open, request.query.literals.as_ref());
-    let last_values = session.resources.sequences.last_values().into_iter();
     let tables = request.plan.tables.iter().filter(|(id, _)| !open.catalog.is_glanced(*id));
-    // A declined statement must have most of its timeout left.
-    let time_limit = request.timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 8));
+    let (state, mut params) = (describe_state(cx, identity, request.timeout), BytesMut::new());
+    wire::append_values(&mut params, request.params)?;
     Ok(Call {
-        identity,
+        may_end: request.is_whole && !request.plan.writes && state.may_queue,
         max_rows: request.max_rows.filter(|_| !request.plan.writes),
         text: literals.map_or(request.text, |literals| &literals.source).to_owned(),
         has_template: literals.is_some(),
         explain: request.explain.map(|(text, _)| text.to_owned()),
         type_oids: request.types.iter().map(|ty| ty.oid()).collect(),
         typmods: request.types.iter().map(|ty| ty.typmod()).collect(),
-        params: wire::encode_values(request.params)?,
+        params: params.freeze(),
         fingerprint: Demand::of(request.plan, &open.catalog).fingerprint,
+        // A new lease may cost several trips to another region.
+        warm_tables: match session.engine.env.regions.are_several() {
+            true => tables.map(|(id, _)| id.0).collect(),
+            false => Vec::new(),
+        },
+        ..state
+    })
+}
+
+/// Describes the session and its transaction.
+fn describe_state(cx: &StatementContext<'_>, identity: Bytes, timeout: Option<Duration>) -> Call {
+    let (session, open) = (&cx.session, &*cx.open);
+    let last_values = session.resources.sequences.last_values().into_iter();
+    let (defers_all, defers) = open.constraints.modes();
+    // A declined statement must have most of its timeout left.
+    let time_limit = timeout.map_or(TIME_LIMIT, |timeout| TIME_LIMIT.min(timeout / 8));
+    Call {
+        identity,
         connection: session.connection_id,
         statement_time: session.statement_time,
         transaction_time: open.started,
@@ -288,12 +402,10 @@ fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -
         last_values: last_values
             .map(|(id, value)| SequenceValue { id: id.0, value, version: 0 })
             .collect(),
-        // A new lease may cost several trips to another region.
-        warm_tables: match session.engine.env.regions.are_several() {
-            true => tables.map(|(id, _)| id.0).collect(),
-            false => Vec::new(),
-        },
-    })
+        defers_all,
+        defers,
+        ..Call::default()
+    }
 }
 
 /// Makes the call. One that may commit counts as the session's commit while it is in flight.
@@ -316,6 +428,10 @@ async fn exchange(
         open.committed_elsewhere = Some(*ts);
     }
     open.committing = open.committed_elsewhere.is_some();
+    // A cancelled statement must neither run again nor begin a commit (CALL-3).
+    if called.is_ok() && !open.committing {
+        session.interrupt.check()?;
+    }
     called.or_sql()
 }
 
@@ -338,29 +454,11 @@ async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> S
     let changes =
         |&Written { id, growth, modified }| (TableId(id), RowChanges { growth, modified });
     cx.open.catalog.statistics.count(output.written.iter().map(changes));
-    for check in &output.deferred {
-        defer(cx, check)?;
+    deferred::import(cx, &output.deferred)?;
+    for pair in output.notifications.chunks_exact(2) {
+        cx.open.notes.notify(&cx.session.engine.memory, pair[0].clone(), pair[1].clone())?;
     }
     Ok(true)
-}
-
-fn defer(cx: &mut StatementContext<'_>, check: &DeferredCheck) -> SqlResult<()> {
-    let (mut held, mut changes) =
-        (cx.session.engine.memory.statement(usize::MAX).reserve(), Vec::new());
-    for key in check.values.chunks(check.width.max(1) as usize) {
-        let key: Box<[Datum]> = key.iter().map(|it| decode_datum(it)).collect::<SqlResult<_>>()?;
-        held.grow(row_bytes(&key))?;
-        changes.push(KeyChange { old: None, new: Some(key) });
-    }
-    let concern = AffectedConstraint {
-        side: Side::Referring,
-        oid: check.constraint,
-        table: TableId(check.table),
-    };
-    let changes = ConstraintChanges::new(concern, changes, held);
-    cx.hold_deferred(&changes)?;
-    cx.open.constraints.later.push(changes.into());
-    Ok(())
 }
 
 /// Passes the statement's effects to the session, and its rows or its error to the client.
@@ -381,11 +479,13 @@ async fn deliver(
     let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
     // A slow client keeps the whole result here.
     let mut held = cx.session.engine.memory.statement(usize::MAX).reserve();
-    held.grow(output.values.iter().map(|value| value.len() + size_of::<Bytes>()).sum())?;
-    let mut rows = output.values.chunks(types.len().max(1));
+    held.grow(output.values.len())?;
+    let mut values = &output.values[..];
+    // The commit of an optimistic statement may still ask for another attempt.
+    let may_flush = !cx.open.txn.is_optimistic();
     for _ in 0..output.rows {
-        sink.row(&wire::decode_values(rows.next().unwrap_or_default(), &types)?)?;
-        if sink.is_full() {
+        sink.row(&wire::take_values(&mut values, &types)?)?;
+        if may_flush && sink.is_full() {
             sink.ready().await?;
         }
     }

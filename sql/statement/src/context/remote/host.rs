@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, FutureExt};
 use prost::Message;
 use sql_catalog::descriptor::TableId;
@@ -14,11 +14,9 @@ use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::function::{PendingRows, SlotCall};
-use sql_exec::changes::{ConstraintChanges, Side};
 use sql_exec::sink::{Notice, ResultSink};
 use sql_parse::{Parsed, Prepare, Script, Statement};
 use sql_plan::Plan;
-use sql_rows::row::encode_datum;
 use sql_schema::level::Level;
 use sql_schema::store::{self, SchemaLocks};
 use sql_schema::temporary::TemporarySchema;
@@ -32,17 +30,21 @@ use sql_values::types::{Datum, SqlType};
 use txn::api::{CallReply, Decline, StatementCall, StatementHost};
 use txn::db::LoanTerms;
 
-use super::wire::{self, Call, DeferredCheck, Identity, Output, SequenceValue, UsedTable, Written};
+use super::deferred;
+use super::kept::KeptPlans;
+use super::wire::{self, Call, Identity, Output, SequenceValue, UsedTable, Written};
 use crate::admission::SessionScheduler;
 use crate::context::authority::{LoginIdentity, SessionIdentity};
+use crate::context::autocommit::{self, BlankState, Permits};
 use crate::context::explain::explain;
 use crate::context::prepared::{PreparedStatement, SessionStatements, type_with_oid};
 use crate::context::schema_change::DdlRunner;
 use crate::context::slots::{SlotCaller, SlotFunctions};
-use crate::context::transaction::OpenTxn;
+use crate::context::transaction::{OpenTxn, runs_code};
 use crate::context::{Guest, SessionContext, SessionResources, StatementContext};
 use crate::engine::SqlEngine;
 use crate::parse_cache::ParseCache;
+use crate::plan_cache::Shape;
 
 /// The most bytes of a result, with its notices.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
@@ -71,22 +73,43 @@ struct StandIn {
     resources: SessionResources,
     scheduler: SessionScheduler,
     interrupt: Interrupt,
+    /// The name and OID of the session's temporary schema.
+    temporary: Option<(Arc<str>, u32)>,
+    plans: KeptPlans,
+    blank: BlankState,
 }
 
 impl StandIn {
     fn new(node: &Arc<SqlEngine>, encoded: &[u8]) -> Option<Box<StandIn>> {
-        let Identity { database_id, database, first_owner, role, user, region, settings } =
-            Identity::decode(encoded).ok()?;
+        let Identity {
+            database_id,
+            database,
+            first_owner,
+            role,
+            user,
+            region,
+            settings,
+            temporary,
+            temporary_oid,
+        } = Identity::decode(encoded).ok()?;
         let engine = node.as_guest(Database {
             first_owner,
             ..Database::new(DatabaseId(database_id), &database)
         });
         let (memory, scheduler) =
             (engine.memory.session(), SessionScheduler::new(&engine.admission));
+        let mut settings = Settings::import(&user, settings).charged_to(&memory);
+        let temporary = temporary.map(Arc::<str>::from);
+        if temporary.is_some() {
+            settings.set_temporary(temporary.clone());
+        }
         Some(Box::new(StandIn {
             identity: Bytes::copy_from_slice(encoded),
             login: LoginIdentity::of_gateway(&user, role),
-            settings: Settings::import(&user, settings).charged_to(&memory),
+            settings,
+            temporary: temporary.map(|name| (name, temporary_oid)),
+            plans: KeptPlans::default(),
+            blank: BlankState::default(),
             resources: SessionResources::new(engine.database, &memory),
             interrupt: Interrupt::new(scheduler.clone()),
             engine,
@@ -142,17 +165,68 @@ impl StandIn {
             is_read_only,
         });
         open.txn.set_strict_commit_time(self.settings.present().strict_commit_time);
-        let limit = Duration::from_millis(call.time_limit_ms);
-        let lock_timeout = self.settings.present().lock_timeout.unwrap_or(Duration::MAX);
+        open.catalog.set_temporary_schema(self.temporary.clone());
+        open.constraints.restore_modes((call.defers_all, call.defers.clone()));
         // The first wait that ends declines the call, and the gateway waits for the rest.
-        open.txn.set_lock_timeout(Some((limit / 2).min(lock_timeout / 4)));
-        self.scheduler.begin(&self.interrupt, call.may_queue, None, Some(limit));
-        self.interrupt.set_timeout(Some(limit));
-        self.resources.guest = Some(Guest { terms: terms.clone(), region: self.region.clone() });
+        open.txn.set_lock_timeout(Some(self.admit(call, &terms)));
+        self.resources
+            .sequences
+            .replace_ahead(call.drawn.iter().map(SequenceValue::parts).collect());
         self.resources
             .sequences
             .note_values(call.last_values.iter().map(|it| (TableId(it.id), it.value)))?;
         Ok((open, terms))
+    }
+
+    /// Begins a statement's time, and returns how long it may wait for a lock.
+    fn admit(&mut self, call: &Call, terms: &Arc<LoanTerms>) -> Duration {
+        let limit = Duration::from_millis(call.time_limit_ms);
+        self.scheduler.begin(&self.interrupt, call.may_queue, None, Some(limit));
+        self.interrupt.set_timeout(Some(limit));
+        self.resources.guest = Some(Guest { terms: terms.clone(), region: self.region.clone() });
+        (limit / 2).min(self.settings.present().lock_timeout.unwrap_or(Duration::MAX) / 4)
+    }
+
+    /// True if a call could run under a permit, as a session's own short query does.
+    fn may_read_alone(&self, call: &Call) -> bool {
+        call.may_end
+            && call.explain.is_none()
+            && call.max_rows.is_none()
+            && self.temporary.is_none()
+    }
+
+    /// Runs a query under its permit (REMOTE-4). Returns `None` if it must run in the ordinary way.
+    async fn read_alone(&mut self, call: &Call, parsed: &Arc<Parsed>) -> Option<CallReply> {
+        let kept = self.plans.find(parsed, call)?;
+        let params = wire::take_values(&mut &call.params[..], &kept.types).ok()?;
+        let (plan, permit) = kept.permits.find(kept.plan.upgrade()?, &params)?;
+        (wire::fingerprint(&plan) == call.fingerprint).then_some(())?;
+        let absent = Absent(Arc::default(), OnceLock::new());
+        let (limit, mut blank) = (self.admit(call, &absent.0), std::mem::take(&mut self.blank));
+        let read = {
+            let session = self.context(call, &absent);
+            let read = pin!(permit.read(&session, &mut blank, &plan, &params));
+            session.engine.env.clock.timeout(limit, read).await
+        };
+        self.blank = blank;
+        self.scheduler.end();
+        // Another execution raises the notices again.
+        let notices = self.resources.advisory.notices();
+        let rows = match read {
+            // The gateway waits for the rest.
+            None => return Some(CallReply::default()),
+            Some(Ok(Some(rows))) => rows,
+            Some(Ok(None)) => {
+                self.plans.find(parsed, call)?.permits.keep(&plan, None);
+                return None;
+            }
+            Some(Err(_)) => return None,
+        };
+        let mut sink = Collector::new(None, &absent.0);
+        (0..rows.len()).try_for_each(|at| sink.row(rows.row(at))).ok()?;
+        let mut output = Output { count: rows.len() as u64, ..sink.finish() };
+        output.notices.extend(notices.into_iter().map(Into::into));
+        absent.0.declined().is_none().then(|| CallReply::of_read(output.encode_to_vec().into()))
     }
 }
 
@@ -199,21 +273,42 @@ impl Host {
         let call = Call::decode(lent.statement.clone()).ok()?;
         let idle = self.take_idle(&call.identity);
         let mut stand_in = idle.or_else(|| StandIn::new(&self.engine, &call.identity))?;
-        let types = Holder::default();
-        let scope = types.scope(stand_in.payer());
+        let (types, payer) = (Holder::default(), stand_in.payer());
+        let parsed = match call.checks.is_empty() {
+            true => Some(self.parse(&call.text, call.has_template).ok()?),
+            false => None,
+        };
+        let is_alone = stand_in.may_read_alone(&call);
+        if let Some(parsed) = parsed.as_ref().filter(|_| is_alone) {
+            let reply = {
+                let read = pin!(stand_in.read_alone(&call, parsed).map(SqlResult::Ok));
+                types.scope(payer).charge(read).await.ok()?
+            };
+            if reply.is_some() {
+                self.keep_idle(stand_in);
+                return reply;
+            }
+        }
         let (mut open, terms) = stand_in.begin(&call, lent).ok()?;
+        let mut plans = std::mem::take(&mut stand_in.plans);
         let (absent, mut locks) = (Absent(terms.clone(), OnceLock::new()), SchemaLocks::default());
         let cx =
             &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
-        let mut sink = Collector {
-            output: Output::default(),
-            bytes: 0,
-            max_rows: call.max_rows,
-            terms: &terms,
-        };
+        let mut sink = Collector::new(call.max_rows, &terms);
         let ran = {
-            let statement = pin!(self.run_statement(cx, &call, &mut sink));
-            let mut charged = pin!(scope.charge(statement));
+            let statement = pin!(async {
+                match &parsed {
+                    Some(parsed) => {
+                        self.run_statement(cx, (&call, parsed), &mut plans, is_alone, &mut sink)
+                            .await
+                    }
+                    None => {
+                        deferred::import(cx, &call.checks)?;
+                        cx.settle_all().await.map(|()| 0)
+                    }
+                }
+            });
+            let mut charged = pin!(types.scope(payer).charge(statement));
             // A function may handle the error of a declined request, and would then go on in vain.
             let until_declined =
                 std::future::poll_fn(|context| match charged.poll_unpin(context) {
@@ -227,9 +322,15 @@ impl Host {
                 .await
         };
         stand_in.scheduler.end();
-        let mut output = sink.output;
+        let mut output = sink.finish();
         if let Err(reason) = conclude(cx, ran, &mut output) {
             terms.decline(reason);
+        }
+        // A trigger that only a cascade reaches may have meant a temporary object.
+        if stand_in.temporary.is_some()
+            && open.catalog.uses().any(|it| runs_code(&open.catalog, it.id))
+        {
+            terms.decline(Decline::Session);
         }
         if call.max_rows.is_some() && output.error.is_some() {
             terms.decline(Decline::Error);
@@ -237,18 +338,12 @@ impl Host {
         if terms.declined().is_some() {
             output = Output::default();
         }
-        let drawn = stand_in.resources.sequences.take_drawn().into_iter();
         output.drawn =
-            drawn.map(|(id, version, value)| SequenceValue { id: id.0, value, version }).collect();
-        let encoded = Bytes::from(output.encode_to_vec());
-        let mut committed = None;
-        if output.error.is_none() && terms.may_commit() && open.txn.take_over_commit(&encoded).await
-        {
-            committed = open.commit().await.ok();
-        }
-        let reply = open.txn.hand_back(encoded, committed).await;
+            stand_in.resources.sequences.take_drawn().iter().map(SequenceValue::of).collect();
+        let reply = end(&mut open, &call, &terms, &output).await;
         // A declined statement may have left anything behind.
         if terms.declined().is_none() && call.identity.len() <= MAX_IDLE_BYTES {
+            stand_in.plans = plans;
             self.keep_idle(stand_in);
         } else if terms.declined() == Some(Decline::Schema) && self.engine.env.regions.are_several()
         {
@@ -269,7 +364,11 @@ impl Host {
         let cx =
             &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
         let work = pin!(async {
-            let Some((plan, _)) = self.plan(cx, &call).await else { return Ok(()) };
+            let (parsed, mut plans) =
+                (self.parse(&call.text, call.has_template)?, KeptPlans::default());
+            let Some((plan, _)) = Self::plan(cx, (&call, &parsed), &mut plans).await else {
+                return Ok(());
+            };
             cx.check_needs(&plan).await
         });
         self.engine.env.clock.timeout(WARM_UP_LIMIT, scope.charge(work)).await;
@@ -285,9 +384,9 @@ impl Host {
 
     /// Returns `None` unless this node binds the statement as the gateway has.
     async fn plan(
-        &self,
         cx: &mut StatementContext<'_>,
-        call: &Call,
+        (call, parsed): (&Call, &Arc<Parsed>),
+        plans: &mut KeptPlans,
     ) -> Option<(Arc<Plan>, Vec<Datum>)> {
         if !call.warm_tables.is_empty() && cx.open.catalog.is_near() {
             let cold = cx.open.catalog.unleased(&mut call.warm_tables.iter().copied().map(TableId));
@@ -295,7 +394,6 @@ impl Host {
         }
         let cold = call.warm_tables.iter().filter(|id| !cx.open.catalog.keep_warm(TableId(**id)));
         (cold.count() == 0).then_some(())?;
-        let parsed = self.parse(&call.text, call.has_template).ok()?;
         let statement = match &parsed.statement {
             Statement::Explain { statement, .. } => &**statement,
             other => other,
@@ -309,9 +407,23 @@ impl Host {
                 _ => SqlType::from_oid(oid)?.with_typmod(typmod),
             });
         }
-        let params = wire::decode_values(&call.params, &types).ok()?;
+        let params = wire::take_values(&mut &call.params[..], &types).ok()?;
         cx.defer_leaves();
-        let mut plan = cx.plan(query, &parsed.text, &types).await.ok()?;
+        let kept = plans.find(parsed, call).and_then(|kept| kept.plan.upgrade());
+        let mut plan = if let Some(plan) = kept
+            && cx.may_reuse(&plan).await.ok()?
+        {
+            plan
+        } else if call.has_template {
+            cx.plan(query, &parsed.text, &types).await.ok()?
+        } else {
+            let (plan, is_plain) =
+                cx.plan_shaped(query, &parsed.text, &types, Shape::Plain).await.ok()?;
+            if is_plain {
+                plans.keep(parsed, &types, &plan);
+            }
+            plan
+        };
         if crate::context::footprint::needs_values(&plan) {
             plan = match cx.plan_for_values(plan, &params).await.ok()? {
                 Some(plan) => plan,
@@ -330,12 +442,14 @@ impl Host {
     async fn run_statement(
         &self,
         cx: &mut StatementContext<'_>,
-        call: &Call,
+        (call, parsed): (&Call, &Arc<Parsed>),
+        plans: &mut KeptPlans,
+        wants_permit: bool,
         sink: &mut Collector<'_>,
     ) -> SqlResult<u64> {
         let clock = &self.engine.env.clock;
         let started = call.explain.is_some().then(|| clock.monotonic());
-        let Some((plan, params)) = self.plan(cx, call).await else {
+        let Some((plan, params)) = Self::plan(cx, (call, parsed), plans).await else {
             sink.terms.decline(Decline::Schema);
             return Ok(0);
         };
@@ -354,11 +468,31 @@ impl Host {
         } else {
             count = cx.run(&plan, &params, sink).await?;
         }
+        if let Some(kept) = plans.find(parsed, call).filter(|_| wants_permit)
+            && kept.plan.upgrade().is_some_and(|it| Permits::can_find(it, &params, &plan))
+        {
+            let permit = autocommit::issue(cx, &plan).await?;
+            kept.permits.keep(&plan, permit);
+        }
         if sink.terms.may_commit() && cx.open.constraints.are_waiting() {
             cx.settle_all().await?;
         }
         Ok(count)
     }
+}
+
+/// Commits the transaction if the call allows that, or else hands it back.
+async fn end(open: &mut OpenTxn, call: &Call, terms: &LoanTerms, output: &Output) -> CallReply {
+    let (encoded, mut committed) = (Bytes::from(output.encode_to_vec()), None);
+    // The gateway writes notifications, which belong to another range.
+    if output.error.is_none() && output.notifications.is_empty() && terms.declined().is_none() {
+        if terms.may_commit() && open.txn.take_over_commit(&encoded).await {
+            committed = open.commit().await.ok();
+        } else if call.may_end && open.txn.has_only_read() && open.commit().await.is_ok() {
+            return CallReply::of_read(encoded);
+        }
+    }
+    open.txn.hand_back(encoded, committed).await
 }
 
 /// Adds the statement's effects to `output`, or returns why the gateway cannot take them over.
@@ -379,19 +513,22 @@ fn conclude(
         }
         Err(error) => *output = Output { error: Some(error.into()), ..Output::default() },
     }
-    if !open.notes.is_empty()
-        || !open.assignments.so_far().is_empty()
+    if !open.assignments.so_far().is_empty()
         || open.has_function_cursors()
-        || open.constraints.waits_for_more_than_keys()
         || resources.is_seeded()
         || !resources.first_runs.is_empty()
     {
         return Err(Decline::Session);
     }
     output.notices.extend(resources.advisory.notices().into_iter().map(Into::into));
-    let deferred = open.constraints.later.iter().map(|changes| deferred_check(changes));
-    output.deferred = deferred.collect::<Option<_>>().ok_or(Decline::Session)?;
+    output.deferred = deferred::export(cx).ok_or(Decline::Session)?;
+    for message in open.notes.notifications() {
+        output.notifications.extend([message.0.clone(), message.1.clone()]);
+    }
+    output.is_needless = true;
     for table in open.catalog.uses() {
+        output.is_needless &=
+            open.catalog.known_by_id(table.id).is_some_and(|it| !it.is_relation());
         let (is_written, has_row_locks) =
             (table.level == Level::Writes, table.level == Level::RowLocks);
         output.tables.push(UsedTable {
@@ -407,25 +544,24 @@ fn conclude(
     if output.encoded_len() > MAX_OUTPUT_BYTES { Err(Decline::TooLarge) } else { Ok(()) }
 }
 
-fn deferred_check(check: &ConstraintChanges) -> Option<DeferredCheck> {
-    check.earlier_references(0).ok()?.is_none().then_some(())?;
-    let keys = || check.changes.iter().filter_map(|change| change.new.as_deref());
-    (check.concern.side == Side::Referring && keys().flatten().all(wire::is_self_describing))
-        .then_some(())?;
-    Some(DeferredCheck {
-        table: check.concern.table.0,
-        constraint: check.concern.oid,
-        width: keys().next()?.len() as u32,
-        values: keys().flatten().map(|value| encode_datum(value).ok()).collect::<Option<_>>()?,
-    })
-}
-
 /// Encodes a result of bounded size.
 struct Collector<'a> {
     output: Output,
+    values: BytesMut,
     bytes: usize,
     max_rows: Option<u64>,
     terms: &'a LoanTerms,
+}
+
+impl<'a> Collector<'a> {
+    fn new(max_rows: Option<u64>, terms: &'a LoanTerms) -> Self {
+        let values = BytesMut::with_capacity(256);
+        Collector { output: Output::default(), values, bytes: 0, max_rows, terms }
+    }
+
+    fn finish(self) -> Output {
+        Output { values: self.values.freeze(), ..self.output }
+    }
 }
 
 impl ResultSink for Collector<'_> {
@@ -433,12 +569,10 @@ impl ResultSink for Collector<'_> {
         // Count first, because a value that shares its parts can be far larger when encoded.
         self.bytes += sql_values::memory::row_bytes(row);
         let fits = self.bytes <= MAX_OUTPUT_BYTES && self.max_rows != Some(self.output.rows);
-        let values = fits.then(|| wire::encode_values(row).ok());
-        let Some(values) = values.flatten() else {
+        if !fits || wire::append_values(&mut self.values, row).is_err() {
             self.terms.decline(Decline::TooLarge);
             return Err(SqlError::internal("the result does not fit in a reply"));
-        };
-        self.output.values.extend(values);
+        }
         self.output.rows += 1;
         Ok(())
     }
@@ -453,7 +587,7 @@ impl ResultSink for Collector<'_> {
     }
 
     fn discard(&mut self) {
-        (self.output, self.bytes) = (Output::default(), 0);
+        *self = Collector::new(self.max_rows, self.terms);
     }
 }
 

@@ -25,6 +25,7 @@ const PAGE_ROWS: u64 = 100;
 const LARGE_TABLE_ROWS: u64 = 100_000;
 
 pub(super) const SESSION_STATE: &str = "the statement uses state of the session";
+pub(super) const SEVERAL: &str = "the data has several leaseholders";
 pub(super) const NO_TABLE: &str = "the statement uses no table with a home";
 
 /// The leaseholder to which a statement goes.
@@ -47,11 +48,18 @@ struct Access {
 }
 
 impl Access {
-    fn keys(&self, params: &[Datum]) -> Range<Bytes> {
+    fn keys(&self, session: &SessionContext<'_>, params: &[Datum]) -> Range<Bytes> {
         let value = |expr: &Expr| match expr {
             Expr::Const(value, _) => Some(value.clone()),
             Expr::Param(at, _) => params.get(*at).cloned(),
-            _ => None,
+            _ => {
+                let value = session.resources.sequences.peek_ahead(sequence_of(expr)?)?;
+                match expr.ty() {
+                    SqlType::Int2 => value.try_into().ok().map(Datum::Int2),
+                    SqlType::Int4 => value.try_into().ok().map(Datum::Int4),
+                    _ => Some(Datum::Int8(value)),
+                }
+            }
         };
         let key = self.key.as_ref().and_then(|key| {
             let values: Vec<Datum> = key.iter().map(value).collect::<Option<_>>()?;
@@ -76,6 +84,8 @@ pub(super) struct Demand {
     pub(super) runs_code: bool,
     /// It uses a sequence.
     pub(super) draws: bool,
+    /// The sequences of its table from which an INSERT is sure to draw, once for each value.
+    pub(super) sure_draws: Vec<TableId>,
     pub(super) fingerprint: u64,
 }
 
@@ -96,6 +106,13 @@ impl Demand {
                 Effects::Sequence | Effects::Session => demand.requests += 1,
                 Effects::None | Effects::Tables => {}
             }
+        }
+        if let Node::Insert(insert) = &plan.root
+            && let Node::Values(values) = &*insert.input
+        {
+            let owner = |id| Some(catalog.known_by_id(id)?.sequence()?.owner?.table);
+            let all = values.rows.iter().flatten().filter_map(sequence_of);
+            demand.sure_draws = all.filter(|id| owner(*id) == Some(insert.table.id)).collect();
         }
         let results = plan.columns.iter().map(|column| &column.ty);
         if plan.tables.iter().any(|(id, _)| id.0 < FIRST_USER_OID) {
@@ -196,10 +213,7 @@ impl Demand {
             let has_key = !table.columns.iter().any(|column| column.is_row_id());
             let mut span = row::index_span(table.place(), primary.id);
             // A sequence's next value usually follows all stored keys.
-            if key
-                .as_ref()
-                .and_then(|key| key.first())
-                .is_some_and(|it| it.has_effects() && is_generated(it))
+            if key.as_ref().and_then(|key| key.first()).is_some_and(|it| sequence_of(it).is_some())
                 && primary.buckets == 0
                 && primary.key.first().is_some_and(|(_, descends)| !descends)
             {
@@ -233,7 +247,8 @@ impl Demand {
         self.obstacle.map_or(Ok(()), Err)?;
         let (db, own) = (&session.engine.db, session.engine.env.node_id);
         let used = || self.accesses.iter().filter(|access| !is_pruned(access.table.id));
-        let home = || used().next().map_or_else(|| self.cover.clone(), |it| it.keys(params));
+        let home =
+            || used().next().map_or_else(|| self.cover.clone(), |it| it.keys(session, params));
         if session.settings.present().always_runs_remotely {
             return Ok(Site { node: own, home: home() });
         }
@@ -245,32 +260,42 @@ impl Demand {
         if found == Leaseholders::Several && !self.accesses.is_empty() {
             found = used().fold(Leaseholders::Unknown, |found, access| match found {
                 Leaseholders::Several => found,
-                _ => found.and(db.leaseholders(&access.keys(params))),
+                _ => found.and(db.leaseholders(&access.keys(session, params))),
             });
         }
         match found {
             Leaseholders::One(node) if node == own => Err("this node is the leaseholder"),
             Leaseholders::One(node) => Ok(Site { node, home: home() }),
-            Leaseholders::Several => Err("the data has several leaseholders"),
+            Leaseholders::Several => Err(SEVERAL),
             Leaseholders::Unknown => Err("this node has not located the data yet"),
         }
     }
 }
 
-/// True for a new UUID or a sequence's next value, possibly cast.
-fn is_generated(expr: &Expr) -> bool {
-    let Expr::Call { function, args, .. } = expr else { return false };
-    function.built_in().is_some()
-        && match &args[..] {
-            [] => matches!(&*function.name, "gen_random_uuid" | "uuidv4" | "uuidv7"),
-            [Expr::Const(..)] => &*function.name == "nextval",
-            [inner] => {
-                matches!(expr.ty(), SqlType::Int2 | SqlType::Int4)
-                    && inner.ty() == SqlType::Int8
-                    && is_generated(inner)
-            }
-            _ => false,
+/// Returns the sequence if the expression is its next value, possibly cast.
+fn sequence_of(expr: &Expr) -> Option<TableId> {
+    let Expr::Call { function, args, .. } = expr else { return None };
+    function.built_in()?;
+    match &args[..] {
+        [Expr::Const(Datum::Oid(id), _)] if &*function.name == "nextval" => Some(TableId(*id)),
+        [inner] if matches!(expr.ty(), SqlType::Int2 | SqlType::Int4) => {
+            sequence_of(inner).filter(|_| inner.ty() == SqlType::Int8)
         }
+        _ => None,
+    }
+}
+
+/// Returns the other node that holds the leases of all these tables, if there is one.
+pub(super) fn site_of_tables(session: &SessionContext<'_>, tables: &[TableId]) -> Option<Site> {
+    let engine = session.engine;
+    let span = |id: &TableId| row::table_span(engine.database.place(*id));
+    let (home, own) = (span(tables.first()?), engine.env.node_id);
+    let holders = tables.iter().map(|id| engine.db.leaseholders(&span(id)));
+    match holders.fold(Leaseholders::Unknown, Leaseholders::and) {
+        _ if session.settings.present().always_runs_remotely => Some(Site { node: own, home }),
+        Leaseholders::One(node) if node != own => Some(Site { node, home }),
+        _ => None,
+    }
 }
 
 /// Returns whether a query that has run before would now go to another node.

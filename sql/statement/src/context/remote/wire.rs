@@ -1,9 +1,12 @@
 //! The SQL layer's part of a statement call and of its reply.
 
-use bytes::Bytes;
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+use sql_catalog::descriptor::TableId;
 use sql_parse::IsolationLevel;
 use sql_plan::Plan;
-use sql_rows::row::{decode_datum, encode_datum};
+use sql_rows::row::{append_datum, take_datum};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -33,6 +36,11 @@ pub(super) struct Identity {
     /// Names and values in turn.
     #[prost(string, repeated, tag = "7")]
     pub(super) settings: Vec<String>,
+    /// The name of the session's temporary schema.
+    #[prost(string, optional, tag = "8")]
+    pub(super) temporary: Option<String>,
+    #[prost(uint32, tag = "9")]
+    pub(super) temporary_oid: u32,
 }
 
 /// A statement with its inputs.
@@ -53,8 +61,8 @@ pub(super) struct Call {
     pub(super) type_oids: Vec<u32>,
     #[prost(sint32, repeated, tag = "6")]
     pub(super) typmods: Vec<i32>,
-    #[prost(bytes = "bytes", repeated, tag = "7")]
-    pub(super) params: Vec<Bytes>,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub(super) params: Bytes,
     #[prost(uint64, tag = "8")]
     pub(super) fingerprint: u64,
     #[prost(sint32, tag = "9")]
@@ -89,6 +97,20 @@ pub(super) struct Call {
     pub(super) warm_tables: Vec<u32>,
     #[prost(uint64, optional, tag = "23")]
     pub(super) max_rows: Option<u64>,
+    /// If the statement only reads, its transaction may end at the host (REMOTE-4).
+    #[prost(bool, tag = "24")]
+    pub(super) may_end: bool,
+    /// Results for `nextval` from the gateway's caches.
+    #[prost(message, repeated, tag = "25")]
+    pub(super) drawn: Vec<SequenceValue>,
+    /// The effects of SET CONSTRAINTS.
+    #[prost(bool, optional, tag = "26")]
+    pub(super) defers_all: Option<bool>,
+    #[prost(btree_map = "uint32, bool", tag = "27")]
+    pub(super) defers: BTreeMap<u32, bool>,
+    /// A commit's checks, which take the place of a statement.
+    #[prost(message, repeated, tag = "28")]
+    pub(super) checks: Vec<DeferredCheck>,
 }
 
 /// A statement's result, and its effects on the session and the transaction.
@@ -98,8 +120,8 @@ pub(super) struct Output {
     pub(super) count: u64,
     #[prost(uint64, tag = "2")]
     pub(super) rows: u64,
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub(super) values: Vec<Bytes>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(super) values: Bytes,
     #[prost(message, repeated, tag = "4")]
     pub(super) notices: Vec<Report>,
     #[prost(message, optional, tag = "5")]
@@ -113,6 +135,12 @@ pub(super) struct Output {
     pub(super) written: Vec<Written>,
     #[prost(message, repeated, tag = "9")]
     pub(super) deferred: Vec<DeferredCheck>,
+    /// Channels and payloads in turn.
+    #[prost(string, repeated, tag = "10")]
+    pub(super) notifications: Vec<String>,
+    /// The statement's functions have used no table, so the call has saved nothing.
+    #[prost(bool, tag = "11")]
+    pub(super) is_needless: bool,
 }
 
 /// A value of a sequence.
@@ -125,6 +153,16 @@ pub(super) struct SequenceValue {
     /// For a drawn value, the version of the sequence's descriptor.
     #[prost(uint64, tag = "3")]
     pub(super) version: u64,
+}
+
+impl SequenceValue {
+    pub(super) fn of(&(id, version, value): &(TableId, u64, i64)) -> SequenceValue {
+        SequenceValue { id: id.0, value, version }
+    }
+
+    pub(super) fn parts(&self) -> (TableId, u64, i64) {
+        (TableId(self.id), self.version, self.value)
+    }
 }
 
 /// A descriptor that the host has leased.
@@ -151,7 +189,7 @@ pub(super) struct Written {
     pub(super) modified: u64,
 }
 
-/// New keys that a deferred foreign key must check.
+/// Changed keys that a deferred constraint must check.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DeferredCheck {
     #[prost(uint32, tag = "1")]
@@ -160,8 +198,11 @@ pub(super) struct DeferredCheck {
     pub(super) constraint: u32,
     #[prost(uint32, tag = "3")]
     pub(super) width: u32,
-    #[prost(bytes = "bytes", repeated, tag = "4")]
-    pub(super) values: Vec<Bytes>,
+    /// For each old and each new key, whether it exists, and then its `width` values.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(super) values: Bytes,
+    #[prost(uint32, tag = "5")]
+    pub(super) side: u32,
 }
 
 /// An error or a notice.
@@ -250,8 +291,8 @@ impl From<Report> for SqlError {
     }
 }
 
-pub(super) fn encode_values(values: &[Datum]) -> SqlResult<Vec<Bytes>> {
-    values.iter().map(encode_datum).collect()
+pub(super) fn append_values(out: &mut BytesMut, values: &[Datum]) -> SqlResult<()> {
+    values.iter().try_for_each(|value| append_datum(out, value))
 }
 
 /// False if the row format leaves out something that only the value's type can restore.
@@ -266,12 +307,14 @@ pub(super) fn is_self_describing(value: &Datum) -> bool {
     )
 }
 
-pub(super) fn decode_values(values: &[Bytes], types: &[SqlType]) -> SqlResult<Vec<Datum>> {
-    let decode = |(bytes, ty): (&Bytes, &SqlType)| match decode_datum(bytes)? {
-        value if is_self_describing(&value) => Ok(value),
-        value => ty.adopt_stored(value),
-    };
-    values.iter().zip(types).map(decode).collect()
+/// Decodes and removes one value of each type.
+pub(super) fn take_values(bytes: &mut &[u8], types: &[SqlType]) -> SqlResult<Vec<Datum>> {
+    let mut values = Vec::with_capacity(types.len());
+    for ty in types {
+        let value = take_datum(bytes)?;
+        values.push(if is_self_describing(&value) { value } else { ty.adopt_stored(value)? });
+    }
+    Ok(values)
 }
 
 /// Digests the descriptors and result types on which the two nodes' plans must agree.
