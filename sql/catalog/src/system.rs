@@ -37,6 +37,11 @@ static TABLES_18: LazyLock<Tables> = LazyLock::new(|| {
     TABLES.iter().chain(CHANGED_IN_18.iter()).map(|(name, table)| (*name, table.clone())).collect()
 });
 
+static BY_ID: LazyLock<[BTreeMap<TableId, Arc<TableDescriptor>>; 2]> = LazyLock::new(|| {
+    [PostgresVersion::V15, PostgresVersion::V18]
+        .map(|version| version.relations().values().map(|it| (it.id, it.clone())).collect())
+});
+
 fn parse(relations: &'static str) -> Tables {
     let table = |line: &'static str| {
         let (oid, rest) = line.split_once(' ')?;
@@ -91,7 +96,7 @@ impl PostgresVersion {
         if id.0 >= FIRST_USER_OID {
             return None;
         }
-        self.relations().values().find(|table| table.id == id).cloned()
+        BY_ID[self as usize].get(&id).cloned()
     }
 
     /// The system tables of a schema, by name.

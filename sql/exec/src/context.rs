@@ -31,19 +31,19 @@ use crate::profile::{Measurement, Profile};
 use crate::result_cache::SubqueryResult;
 use crate::spill::Spool;
 
-/// Projection and filter hints for a virtual table. The table may ignore them, because the scan
-/// still applies its filter.
+/// What a scan needs of a virtual table.
 #[derive(Debug, Default)]
 pub struct ScanHints {
-    /// Whether each column is read. Unread columns may hold any value.
-    pub reads: Vec<bool>,
-    /// Equality filters, by column name.
+    /// The distinct positions of the columns to return.
+    pub columns: Vec<usize>,
+    /// Equality filters, by column name. The table may ignore them, because the scan still applies
+    /// its filter.
     pub equal: Vec<(String, Datum)>,
 }
 
 /// Provides the rows of virtual tables.
 pub trait VirtualTables: Send + Sync {
-    /// Returns the requested rows, with all columns in descriptor order.
+    /// Returns the requested columns of at least the requested rows.
     fn rows(
         &self,
         table: &TableDescriptor,

@@ -59,6 +59,7 @@ pub mod access;
 mod authorized;
 pub mod changes;
 mod context;
+mod system_rows;
 mod eval;
 mod large;
 mod moves;

@@ -76,6 +76,14 @@ fn number_len(text: &str) -> Option<usize> {
     .then_some(len)
 }
 
+/// Returns whether `text` begins with a cast by which a catalog query names its object.
+fn is_object_cast(text: &str) -> bool {
+    let Some(ty) = text.strip_prefix("::") else { return false };
+    let ty = ty.strip_prefix("pg_catalog.").unwrap_or(ty);
+    let (name, rest) = ty.split_at(prefix_len(ty, is_in_word));
+    is_among(&["regclass", "oid"], name) && !rest.trim_ascii_start().starts_with(['[', '.'])
+}
+
 /// The scanner's position in the grammar.
 #[derive(Default)]
 struct Scanner {
@@ -97,7 +105,8 @@ impl Scanner {
         if first == b'\'' || first.is_ascii_digit() || is_negative {
             let len = if first == b'\'' { quoted_len(text, '\'') } else { number_len(text) }?;
             let continues = text[len..].trim_ascii_start().starts_with([':', '[', '\'', '^']);
-            return Some((len, is_operand && !continues));
+            let names_object = first == b'\'' && is_object_cast(&text[len..]);
+            return Some((len, is_operand && (!continues || names_object)));
         }
         let mut len = 1;
         match first {

@@ -486,8 +486,9 @@ impl CatalogView for StatementCatalog<'_> {
             return Ok(tables.into_iter().map(Descriptor::from).collect());
         }
         self.miss(Missing::Whole);
-        let tables = self.by_name().values().filter(|table| table.schema == schema);
-        Ok(tables.map(|table| Descriptor::clone(table)).collect())
+        let all: &ByName<'_> = self.by_name();
+        let tables = all.range((schema, "")..).take_while(|(name, _)| name.0 == schema);
+        Ok(tables.map(|(_, table)| Descriptor::clone(table)).collect())
     }
 
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {

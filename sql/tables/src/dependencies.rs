@@ -27,7 +27,10 @@ const PG_COLLATION: u32 = 3_456;
 type ObjectAddress = (u32, u32, i32);
 
 fn depends(rows: &mut Builder<'_>, what: ObjectAddress, on: ObjectAddress, kind: char) {
-    rows.add(&[
+    if !rows.may_have("classid", what.0) || !rows.may_have("refclassid", on.0) {
+        return;
+    }
+    add_row!(rows, [
         ("classid", Datum::Oid(what.0)),
         ("objid", Datum::Oid(what.1)),
         ("objsubid", Datum::Int4(what.2)),
@@ -107,6 +110,9 @@ pub(super) fn dependencies(
     }
     for (site, text) in descriptor.definitions() {
         let Some(own) = owner_of(descriptor, site) else { continue };
+        if !rows.may_have("classid", own.0) || !rows.may_have("objid", own.1) {
+            continue;
+        }
         for object in references(text) {
             let Some(found) = ctx.catalog.descriptor_by_id(object.descriptor)? else { continue };
             let on = match (object.routine, found.definition()) {

@@ -1,6 +1,19 @@
 //! `pg_catalog` and `information_schema`, generated on each read from the catalog and the built-in
 //! types, functions and operators.
 
+/// Like `Builder::add`, for distinct names. It evaluates only the values that the scan reads.
+macro_rules! add_row {
+    ($rows:ident, [$(($name:literal, $value:expr $(,)?)),* $(,)?]) => {{
+        static NAMES: &[&str] = &[$($name),*];
+        let slots = $rows.slots_of(NAMES);
+        let (mut slots, mut row) = (slots.iter(), $rows.blank.clone());
+        $(if let Some(Some(slot)) = slots.next() {
+            row[*slot] = $value;
+        })*
+        $rows.push(row);
+    }};
+}
+
 mod activity;
 mod column_statistics;
 mod dependencies;
@@ -28,6 +41,7 @@ mod view_rules;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 
 use sql_catalog::descriptor::roles::READ_ALL_STATS;
@@ -124,6 +138,9 @@ fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
     Ok(user_objects(ctx)?.iter().filter_map(Descriptor::user_type).collect())
 }
 
+/// For each name of a list, its slot in the rows if the scan reads that column.
+type Slots = Rc<[Option<usize>]>;
+
 /// Builds rows from named values in any order. The first value per name wins; omitted columns get
 /// `default_of`.
 struct Builder<'t> {
@@ -133,12 +150,18 @@ struct Builder<'t> {
     wanted: &'t ScanHints,
     analyses: &'t BTreeMap<TableId, Record>,
     rows: Vec<Row>,
+    /// The values of omitted columns.
+    blank: Row,
+    /// The slots in which the scan asks for one OID.
+    oids: Vec<(usize, u32)>,
+    /// The results of `slots_of`.
+    layouts: Vec<(&'static [&'static str], Slots)>,
     /// The schemas with their oids.
-    schemas: BTreeMap<String, u32>,
+    schemas: &'t BTreeMap<String, u32>,
     /// Tables with parents or children.
     families: BTreeMap<TableId, Arc<TableDescriptor>>,
     /// The roles.
-    known: roles::RoleView,
+    known: roles::RoleView<'t>,
 }
 
 impl<'t> Builder<'t> {
@@ -207,30 +230,53 @@ impl<'t> Builder<'t> {
         })
     }
 
+    /// Returns the OID that the scan asks for in this column, if any.
+    fn wanted_oid(&self, column: &str) -> Option<u32> {
+        self.wanted.equal.iter().find_map(|(name, value)| match value {
+            Datum::Oid(oid) if name == column => Some(*oid),
+            _ => None,
+        })
+    }
+
+    /// Returns a column's place in the rows, if the scan reads it.
+    fn slot(&self, name: &str) -> Option<usize> {
+        self.wanted.columns.iter().position(|at| self.table.columns[*at].name == name)
+    }
+
+    fn slots_of(&mut self, names: &'static [&'static str]) -> Slots {
+        if let Some((_, slots)) = self.layouts.iter().find(|it| std::ptr::eq(it.0, names)) {
+            return slots.clone();
+        }
+        let slots: Slots = names.iter().map(|name| self.slot(name)).collect();
+        self.layouts.push((names, slots.clone()));
+        slots
+    }
+
     fn add(&mut self, values: &[(&str, Datum)]) {
-        let differs = |(name, wanted): &(String, Datum)| {
-            let given = values.iter().find(|it| it.0 == name.as_str()).map(|it| &it.1);
-            matches!((given, wanted), (Some(Datum::Oid(one)), Datum::Oid(other)) if one != other)
-        };
-        if self.version == PostgresVersion::V15 && self.wanted.equal.iter().any(differs) {
+        let row = self.wanted.columns.iter().zip(&self.blank).map(|(at, default)| {
+            let name = self.table.columns[*at].name.as_str();
+            values.iter().find(|it| it.0 == name).map_or(default, |it| &it.1).clone()
+        });
+        let row = row.collect();
+        self.push(row);
+    }
+
+    /// Adds a row that has the scan's columns, with the types of version 15.
+    fn push(&mut self, mut row: Row) {
+        let differs =
+            |(slot, oid): &(usize, u32)| matches!(row[*slot], Datum::Oid(own) if own != *oid);
+        if self.oids.iter().any(differs) {
             return;
         }
-        let row = self.table.columns.iter().zip(&self.wanted.reads).map(|(column, is_read)| {
-            if !is_read {
-                return Datum::Null;
+        for (value, at) in row.iter_mut().zip(&self.wanted.columns) {
+            let column = &self.table.columns[*at];
+            if self.version == PostgresVersion::V18 {
+                version_18::convert(column, value);
             }
-            let given = match self.version {
-                PostgresVersion::V15 => {
-                    values.iter().find(|(name, _)| *name == column.name).map(|it| it.1.clone())
-                }
-                PostgresVersion::V18 => version_18::value_of(column, values),
-            };
-            let value = given.unwrap_or_else(|| default_of(column));
             let fits = || value.is_null() || value.natural_type().form() == column.ty.form();
             debug_assert!(fits(), "{}.{} is {value:?}", self.table.name, column.name);
-            value
-        });
-        self.rows.push(row.collect());
+        }
+        self.rows.push(row);
     }
 }
 
@@ -268,7 +314,7 @@ fn letter(value: char) -> Datum {
     ASCII.get(value as usize).cloned().unwrap_or_else(|| text(value.to_string()))
 }
 
-/// Returns the requested rows of a system table, with all columns in descriptor order.
+/// Returns the requested rows and columns of a system table.
 pub fn rows(
     data: &SystemData<'_>,
     table: &TableDescriptor,
@@ -291,10 +337,18 @@ impl SystemTables<'_> {
             wanted,
             analyses: &self.analyses,
             rows: Vec::new(),
-            schemas: ctx.catalog.schemas().into_iter().collect(),
+            blank: wanted.columns.iter().map(|at| default_of(&table.columns[*at])).collect(),
+            oids: Vec::new(),
+            layouts: Vec::new(),
+            schemas: self.schemas.get_or_init(|| ctx.catalog.schemas().into_iter().collect()),
             families: BTreeMap::new(),
-            known: roles::RoleView::new(ctx),
+            known: roles::RoleView::new(ctx, &self.authority),
         };
+        for (name, value) in &wanted.equal {
+            if let (Some(slot), Datum::Oid(oid)) = (rows.slot(name), value) {
+                rows.oids.push((slot, *oid));
+            }
+        }
         if roles::rows(&mut rows) {
             return Ok(rows.rows);
         }

@@ -2,7 +2,8 @@
 
 mod publications;
 
-use std::sync::Arc;
+use std::cell::LazyCell;
+use std::sync::{Arc, LazyLock};
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
@@ -44,11 +45,10 @@ fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 
 /// Adds built-in, user-defined and table row types.
 fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
-        Datum::Oid(oid) if column == "oid" => Some(*oid),
-        _ => None,
-    });
-    let built_in = SqlType::all().filter(|ty| wanted.is_none_or(|oid| ty.oid() == oid));
+    static BUILT_IN: LazyLock<Vec<(u32, SqlType)>> =
+        LazyLock::new(|| SqlType::all().map(|ty| (ty.oid(), ty)).collect());
+    let wanted = rows.wanted_oid("oid");
+    let built_in = BUILT_IN.iter().filter(|it| wanted.is_none_or(|oid| it.0 == oid)).map(|it| it.1);
     let mut namespaces = Namespaces::default();
     for ty in built_in {
         let mut equalities = rows.wanted.equal.iter();
@@ -221,7 +221,7 @@ impl SystemTables<'_> {
             }
             "pg_views" => {
                 for table in all_tables(ctx)?.iter().filter(|table| is_view(table)) {
-                    rows.add(&[
+                    add_row!(rows, [
                         ("schemaname", text(table.schema.as_str())),
                         ("viewname", text(table.name.as_str())),
                         ("viewowner", rows.known.owner(&table.rights.own)),
@@ -256,7 +256,7 @@ impl SystemTables<'_> {
         let mut namespaces = Namespaces::default();
         for operator in registry().all_operators() {
             let Some(schema) = namespaces.of(ctx, operator.oid)? else { continue };
-            rows.add(&[
+            add_row!(rows, [
                 ("oid", Datum::Oid(operator.oid)),
                 ("oprname", text(operator.name)),
                 ("oprnamespace", Datum::Oid(schema)),
@@ -344,7 +344,7 @@ fn collation(rows: &mut Builder<'_>, (def, owner): &(CollationDef, u32)) {
     };
     let locale = |of: char| if provider == of { text(def.locale.as_str()) } else { Datum::Null };
     let schema = rows.schemas.get(&def.schema).copied().unwrap_or_default();
-    rows.add(&[
+    add_row!(rows, [
         ("oid", Datum::Oid(def.oid)),
         ("collname", text(def.name.as_str())),
         ("collnamespace", Datum::Oid(schema)),
@@ -355,6 +355,7 @@ fn collation(rows: &mut Builder<'_>, (def, owner): &(CollationDef, u32)) {
         ("collcollate", locale('c')),
         ("collctype", locale('c')),
         ("colliculocale", locale('i')),
+        ("colllocale", locale('i')),
     ]);
 }
 
@@ -389,13 +390,13 @@ fn types(
         let shown = default.and_then(|default| ctx.catalog.shown_expression(default).ok());
         let element = ty.element().map_or(0, SqlType::oid);
         let array = ty.array_oid();
-        let functions = io::of_type(ty);
+        let functions = LazyCell::new(|| io::of_type(ty));
         let def = ty.def();
         let collation = ty.collation_oid();
         let made =
             UserType::of(ty).and_then(|ty| ctx.catalog.descriptor_by_id(TableId(ty.oid())).ok()?);
         let acl = made.map_or(Datum::Null, |made| rows.known.grants(&made.rights.own));
-        rows.add(&[
+        add_row!(rows, [
             ("typacl", acl),
             ("oid", Datum::Oid(ty.oid())),
             ("typname", text(ty.typname())),
@@ -462,38 +463,26 @@ fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
     Ok(())
 }
 
-/// Returns the `pg_proc` columns that all built-in functions fill in the same way.
-fn built_in_columns(
-    oid: u32,
-    name: &str,
-    schema: u32,
-    args: Vec<Datum>,
-) -> Vec<(&'static str, Datum)> {
-    vec![
-        ("oid", Datum::Oid(oid)),
-        ("proname", text(name)),
-        ("pronamespace", Datum::Oid(schema)),
-        ("proowner", Datum::Oid(oids::OWNER)),
-        ("prolang", Datum::Oid(oids::INTERNAL)),
-        ("procost", Datum::Float4(1.0)),
-        ("proleakproof", Datum::Bool(false)),
-        ("proparallel", letter('s')),
-        ("pronargs", Datum::Int2(args.len() as i16)),
-        ("proargtypes", Datum::Array(args.into())),
-        ("prosrc", text(name)),
-    ]
-}
-
 fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
-    let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(ty.oid())).collect();
     let kind = match function.body {
         Body::Aggregate(_) | Body::UserAggregate(_) | Body::OrderedSet(_) => 'a',
         Body::Window(_) => 'w',
         Body::Scalar(_) | Body::Set(..) | Body::Request(_) | Body::UserFunction(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
-    let mut values = built_in_columns(function.oid, &function.name, schema, args);
-    values.extend([
+    let name: &str = &function.name;
+    let args = function.args.iter();
+    add_row!(rows, [
+        ("oid", Datum::Oid(function.oid)),
+        ("proname", text(name)),
+        ("pronamespace", Datum::Oid(schema)),
+        ("proowner", Datum::Oid(oids::OWNER)),
+        ("prolang", Datum::Oid(oids::INTERNAL)),
+        ("procost", Datum::Float4(1.0)),
+        ("proparallel", letter('s')),
+        ("pronargs", Datum::Int2(function.args.len() as i16)),
+        ("proargtypes", Datum::Array(args.map(|ty| Datum::Oid(ty.oid())).collect())),
+        ("prosrc", text(name)),
         ("provariadic", Datum::Oid(variadic.map_or(0, |ty| ty.oid()))),
         ("prokind", letter(kind)),
         ("proisstrict", Datum::Bool(function.strict)),
@@ -501,22 +490,26 @@ fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
         ("provolatile", letter(volatility(function.volatility))),
         ("prorettype", Datum::Oid(function.result.oid())),
     ]);
-    rows.add(&values);
 }
 
 /// Adds a type's I/O function, which exists only by name.
 fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction, schema: u32) {
-    let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(*ty)).collect();
-    let mut values = built_in_columns(function.oid, function.name, schema, args);
-    values.extend([
-        ("provariadic", Datum::Oid(0)),
+    add_row!(rows, [
+        ("oid", Datum::Oid(function.oid)),
+        ("proname", text(function.name)),
+        ("pronamespace", Datum::Oid(schema)),
+        ("proowner", Datum::Oid(oids::OWNER)),
+        ("prolang", Datum::Oid(oids::INTERNAL)),
+        ("procost", Datum::Float4(1.0)),
+        ("proparallel", letter('s')),
+        ("pronargs", Datum::Int2(function.args.len() as i16)),
+        ("proargtypes", Datum::Array(function.args.iter().map(|ty| Datum::Oid(*ty)).collect())),
+        ("prosrc", text(function.name)),
         ("prokind", letter('f')),
         ("proisstrict", Datum::Bool(true)),
-        ("proretset", Datum::Bool(false)),
         ("provolatile", letter('i')),
         ("prorettype", Datum::Oid(function.result)),
     ]);
-    rows.add(&values);
 }
 
 /// Comments: those on databases, which are `shared`, or all others.
@@ -535,7 +528,7 @@ fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
             table.is_some_and(|table| table.columns.iter().any(|own| own.id.0 == column))
         };
         if (class == PG_DATABASE) == shared && (column == 0 || has_column()) {
-            rows.add(&[
+            add_row!(rows, [
                 ("objoid", Datum::Oid(object)),
                 ("classoid", Datum::Oid(class)),
                 ("objsubid", Datum::Int4(column.into())),

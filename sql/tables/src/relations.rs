@@ -1,5 +1,6 @@
 //! `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and the views derived from them.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::family::{KeyPart, KeySource};
@@ -33,15 +34,14 @@ const ANY_MULTIRANGE: u32 = 4_537;
 pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let element = row_type(table);
     let array = element | 1;
-    let functions = [io::of_type(SqlType::Record), io::of_type(TypeId::Text.array())];
     for (oid, is_array) in [(element, false), (array, true)] {
-        let functions = functions[usize::from(is_array)];
-        let name = format!("{}{}", if is_array { "_" } else { "" }, table.name);
+        let functions = LazyCell::new(|| io::of_type(if is_array { TypeId::Text.array() } else { SqlType::Record }));
+        let name = || format!("{}{}", if is_array { "_" } else { "" }, table.name);
         let letter_of = |plain, array| letter(if is_array { array } else { plain });
         let oid_of = |plain, array| Datum::Oid(if is_array { array } else { plain });
-        rows.add(&[
+        add_row!(rows, [
             ("oid", Datum::Oid(oid)),
-            ("typname", text(cut_bytes(&name, MAX_NAME))),
+            ("typname", text(cut_bytes(&name(), MAX_NAME))),
             ("typnamespace", rows.schema_of(table)),
             ("typowner", Datum::Oid(table.rights.own.owner)),
             ("typlen", Datum::Int2(-1)),
@@ -225,7 +225,7 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
         Some(count) => (count as f32, summary.bytes.div_ceil(PAGE_BYTES)),
         None => (-1.0, 0),
     };
-    rows.add(&[
+    add_row!(rows, [
         ("oid", Datum::Oid(table.id.0)),
         ("relname", text(table.name.as_str())),
         ("relnamespace", rows.schema_of(table)),
@@ -277,11 +277,11 @@ fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalCont
         if !rows.may_have("oid", index.oid) {
             continue;
         }
-        let options = index_options(index, ctx.catalog.comment(index.oid, ZONE_LABEL));
-        rows.add(&[
+        let options = || index_options(index, ctx.catalog.comment(index.oid, ZONE_LABEL));
+        add_row!(rows, [
             ("oid", Datum::Oid(index.oid)),
             ("relname", text(index.name.as_str())),
-            ("reloptions", option_array(&options)),
+            ("reloptions", option_array(&options())),
             ("relnamespace", rows.schema_of(table)),
             ("relowner", Datum::Oid(table.rights.own.owner)),
             ("relam", Datum::Oid(index.method.oid())),
@@ -310,7 +310,7 @@ fn attribute(
     rights: Option<&Rights>,
 ) {
     let ty = column.ty;
-    rows.add(&[
+    add_row!(rows, [
         ("attrelid", Datum::Oid(relation)),
         ("attname", text(column.name.as_str())),
         ("atttypid", Datum::Oid(ty.oid())),
@@ -384,7 +384,9 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         for (id, number) in index.declared().iter().map(|(id, _)| id).chain(&index.include).zip(1..)
         {
             if let Some(at) = table.position(*id) {
-                let name = index_attribute_name(&table.columns[at], &names);
+                // Naming an expression means parsing it.
+                let name = rows.slot("attname").map(|_| index_attribute_name(&table.columns[at], &names));
+                let name = name.unwrap_or_default();
                 names.push(name.clone());
                 let column = ColumnDescriptor {
                     name,
@@ -428,7 +430,7 @@ pub(super) fn shown_default(column: &ColumnDescriptor) -> Option<&str> {
 fn defaults(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for column in visible(table) {
         if let Some(default) = shown_default(column) {
-            rows.add(&[
+            add_row!(rows, [
                 ("oid", Datum::Oid(default_oid(table, column.id))),
                 ("adrelid", Datum::Oid(table.id.0)),
                 ("adnum", Datum::Int2(column.id.0 as i16)),
@@ -483,6 +485,9 @@ fn is_complete(rows: &Builder<'_>, table: &TableDescriptor, index: u32) -> bool 
 
 fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for index in named_indexes(table) {
+        if !rows.may_have("indexrelid", index.oid) {
+            continue;
+        }
         let key = index.declared().iter();
         let types = key.clone().filter_map(|(id, _)| table.position(*id));
         let collations = types.clone().map(|at| Datum::Oid(table.columns[at].ty.collation_oid()));
@@ -493,7 +498,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let options = key.enumerate().map(|(at, (_, descending))| {
             Datum::Int2(i16::from(*descending) | i16::from(index.has_nulls_first(at)) << 1)
         });
-        rows.add(&[
+        add_row!(rows, [
             ("indexrelid", Datum::Oid(index.oid)),
             ("indrelid", Datum::Oid(table.id.0)),
             ("indnatts", Datum::Int2((index.declared().len() + index.include.len()) as i16)),

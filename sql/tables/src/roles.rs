@@ -1,6 +1,7 @@
 //! System tables about roles and privileges.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::{AclDisplay, BOOTSTRAP_ROLE, Grant, Rights, Securable};
@@ -14,23 +15,28 @@ use sql_values::types::Datum;
 use super::{Builder, letter, text};
 
 /// A statement's view of the roles.
-pub(super) struct RoleView {
-    pub(super) roles: Roles,
+pub(super) struct RoleView<'t> {
+    pub(super) roles: &'t Roles,
     /// The current role's privileges.
-    pub(super) own: Authority,
-    bootstrap: String,
+    pub(super) own: Arc<Authority>,
+    bootstrap: &'t str,
 }
 
-impl RoleView {
-    pub(super) fn new(ctx: &EvalContext<'_>) -> Self {
-        let roles = ctx.catalog.roles().cloned().unwrap_or_default();
-        let bootstrap = ctx.catalog.bootstrap_name().to_owned();
-        let role = role_of_name(Some(&roles), &bootstrap, ctx.catalog.user());
-        RoleView { own: roles.authority(role.unwrap_or(BOOTSTRAP_ROLE)), roles, bootstrap }
+impl<'t> RoleView<'t> {
+    /// `own` keeps the current role's privileges for the statement's other scans.
+    pub(super) fn new(ctx: &'t EvalContext<'_>, own: &OnceLock<Arc<Authority>>) -> Self {
+        static NO_ROLES: LazyLock<Roles> = LazyLock::new(Roles::default);
+        let roles = ctx.catalog.roles().unwrap_or_else(|| LazyLock::force(&NO_ROLES));
+        let bootstrap = ctx.catalog.bootstrap_name();
+        let own = own.get_or_init(|| {
+            let role = role_of_name(Some(roles), bootstrap, ctx.catalog.user());
+            Arc::new(roles.authority(role.unwrap_or(BOOTSTRAP_ROLE)))
+        });
+        RoleView { own: own.clone(), roles, bootstrap }
     }
 
     pub(super) fn name(&self, oid: u32) -> String {
-        let name = name_of_role(Some(&self.roles), &self.bootstrap, oid);
+        let name = name_of_role(Some(self.roles), self.bootstrap, oid);
         name.unwrap_or_else(|| format!("unknown (OID={oid})"))
     }
 
@@ -98,7 +104,7 @@ fn role(rows: &mut Builder<'_>, role: &Role) {
     if !login && matches!(rows.table.name.as_str(), "pg_user" | "pg_shadow") {
         return;
     }
-    let config = config(&rows.known.roles, None, Some(role.oid));
+    let config = config(rows.known.roles, None, Some(role.oid));
     let settings = rows.known.roles.logins.of_role(role.oid);
     let password = match sql_catalog::system::is_secret(rows.table) {
         true => settings.verifier.map_or(Datum::Null, |verifier| text(verifier.0)),
@@ -148,11 +154,11 @@ fn grantors(members: &[Membership], version: PostgresVersion) -> Vec<u32> {
 
 /// Rows of a table about roles; false if it is about something else.
 pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
-    let all = rows.known.roles.clone();
+    let all = rows.known.roles;
     match rows.table.name.as_str() {
         "pg_roles" | "pg_authid" | "pg_user" | "pg_shadow" => {
             let first =
-                |oid, options, known: &RoleView| Role { oid, name: known.name(oid), options };
+                |oid, options, known: &RoleView<'_>| Role { oid, name: known.name(oid), options };
             let bootstrap = first(BOOTSTRAP_ROLE, SUPERUSER, &rows.known);
             let predefined = PREDEFINED.map(|(oid, _)| first(oid, GROUP, &rows.known));
             [bootstrap]

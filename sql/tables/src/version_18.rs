@@ -8,19 +8,16 @@ use sql_values::types::{Datum, Form, UserType};
 
 use super::{Builder, letter, lookup, text};
 
-/// Derives a column's value from the values that make the row in version 15.
-pub(super) fn value_of(column: &ColumnDescriptor, values: &[(&str, Datum)]) -> Option<Datum> {
-    let given = |name: &str| values.iter().find(|(own, _)| *own == name).map(|it| it.1.clone());
-    let name = column.name.as_str();
-    match (name, given(name)) {
-        ("colllocale", None) => given("colliculocale"),
-        ("conenforced", None) => Some(Datum::Bool(true)),
-        ("attstattarget" | "stxstattarget", Some(Datum::Int4(-1))) => None,
-        (_, Some(Datum::Int4(number))) if column.ty.form() == Form::Int2 => {
-            Some(Datum::Int2(i16::try_from(number).unwrap_or(i16::MAX)))
+/// Derives a column's value from the one in version 15.
+pub(super) fn convert(column: &ColumnDescriptor, value: &mut Datum) {
+    *value = match (column.name.as_str(), &*value) {
+        ("conenforced", _) => Datum::Bool(true),
+        ("attstattarget" | "stxstattarget", Datum::Int4(-1)) => Datum::Null,
+        (_, Datum::Int4(number)) if column.ty.form() == Form::Int2 => {
+            Datum::Int2(i16::try_from(*number).unwrap_or(i16::MAX))
         }
-        (_, value) => value,
-    }
+        _ => return,
+    };
 }
 
 /// Adds the NOT NULL constraints of tables and domains to `pg_constraint`.

@@ -13,18 +13,16 @@ use sql_values::types::Datum;
 use super::{Builder, letter, lookup, text};
 
 pub(super) fn rules(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let reads_action = (rows.table.columns.iter().zip(&rows.wanted.reads))
-        .any(|(column, is_read)| *is_read && column.name == "ev_action");
     for view in lookup::relations(rows, ctx)?.iter().filter(|table| table.view().is_some()) {
         ctx.spend(1)?;
-        rows.add(&[
+        add_row!(rows, [
             ("oid", Datum::Oid(rule_oid(view))),
             ("rulename", text("_RETURN")),
             ("ev_class", Datum::Oid(view.id.0)),
             ("ev_type", letter('1')),
             ("ev_enabled", letter('O')),
             ("is_instead", Datum::Bool(true)),
-            ("ev_action", if reads_action { text(action(view, ctx)) } else { Datum::Null }),
+            ("ev_action", text(action(view, ctx))),
         ]);
     }
     Ok(())

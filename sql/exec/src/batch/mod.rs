@@ -300,7 +300,9 @@ pub(crate) fn next_batch(
     rows: &mut dyn Iterator<Item = Row>,
     pool: &Pool,
 ) -> SqlResult<Option<Batch>> {
+    let Some(first) = rows.next() else { return Ok(None) };
     let mut builder = BatchBuilder::new(types, pool);
+    builder.push(&first)?;
     while !builder.is_full()
         && let Some(row) = rows.next()
     {

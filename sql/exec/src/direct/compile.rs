@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use sql_catalog::function::{Body, Volatility};
+use sql_catalog::function::{Body, SlotFunction, TABLE_RANGES, Volatility};
+use sql_catalog::system::{LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES};
 use sql_plan::node::{self, JoinMethod, SortMethod};
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, SubqueryKind};
 use sql_values::stack::grow_stack;
@@ -44,6 +45,8 @@ pub(super) struct Query {
     pub(super) accesses: Vec<AccessKey>,
     pub(super) is_point: bool,
     pub(super) calls_functions: bool,
+    /// It can only be a part of a plan (DIRECT-6), because a short query's context is incomplete.
+    pub(super) needs_statement: bool,
     /// How often in a row it has met many rows.
     pub(super) misses: AtomicU32,
     /// The number of executions that will not try it.
@@ -108,6 +111,20 @@ fn supports(node: &Node) -> bool {
     match node {
         Node::Values(_) | Node::Filter(_) | Node::Project(_) | Node::Materialize(_) => true,
         Node::Scan(scan) => !scan.is_locking() && scan.search.is_none(),
+        // Without an outer row these run once, and often have many rows.
+        Node::VirtualScan(scan) => {
+            let is_stored = [LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES].contains(&scan.table.id);
+            scan.table.is_virtual() && !is_stored && node.is_correlated()
+        }
+        Node::TableFunction(functions) => {
+            let is_pure = |call: &node::SetCall| {
+                matches!(call.function.body, Body::Set(..))
+                    && call.function.volatility != Volatility::Volatile
+                    && call.function.oid != TABLE_RANGES
+                    && SlotFunction::of_set(call.function.oid).is_none()
+            };
+            functions.calls.iter().all(is_pure) && node.is_correlated()
+        }
         Node::Limit(limit) => limit.ties.is_empty(),
         Node::Sort(sort) => {
             matches!(sort.method, SortMethod::Whole | SortMethod::Incremental(_))
@@ -181,6 +198,7 @@ impl Compiler<'_> {
             Node::Filter(filter) if node::Filter::is_one_time(&filter.predicate) => {
                 self.note(node, Note::OneTime);
             }
+            Node::VirtualScan(_) | Node::TableFunction(_) => self.query.needs_statement = true,
             Node::Aggregate(_) => self.query.calls_functions = true,
             Node::RecursiveUnion(union) => self.work_tables.push(union.number),
             _ => {}

@@ -17,7 +17,7 @@ use super::rows::RowList;
 use crate::access::{Access, AccessKey};
 use crate::context::ExecContext;
 use crate::eval::{self, Evaluator};
-use crate::lookup_cache::{LookupCache, ValueSet};
+use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult, address};
 
 /// The bytes that a short query may hold. Any statement may hold as many without
@@ -128,6 +128,8 @@ pub(super) struct Frame<'a> {
     pub(super) counts: [(u32, u32); MAX_SCANS],
     /// For EXPLAIN ANALYZE, the address and the row count of each run of a node.
     pub(super) trace: Option<Vec<(usize, usize)>>,
+    /// The statement's hashed system tables, if the query is a part of one.
+    pub(super) row_indexes: Option<&'a LookupCache<RowIndex>>,
     pub(super) bytes_left: usize,
     work: usize,
     sets: LookupCache<ValueSet>,
@@ -155,6 +157,7 @@ impl<'a> Frame<'a> {
             kept: BTreeMap::new(),
             counts: Default::default(),
             trace: None,
+            row_indexes: None,
             // Batches would not help a query on one row, so that row may have any size.
             bytes_left: if query.is_point { usize::MAX } else { MAX_SHORT_BYTES },
             work: 0,

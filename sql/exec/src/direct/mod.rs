@@ -21,6 +21,7 @@
 mod compile;
 mod fetch;
 mod frame;
+mod generated;
 mod index_read;
 mod join;
 mod nodes;
@@ -90,6 +91,7 @@ impl Program {
             // A value that shows an object's name needs the catalog on its way to the client.
             let is_plain = !plan.writes && !plan.columns.iter().any(|it| it.ty.may_show_names());
             let query = is_plain.then(|| Query::of(&plan.root, &ctes)).flatten();
+            let query = query.filter(|query| !query.needs_statement);
             let has_steps = is_single_row && query.is_none();
             Program {
                 scan: has_steps.then(|| single_row::resolve_scan(&plan.root)).flatten(),

@@ -127,6 +127,8 @@ impl Frame<'_> {
                 };
                 rows.pick(&positions)
             }
+            Node::VirtualScan(scan) => self.system_rows(scan)?,
+            Node::TableFunction(function) => return self.function_rows(function, sink),
             Node::Aggregate(aggregate) => self.aggregate(aggregate)?,
             _ => return Err(Stop::Unevaluated),
         };

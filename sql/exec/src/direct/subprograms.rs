@@ -237,6 +237,7 @@ impl Part {
             Inputs { params: ctx.params, interrupt: ctx.eval.interrupt, context: Some(ctx) };
         let mut frame = Frame::new(&self.query, node, run.txn, inputs, fetches);
         frame.outer = std::mem::take(&mut run.outer);
+        frame.row_indexes = Some(&run.shared.row_indexes);
         frame.trace = run.shared.profile.as_ref().map(|_| Vec::new());
         let rows = frame.pass(self.demand, &|key, access| ctx.changes.count_access(key, access));
         run.outer = std::mem::take(&mut frame.outer);

@@ -1,14 +1,9 @@
 //! Scans a system table or a sequence. All rows are generated at once, except for large objects.
-//!
-//! - VIRTUAL-SCAN-1. The projection and equality filters are pushed down to the generator, because
-//!   most catalog queries concern one table out of many. The scan still applies its filter.
-//! - VIRTUAL-SCAN-2. A scan that is repeated for many outer rows generates its rows once and hashes
-//!   them.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnId, RelationKind};
+use sql_catalog::descriptor::RelationKind;
 use sql_plan::node;
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
@@ -17,12 +12,8 @@ use sql_values::types::{Datum, SqlType};
 
 use super::large_object_scan;
 use crate::batch::{Batch, next_batch};
-use crate::context::{ExecContext, Run, ScanHints};
-use crate::keys::KeyTable;
-use crate::lookup_cache::{FEW_SEARCHES, RowIndex, hash_alike, is_invariant};
-
-/// Searches by name or OID that run before the table is hashed. They make few rows each.
-const KEYED_SEARCHES: usize = 256;
+use crate::context::Run;
+use crate::system_rows::{generate, positions, search};
 
 /// Holds the generated rows.
 #[derive(Default)]
@@ -112,62 +103,13 @@ async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<R
 }
 
 async fn system_rows(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<Row>> {
-    let types = node.types();
-    let (mut constant, mut varying) = (Vec::new(), Vec::new());
+    let mut equal = Vec::new();
     for (slot, expr) in node.equalities() {
         // The filter reports the error, if a row gets that far.
         let Ok(value) = run.eval(expr, &[]).await else { return generate(node, &[], run.ctx) };
-        if value.is_null() {
-            return Ok(Vec::new());
-        } else if is_invariant(expr) {
-            constant.push((slot, value));
-        } else if hash_alike(types[slot], expr.ty()) {
-            varying.push((slot, value));
-        }
+        equal.push((slot, expr, value));
     }
-    let build = || {
-        let keys = KeyTable::new(varying.iter().map(|(slot, _)| types[*slot].base()).collect());
-        let mut index = RowIndex { keys, rows: Vec::new(), held: run.shared.pool.reserve() };
-        for row in generate(node, &constant, run.ctx).ok()? {
-            let key = varying.iter().map(|(slot, _)| row[*slot].clone()).collect();
-            let (number, is_new) = index.keys.insert(key, &mut index.held).ok()?;
-            index.held.grow_row(&row).ok()?;
-            index.rows.extend(is_new.then(Vec::new));
-            index.rows[number].push(row);
-        }
-        Some(index)
-    };
-    let after = if node.object_keys().all(is_invariant) { FEW_SEARCHES } else { KEYED_SEARCHES };
-    let Some(index) = run.shared.row_indexes.get(node, after, build) else {
-        return generate(node, &[constant, varying].concat(), run.ctx);
-    };
-    let key: Row = varying.into_iter().map(|(_, value)| value).collect();
-    Ok(index.keys.find(&key).map(|number| index.rows[number].clone()).unwrap_or_default())
-}
-
-/// Makes at least the rows whose slots have the given values.
-fn generate(
-    node: &node::VirtualScan,
-    equal: &[(usize, Datum)],
-    ctx: &ExecContext<'_>,
-) -> SqlResult<Vec<Row>> {
-    let (table, positions) = (&node.table, positions(node)?);
-    let name = |slot: usize| table.columns[positions[slot]].name.clone();
-    let wanted = ScanHints {
-        reads: (0..table.columns.len()).map(|at| positions.contains(&at)).collect(),
-        equal: equal.iter().map(|(slot, value)| (name(*slot), value.clone())).collect(),
-    };
-    let rows = ctx.virtual_tables.rows(table, &wanted, &ctx.eval)?;
-    rows.into_iter().map(|row| pick(&row, &positions)).collect()
-}
-
-/// Returns the position in the table of each slot.
-fn positions(node: &node::VirtualScan) -> SqlResult<Vec<usize>> {
-    let position = |id: &ColumnId| {
-        let missing = || SqlError::internal(format!("{} has no column {}", node.table.name, id.0));
-        node.table.position(*id).ok_or_else(missing)
-    };
-    node.columns.iter().map(position).collect()
+    search(node, equal, &run.shared.row_indexes, run.ctx)
 }
 
 fn pick(row: &[Datum], positions: &[usize]) -> SqlResult<Row> {

@@ -10,32 +10,6 @@ use super::column_types;
 use crate::Expr;
 use crate::display::{ExprFormatter, names};
 
-/// Columns of system tables that identify one object, or a few with the same name.
-const OBJECT_KEYS: [&str; 10] = [
-    "oid",
-    "relname",
-    "reltype",
-    "typname",
-    "attrelid",
-    "adrelid",
-    "indrelid",
-    "indexrelid",
-    "conrelid",
-    "tgrelid",
-];
-
-/// System tables that are large enough for a lookup by such a column to pay.
-const LARGE_SYSTEM_TABLES: [&str; 8] = [
-    "pg_collation",
-    "pg_class",
-    "pg_type",
-    "pg_attribute",
-    "pg_attrdef",
-    "pg_index",
-    "pg_constraint",
-    "pg_trigger",
-];
-
 /// Rows of a virtual table (`pg_catalog`, `information_schema`). Yields the given columns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VirtualScan {
@@ -70,12 +44,40 @@ fn plain_slot(mut expr: &Expr) -> Option<usize> {
 }
 
 impl VirtualScan {
+    fn names(&self, slot: usize) -> (&str, &str) {
+        let position = self.columns.get(slot).and_then(|id| self.table.position(*id));
+        (self.table.name.as_str(), position.map_or("", |at| self.table.columns[at].name.as_str()))
+    }
+
+    /// Returns whether a value of this slot leads straight to one object of a large system table, or
+    /// to a few with the same name.
+    pub fn finds_directly(&self, slot: usize) -> bool {
+        matches!(
+            self.names(slot),
+            ("pg_class", "oid" | "relname" | "reltype")
+                | ("pg_type", "oid" | "typname")
+                | ("pg_collation", "oid")
+                | ("pg_attribute", "attrelid")
+                | ("pg_attrdef", "adrelid")
+                | ("pg_index", "indrelid" | "indexrelid")
+                | ("pg_constraint", "conrelid")
+                | ("pg_trigger", "tgrelid")
+                | ("pg_sequence", "seqrelid")
+                | ("pg_enum", "enumtypid")
+                | ("pg_inherits", "inhrelid")
+                | ("pg_description", "objoid")
+        )
+    }
+
     /// Returns the names and OIDs by which a large system table is searched.
     pub fn object_keys(&self) -> impl Iterator<Item = &Expr> {
         self.equalities().into_iter().filter_map(|(slot, value)| {
-            let column = &self.table.columns[self.table.position(*self.columns.get(slot)?)?];
-            let is_large = LARGE_SYSTEM_TABLES.contains(&self.table.name.as_str());
-            (is_large && OBJECT_KEYS.contains(&column.name.as_str())).then_some(value)
+            // These select few rows too, but finding them can take a pass over the catalog.
+            let is_selective = matches!(
+                self.names(slot),
+                ("pg_attrdef" | "pg_constraint" | "pg_trigger", "oid") | ("pg_depend", "refobjid")
+            );
+            (is_selective || self.finds_directly(slot)).then_some(value)
         })
     }
 

@@ -27,6 +27,11 @@ pub fn literal_constants(
     let mut binder = Binder::new(environment, query.source_map.clone());
     let constant = |(literal, ty): (&Literal, &SqlType)| match literal {
         Literal::Number(digits) => number(digits).ok(),
+        // Each execution looks the relation up, as it does for a parameter.
+        Literal::String(text) if *ty == SqlType::RegClass && text.contains(char::is_alphabetic) => {
+            let input = Box::new(Expr::Const(Datum::text(text.as_str()), SqlType::Text));
+            Some(Expr::Cast { input, ty: *ty, explicit: true })
+        }
         // Names add dependencies to a plan, and an interval's modifier affects how it is parsed.
         Literal::String(_) if ty.holds_names() || matches!(ty, SqlType::Interval(_)) => None,
         Literal::String(text)
@@ -76,6 +81,12 @@ impl Substitution<'_, '_> {
 
     /// Returns whether the expression had a parameter outside its subqueries.
     fn in_expr(&mut self, expr: &mut Expr) -> bool {
+        // The constant of such a parameter has its own cast.
+        if let Expr::Cast { input, ty: SqlType::RegClass, .. } = expr
+            && let Expr::Param(index, SqlType::RegClass) = **input
+        {
+            *expr = Expr::Param(index, SqlType::RegClass);
+        }
         match expr {
             Expr::Const(..) | Expr::Slot(..) => return false,
             Expr::Param(index, _) => {

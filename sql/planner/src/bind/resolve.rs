@@ -647,7 +647,7 @@ impl Resolver<'_> {
             let takes = |index: &usize| {
                 let params = &candidates[*index];
                 params.iter().all(|param| self.accepts(*param, *first))
-                    && self.agrees(params, &assumed)
+                    && self.agrees(&params_of(operator), &assumed)
             };
             let fitting: Vec<usize> = left.iter().copied().filter(takes).collect();
             if fitting.len() == 1 {
@@ -664,16 +664,15 @@ impl Resolver<'_> {
         position: Option<u32>,
     ) -> SqlResult<Operator> {
         let mut operators = extension::operators(self, name, types)?;
-        operators.retain(|operator| params_of(operator).len() == types.len());
-        let candidates: Vec<Vec<ParamType>> = operators.iter().map(params_of).collect();
+        operators.retain(|operator| 1 + usize::from(operator.left.is_some()) == types.len());
         // First assume that an untyped operand has the other's type.
         let assumed: Vec<SqlType> = match types {
             [SqlType::Unknown, other] | [other, SqlType::Unknown] => vec![other.base(); 2],
             _ => types.iter().map(|ty| ty.base()).collect(),
         };
         // A polymorphic array, enum or range parameter counts as an exact match.
-        let exact = |params: &Vec<ParamType>| {
-            params.iter().zip(&assumed).all(|(p, a)| {
+        let exact = |operator: &Operator| {
+            operator.left.iter().chain([&operator.right]).zip(&assumed).all(|(p, a)| {
                 *p == ParamType::Exact(*a)
                     || (*p == ParamType::AnyArray && matches!(a, SqlType::Array(_)))
                     || (*p == ParamType::AnyEnum && matches!(a, SqlType::Enum(_)))
@@ -681,9 +680,9 @@ impl Resolver<'_> {
                     || (*p == ParamType::AnyMultirange && a.form() == Form::Multirange)
             }) && self.agrees(params, &assumed)
         };
-        let chosen = match candidates.iter().position(exact) {
+        let chosen = match operators.iter().position(exact) {
             Some(index) => Choice::One(index),
-            None => self.choose(types, &candidates),
+            None => self.choose(types, &operators.iter().map(params_of).collect::<Vec<_>>()),
         };
         let shown = || match types {
             [left, right] => {

@@ -12,6 +12,7 @@ use super::demand::Demand;
 use super::estimate::profile;
 use super::facts::{Facts, add_outer_level, to_inner};
 use super::join_graph::{Graph, Planner, Predicate, Relation};
+use super::properties::{has_movable_exprs, is_reorderable};
 
 /// The plan of a relation for one outer row, which it reads by the graph's slot numbers.
 pub(super) struct Lookup {
@@ -43,7 +44,8 @@ impl Lookups {
     ) -> Option<Rc<Lookup>> {
         let target = &graph.relations[relation];
         // JOIN-GRAPH-2.
-        if graph.pinned & (1 << relation) != 0 && !target.source.as_ref().is_some_and(is_table) {
+        let is_one = |source: &Node| is_table(source) || is_expanded_catalog(source, facts);
+        if graph.pinned & (1 << relation) != 0 && !target.source.as_ref().is_some_and(is_one) {
             return None;
         }
         let useful = on.iter().filter(|at| may_use_index(target, &graph.predicates[**at]));
@@ -64,6 +66,18 @@ fn is_table(node: &Node) -> bool {
         }
         _ => false,
     })
+}
+
+/// True for one system table whose rows are expanded without effects, as by `unnest(indkey)`.
+fn is_expanded_catalog(mut node: &Node, facts: &Facts<'_>) -> bool {
+    while has_movable_exprs(node) {
+        node = match node {
+            Node::Project(project) => &*project.input,
+            Node::Apply(apply) if is_reorderable(&apply.inner, facts) => &*apply.input,
+            _ => return matches!(node, Node::VirtualScan(_)),
+        };
+    }
+    false
 }
 
 fn may_use_index(relation: &Relation, predicate: &Predicate) -> bool {

@@ -53,6 +53,10 @@ pub struct SystemData<'a> {
     pub cluster: Option<Arc<Snapshot>>,
     /// The current role's privileges; `None` for a superuser.
     pub bound: Option<Arc<Authority>>,
+    /// The schemas' OIDs, which the first scan collects.
+    pub schemas: OnceLock<BTreeMap<String, u32>>,
+    /// The current role's privileges in the catalog's view of the roles, also for a superuser.
+    pub authority: OnceLock<Arc<Authority>>,
     rows: SystemRows,
 }
 
@@ -103,7 +107,7 @@ pub(super) async fn load<'a>(
         false => Vec::new(),
     };
     let (rows, session) = (session.system_rows, open.shown.clone());
-    let tables =
-        SystemData { settings, states, analyses, locks, slots, session, cluster, bound, rows };
+    let (schemas, authority) = (OnceLock::new(), OnceLock::new());
+    let tables = SystemData { settings, states, analyses, locks, slots, session, cluster, bound, schemas, authority, rows };
     Ok((tables, known_locks.map_or_else(OnceLock::new, OnceLock::from)))
 }

@@ -10,11 +10,11 @@ use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, UserType};
 
-use super::{Values, named, relations, yes};
+use super::{Values, named, named_relations, relations, yes};
 use crate::relations::visible;
-use crate::{Builder, all_tables, all_types, column_text, text};
+use crate::{Builder, all_types, column_text, text};
 
-/// Every table, by id.
+/// The referenced tables, by id.
 struct Tables(BTreeMap<TableId, Arc<TableDescriptor>>);
 
 impl Tables {
@@ -30,8 +30,18 @@ impl Tables {
 }
 
 pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let all = Tables(all_tables(ctx)?.into_iter().map(|table| (table.id, table)).collect());
-    for table in relations(rows, ctx)?.iter().filter(|table| table.is_stored()) {
+    // The other views name the referenced table, or none.
+    let tables = match rows.table.name.as_str() {
+        "table_constraints" | "key_column_usage" => named_relations(rows, ctx)?,
+        _ => relations(rows, ctx)?,
+    };
+    let mut all = Tables(BTreeMap::new());
+    if rows.table.name != "table_constraints" {
+        for key in tables.iter().flat_map(|table| table.declared_foreign_keys()) {
+            all.0.extend(ctx.catalog.table_by_id(key.target)?.map(|table| (table.id, table)));
+        }
+    }
+    for table in tables.iter().filter(|table| table.is_stored()) {
         match rows.table.name.as_str() {
             "table_constraints" | "referential_constraints" if !super::may_modify(rows, table) => {}
             "table_constraints" => constraints(rows, ctx, table),
