@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
+use sql_catalog::descriptor::foreign_key::ReferenceDescriptor;
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::statistics::RowChanges;
@@ -18,8 +18,8 @@ use crate::access::{Access, AccessKey};
 use crate::batch::next_batch;
 use crate::spill::Spool;
 
-/// This many references of one foreign key move to a spool, which is compact and can spill.
-const SPOOLED_KEYS: usize = 4_096;
+/// This many new references or deleted keys move to a spool, which is compact and can spill.
+const SPOOLED_KEYS: usize = 1_000;
 
 /// The side of a constraint that a write affects. Variants are in processing order: referential
 /// actions precede checks.
@@ -67,7 +67,7 @@ pub struct ConstraintChanges {
     pub concern: AffectedConstraint,
     /// The changed keys.
     pub changes: Vec<KeyChange>,
-    /// For [`Side::Referring`], the new keys that precede `changes`.
+    /// The new references or the deleted keys that precede `changes`.
     spooled: Option<Arc<Spool>>,
     held: Arc<Reservation>,
 }
@@ -78,8 +78,13 @@ impl ConstraintChanges {
         ConstraintChanges { concern, changes, spooled: None, held: Arc::new(held) }
     }
 
-    /// Returns a block of the references that precede `changes`, or `None` after the last one.
-    pub fn earlier_references(&self, block: usize) -> SqlResult<Option<Vec<Row>>> {
+    /// Returns the number of changes.
+    pub fn count(&self) -> usize {
+        self.changes.len() + self.spooled.as_ref().map_or(0, |spool| spool.len())
+    }
+
+    /// Returns a block of the keys that precede `changes`, or `None` after the last one.
+    pub fn earlier_keys(&self, block: usize) -> SqlResult<Option<Vec<Row>>> {
         let Some(spool) = &self.spooled else { return Ok(None) };
         spool.read(block)?.map(|keys| (0..keys.len()).map(|at| keys.row(at)).collect()).transpose()
     }
@@ -89,11 +94,16 @@ impl ConstraintChanges {
         self.held.pool().uncharged()
     }
 
-    /// Returns the changes that satisfy `wanted`, if any.
-    pub fn only(&self, wanted: impl Fn(&KeyChange) -> bool) -> Option<ConstraintChanges> {
-        let changes: Vec<_> =
-            self.changes.iter().filter(|change| wanted(change)).cloned().collect();
-        (!changes.is_empty()).then(|| ConstraintChanges { changes, ..self.clone() })
+    /// Returns either the deletions or the updates of referenced keys, if there are any.
+    pub fn only(&self, deletions: bool) -> Option<ConstraintChanges> {
+        let wanted = self.changes.iter().filter(|change| change.new.is_none() == deletions);
+        let part = ConstraintChanges {
+            concern: self.concern,
+            changes: wanted.cloned().collect(),
+            spooled: self.spooled.clone().filter(|_| deletions),
+            held: self.held.clone(),
+        };
+        (part.count() > 0).then_some(part)
     }
 }
 
@@ -341,9 +351,15 @@ impl ChangeLog {
         (changes.into_iter().filter_map(noted), calls)
     }
 
-    fn note(&self, concern: AffectedConstraint, change: KeyChange) -> SqlResult<()> {
+    /// Records a change of these columns.
+    fn note(
+        &self,
+        concern: AffectedConstraint,
+        (table, columns): (&TableDescriptor, &[ColumnId]),
+        change: KeyChange,
+    ) -> SqlResult<()> {
         let mut inner = self.inner();
-        let Inner { changes, held, .. } = &mut *inner;
+        let Inner { changes, spools, held, .. } = &mut *inner;
         let changes = changes.entry(concern).or_default();
         // Consecutive rows of a bulk load often reference the same key.
         if changes.last() == Some(&change) {
@@ -351,26 +367,18 @@ impl ChangeLog {
         }
         held.grow(change.bytes())?;
         changes.push(change);
-        Ok(())
-    }
-
-    /// Moves a foreign key's references to its spool, if there are many.
-    fn spool_references(
-        &self,
-        table: &TableDescriptor,
-        key: &ForeignKeyDescriptor,
-    ) -> SqlResult<()> {
-        let concern = AffectedConstraint { side: Side::Referring, oid: key.oid, table: table.id };
-        let mut inner = self.inner();
-        let Inner { changes, spools, held, .. } = &mut *inner;
-        let Some(changes) = changes.get_mut(&concern).filter(|it| it.len() >= SPOOLED_KEYS) else {
+        // ON UPDATE CASCADE and the check of a deferrable key need all their keys at once.
+        if changes.len() != SPOOLED_KEYS
+            || concern.side == Side::Unique
+            || changes.iter().any(|change| change.old.is_some() && change.new.is_some())
+        {
             return Ok(());
-        };
-        let places = key.columns.iter().filter_map(|id| table.position(*id));
+        }
+        let places = columns.iter().filter_map(|id| table.position(*id));
         let types: Vec<_> = places.map(|at| table.columns[at].ty).collect();
         let spool = spools.entry(concern).or_insert_with(|| Spool::new(&types, held.pool()));
         held.shrink(changes.iter().map(KeyChange::bytes).sum());
-        let mut keys = changes.drain(..).filter_map(|change| change.new).map(Row::from);
+        let mut keys = changes.drain(..).filter_map(|change| change.new.or(change.old)).map(Row::from);
         while let Some(batch) = next_batch(&types, &mut keys, held.pool())? {
             spool.push(batch)?;
         }
@@ -379,7 +387,7 @@ impl ChangeLog {
 
     fn note_referenced(
         &self,
-        reference: &ReferenceDescriptor,
+        (parent, reference): (&TableDescriptor, &ReferenceDescriptor),
         before: Box<[Datum]>,
         after: Option<Box<[Datum]>>,
     ) -> SqlResult<()> {
@@ -390,6 +398,7 @@ impl ChangeLog {
         let (side, oid, table) = (Side::Referenced, reference.oid, reference.table);
         self.note(
             AffectedConstraint { side, oid, table },
+            (parent, &reference.columns[..]),
             KeyChange { old: Some(before), new: after },
         )
     }
@@ -405,7 +414,7 @@ impl ChangeLog {
             let before = key_of(from, old, &reference.columns);
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
-            self.note_referenced(reference, before, after)?;
+            self.note_referenced((from, reference), before, after)?;
         }
         Ok(())
     }
@@ -424,7 +433,7 @@ impl ChangeLog {
         for reference in table.references.iter().filter(|key| self.enforces(table, key.oid)) {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
-            self.note_referenced(reference, before, after)?;
+            self.note_referenced((table, reference), before, after)?;
         }
         let Some(new) = new else { return Ok(()) };
         let note_new = |side, oid, columns: &[ColumnId], counts: &dyn Fn(&[Datum]) -> bool| {
@@ -433,7 +442,7 @@ impl ChangeLog {
                 return Ok(());
             }
             let concern = AffectedConstraint { side, oid, table: table.id };
-            self.note(concern, KeyChange { old: None, new: Some(after) })
+            self.note(concern, (table, columns), KeyChange { old: None, new: Some(after) })
         };
         let is_whole = |key: &[Datum]| !key.iter().any(Datum::is_null);
         for key in table.foreign_keys.iter().filter(|key| self.enforces(table, key.oid)) {
@@ -442,7 +451,6 @@ impl ChangeLog {
                 false => is_whole(values),
             };
             note_new(Side::Referring, key.oid, &key.columns, &counts)?;
-            self.spool_references(table, key)?;
         }
         for index in table.maintained().filter(|index| index.is_checked_late()) {
             let columns: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();

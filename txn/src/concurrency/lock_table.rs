@@ -749,11 +749,23 @@ mod tests {
     fn checks_of_a_spilled_span_do_not_overlap() {
         let (table, start, end) = (LockTable::default(), Bytes::from("a"), Bytes::from("z"));
         let at = std::time::Duration::from_secs;
-        let begins = |now| table.begin_spill_check(&start, &end, at(now));
-        table.mark_spilled(&start, &end, at(0));
+        let begins = |now| table.begin_spill_check(&start, &end, at(now)).is_some();
+        table.mark_spilled(&start..&end, &start..&end, at(0));
         assert_eq!([4, 5, 60].map(begins), [false, true, false]);
-        table.mark_spilled(&start, &end, at(60));
+        table.mark_spilled(&start..&end, &start..&end, at(60));
         assert_eq!([64, 65].map(begins), [false, true]);
+    }
+
+    #[test]
+    fn many_marks_of_two_tables_leave_the_table_between_them_unmarked() {
+        let (table, start, end) = (LockTable::default(), Bytes::from("a"), Bytes::from("z"));
+        let keys = (0..200).map(|n| Bytes::from(format!("t{}/{n:03}", 1 + n % 2 * 2)));
+        let spans: Vec<_> = keys.map(|key| (kv::keys::successor(&key), key)).collect();
+        for (next, key) in &spans {
+            table.mark_spilled(key..next, &start..&end, std::time::Duration::ZERO);
+        }
+        assert!(spans.iter().all(|(next, key)| table.has_spilled(key, next)));
+        assert!(!table.has_spilled(b"t2", b"t3"));
     }
 
     /// PostgreSQL's table of conflicting row-level locks.

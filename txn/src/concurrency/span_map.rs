@@ -1,7 +1,7 @@
 //! A map from disjoint half-open spans to values.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
@@ -18,6 +18,15 @@ impl<V: Clone> SpanMap<V> {
     pub(super) fn within(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = &V> {
         let before = self.0.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(end)));
         before.rev().map_while(move |(_, (to, value))| (start < &to[..]).then_some(value))
+    }
+
+    /// Returns the ascending parts of `[start, end)` that have a value.
+    pub(super) fn parts(&self, start: &Bytes, end: &Bytes) -> Vec<Range<Bytes>> {
+        let inside = self.0.range::<Bytes, _>(..end).rev().take_while(|(_, (to, _))| start < to);
+        let mut parts: Vec<_> =
+            inside.map(|(from, (to, _))| from.max(start).clone()..to.min(end).clone()).collect();
+        parts.reverse();
+        parts
     }
 
     /// Replaces or removes the values of all keys in `[start, end)`.

@@ -251,6 +251,21 @@ impl Reader<'_> {
         Ok(outcome)
     }
 
+    /// Like [`Reader::get`], given the key's stored intent and newest version.
+    pub(crate) fn get_prefetched(
+        &self,
+        key: &Bytes,
+        intent: Option<Intent>,
+        newest: Option<Version>,
+    ) -> Result<Outcome, EngineError> {
+        let (mut outcome, intent) = (Outcome::default(), self.overlay.get(key).cloned().or(intent));
+        let range_tombstones = RangeTombstones::over_key(self.snapshot, key)?;
+        if let Some(value) = self.read_key(key, intent, newest, &range_tombstones, &mut outcome)? {
+            outcome.push(key, &value);
+        }
+        Ok(outcome)
+    }
+
     /// Reads a key, returning its value separately from conflicts and uncertainty.
     pub fn value(&self, key: &Bytes) -> Result<(Option<Bytes>, Outcome), EngineError> {
         let mut outcome = Outcome::default();

@@ -38,6 +38,7 @@ impl Evaluation<'_> {
                 match self.one(one).await {
                     Ok(response) => responses.push(response),
                     Err(stop) => {
+                        self.finish_locks(true)?;
                         if let Stop::Conflict(_) = stop {
                             self.keep_writes()?;
                         }
@@ -46,6 +47,7 @@ impl Evaluation<'_> {
                 }
             }
         }
+        self.finish_locks(self.refresh_ts != Timestamp::ZERO)?;
         if self.refresh_ts != Timestamp::ZERO {
             return Err(self.must_refresh(self.refresh_ts, "found a newer or uncertain version"));
         }
@@ -65,20 +67,27 @@ impl Evaluation<'_> {
         Ok(responses)
     }
 
-    /// Prefetches the leading ascending writes of `requests`, and the stored locks of their gets.
+    /// Prefetches the leading ascending writes of `requests`, and beside spilled locks their
+    /// locking gets too.
     fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
         if self.has_spilled {
             let locked = requests.iter().filter_map(|request| match &request.kind {
                 Some(RequestKind::Get(get)) if get.lock => Some(&get.key),
                 _ => None,
             });
-            self.look_for_spilled(&Vec::from_iter(locked))?;
+            let locked = Vec::from_iter(locked);
+            if self.look_for_spilled(&locked)? {
+                self.spill.rows = Window::over(&self.eval.snapshot, locked.into_iter())?;
+            }
         }
         let written = requests.iter().map_while(|request| match &request.kind {
             Some(RequestKind::Put(put)) => Some(&put.key),
             Some(RequestKind::Amend(amend)) => Some(&amend.key),
             _ => None,
         });
+        if self.has_spilled {
+            self.look_for_spilled(&Vec::from_iter(written.clone()))?;
+        }
         self.ahead = Window::over(&self.eval.snapshot, written)?;
         let Window { start, end, is_free, is_unread, .. } = &mut self.ahead;
         if start < end {

@@ -17,7 +17,7 @@ use super::prefetch::Window;
 use super::stock::Stock;
 use super::view::Leased;
 use crate::api::{
-    BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Request, RequestKind,
+    BatchError, BatchRequest, ErrorKind, KeyLocks, LockMode, LockNumbers, LockStrength, Request, RequestKind,
     Response, Span, TxnMeta, WaitPolicy,
 };
 use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
@@ -191,6 +191,21 @@ pub(super) struct Dependency<'a> {
     pub(super) handed_off: Vec<(Bytes, Version)>,
 }
 
+/// An evaluation's work on spilled locks (`server::spilled`).
+#[derive(Default)]
+pub(super) struct Spill {
+    /// A span whose stored locks are all in `stored`.
+    pub(super) known: std::ops::Range<Bytes>,
+    /// Ascending by key.
+    pub(super) stored: Vec<(Bytes, KeyLocks)>,
+    /// Prefetched state for the next locking gets.
+    pub(super) rows: Window,
+    /// Replicated locks of one number and strength, which the end of the evaluation grants.
+    pub(super) admitted: Vec<(Bytes, Mode, Timestamp)>,
+    /// The first and the last key whose locks the batch spills.
+    pub(super) extent: Option<(Bytes, Bytes)>,
+}
+
 /// One evaluation of a batch.
 pub(super) struct Evaluation<'a> {
     pub(super) server: &'a ServerState,
@@ -207,10 +222,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) committed: Option<Vec<ProposedWrite>>,
     /// The range may have locks that the lock table lacks (`server::spilled`).
     pub(super) has_spilled: bool,
-    /// A span in which the snapshot has no stored locks.
-    pub(super) unspilled: std::ops::Range<Bytes>,
-    /// This evaluation has marked the range in order to spill locks.
-    pub(super) is_spilling: bool,
+    pub(super) spill: Spill,
     /// The replica's node that is low on disk space, if any.
     pub(super) shortage: Option<DiskShortage>,
     /// Keys that this attempt has locked.
@@ -267,8 +279,7 @@ impl<'a> Evaluation<'a> {
             dependency: Dependency::default(),
             committed: None,
             has_spilled: server.may_have_spilled(&eval.descriptor),
-            unspilled: Bytes::new()..Bytes::new(),
-            is_spilling: false,
+            spill: Spill::default(),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),
             owner: None,

@@ -61,7 +61,7 @@ impl ServerState {
         if mode.replicated
             || self.ended.has(&txn.id)
             || !self.locks.has_room(key, false)
-            || self.locks.has_spilled(&eval.descriptor.start, &eval.descriptor.end)
+            || self.locks.may_be_spilled(key)
             || !self.locks.admits(key, &txn.id, mode.strength(), None)
             // The batch decides whether the transaction needs a new ID (ASYNC-LOCKS-7).
             || mode.is_async

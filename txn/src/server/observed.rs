@@ -53,7 +53,7 @@ impl ServerMemory for ServerState {
     }
 
     fn reads_stored_locks(&self, key: &[u8]) -> bool {
-        self.locks.has_spilled(key, &kv::keys::successor(key))
+        self.locks.may_be_spilled(key)
     }
 
     fn alone_since(&self) -> Option<Timestamp> {

@@ -118,6 +118,9 @@ impl Evaluation<'_> {
         mode: Mode,
         since: Timestamp,
     ) -> Result<(), Stop> {
+        if mode.replicated && self.grants_later(key, mode, since)? {
+            return Ok(());
+        }
         let is_bulk = self.locked.len() >= FEW_LOCKS;
         let is_draining = || is_bulk && txn.stores_locks && self.server.is_storing_locks();
         if mode.replicated || self.server.locks.has_room(key, is_bulk) && !is_draining() {
@@ -135,10 +138,9 @@ impl Evaluation<'_> {
         since: Timestamp,
     ) -> Result<(), Stop> {
         self.unspill(key, &txn.id)?;
+        let since = self.recorded_since(mode, since);
         let owner = self.owner.get_or_insert_with(|| owned(txn));
         let lock = (mode.number, mode.strength);
-        let since =
-            (mode.is_async || self.server.env.version.is_active(Gate::AsyncLocks)).then_some(since);
         if self.server.locks.acquire_since(key, owner, lock, self.now, since) {
             self.locked.insert(key.clone());
         }
@@ -147,6 +149,11 @@ impl Evaluation<'_> {
             self.spill_if_crowded(key, &txn.id);
         }
         Ok(())
+    }
+
+    /// Returns the start of a lock, if the cluster's version lets it be recorded.
+    pub(super) fn recorded_since(&self, mode: Mode, since: Timestamp) -> Option<Timestamp> {
+        (mode.is_async || self.server.env.version.is_active(Gate::AsyncLocks)).then_some(since)
     }
 
     /// Rejects a finished transaction, whose new locks would never be released.

@@ -26,6 +26,9 @@ impl Evaluation<'_> {
     ) -> Result<usize, Stop> {
         let (id, first_effect) = (&request.txn_id, self.effects.len());
         let mut keys = Vec::new();
+        if self.has_spilled {
+            self.look_for_spilled(&Vec::from_iter(&request.keys))?;
+        }
         for key in &request.keys {
             if self.batch.bytes() > limit {
                 break;

@@ -1,10 +1,10 @@
 //! Finds the replicated locks that have left the lock table (SPILLED-1).
 //!
-//! On a range with such locks, every lock request and write also reads its key's stored locks. It
+//! In a span with such locks, every lock request and write also reads its key's stored locks. It
 //! enters a conflicting one into the table, like an intent, and waits there as usual. The table may
 //! evict that copy at any time, so no grant depends on it.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
 use super::ServerState;
-use super::evaluation::{Effect, Evaluation, Stop};
-use crate::api::{KeyLocks, LockStrength, Span};
-use crate::concurrency::LatchSpan;
+use super::evaluation::{Effect, Evaluation, Mode, Stop};
+use crate::api::{KeyLocks, LockStrength, NumberedLock, Span};
+use crate::concurrency::{LatchSpan, owned};
 use crate::mvcc::{Finished, lock};
 
 /// The fewest keys whose stored locks are looked up together.
@@ -39,12 +39,12 @@ impl ServerState {
             return false;
         }
         let now = self.env.clock.monotonic();
-        if self.locks.begin_spill_check(&range.start, &range.end, now)
+        if let Some(marked) = self.locks.begin_spill_check(&range.start, &range.end, now)
             && let Some(server) = self.own.upgrade()
         {
             let range = range.clone();
             let check = async move {
-                server.check_spilled(&range, now).await;
+                server.check_spilled(&range, marked, now).await;
                 server.postpone_spill_check(&range);
             };
             self.env.tasks.spawn("check-spilled-locks", check.boxed());
@@ -54,15 +54,13 @@ impl ServerState {
 
     /// Restarts the interval before a marked range's next check.
     pub(super) fn postpone_spill_check(&self, range: &RangeDescriptor) {
-        if self.locks.has_spilled(&range.start, &range.end) {
-            self.locks.mark_spilled(&range.start, &range.end, self.env.clock.monotonic());
-        }
+        self.locks.postpone_spill_check(&range.start, &range.end, self.env.clock.monotonic());
     }
 
-    /// Unmarks a range that has no spilled locks. Otherwise removes those of the first owner if it has
-    /// ended, since its gateway may have failed. After an error, the next check starts again.
-    async fn check_spilled(self: &Arc<Self>, range: &RangeDescriptor, began: Duration) {
-        let (start, end) = (&range.start, &range.end);
+    /// Unmarks the ends of a span that have no spilled locks. Also removes those of the first owner if
+    /// it has ended, since its gateway may have failed. After an error, the next check starts again.
+    async fn check_spilled(self: &Arc<Self>, range: &RangeDescriptor, span: Range<Bytes>, began: Duration) {
+        let (start, end) = (&span.start, &span.end);
         let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: false }];
         // The snapshot must have the locks whose proposals are in flight.
         let Ok(latch) = self.latch_in_time(&self.latches, &whole).await else { return };
@@ -73,50 +71,73 @@ impl ServerState {
         let first = lock::scan(&snapshot, start, end).find(|found| {
             !found.as_ref().is_ok_and(|(key, held)| self.locks.mirrors(key, &held.txn.id))
         });
-        drop(snapshot);
         let first = first.filter(|_| !self.env.mutation(Mutant::SpillMarkEndsEarly));
         let Some(first) = first else { return self.locks.unmark_spilled(start, end, began) };
-        let Ok((_, held)) = first else { return };
+        let Ok((key, held)) = first else { return };
+        let last = snapshot.scan_reverse(Space::Held, &key, end).next();
+        drop(snapshot);
+        // The next check then need not pass the same tombstones.
+        self.locks.unmark_spilled(start, &key, began);
+        if let Some(Ok((last, ..))) = last {
+            self.locks.unmark_spilled(&successor(&last), end, began);
+        }
         let pushed = self.push(None, &held.txn, Timestamp::from_raw(held.last_active)).await;
         if let Some(finished) = pushed.and_then(|(record, _)| Finished::of_record(&record)) {
-            self.sweep(
-                range.id(),
-                &held.txn.id,
-                &finished,
-                Span { start: start.clone(), end: end.clone() },
-            );
+            let whole = Span { start: range.start.clone(), end: range.end.clone() };
+            self.sweep(range.id(), &held.txn.id, &finished, whole);
         }
     }
 }
 
 impl Evaluation<'_> {
-    /// Looks for the stored locks of many nearby keys at once, which saves two lookups for each.
-    pub(super) fn look_for_spilled(&mut self, keys: &[&Bytes]) -> Result<(), EngineError> {
+    /// Reads the stored locks of many keys at once, which saves two lookups for each. Returns false
+    /// if the keys are too few or too far apart.
+    pub(super) fn look_for_spilled(&mut self, keys: &[&Bytes]) -> Result<bool, EngineError> {
         let (Some(&first), Some(last), MIN_GROUP_KEYS..) =
             (keys.iter().min(), keys.iter().max(), keys.len())
         else {
-            return Ok(());
+            return Ok(false);
         };
-        let (snapshot, end) = (&self.eval.snapshot, successor(last));
-        let mut credit = ROWS_PER_KEY * keys.len();
+        let (snapshot, mut end) = (&self.eval.snapshot, successor(last));
+        let most = ROWS_PER_KEY * keys.len();
+        let mut credit = most;
         snapshot.visit(Space::Data, (first, &end), false, &mut |_, _| {
             credit -= 1;
             Ok(if credit == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
-        if credit > 0 {
-            let found = lock::scan(snapshot, first, &end).next().transpose()?;
-            self.unspilled = first.clone()..found.map_or(end, |(key, _)| key);
+        if credit == 0 {
+            return Ok(false);
         }
-        Ok(())
+        let stored: Vec<(Bytes, KeyLocks)> = match self.server.locks.has_spilled(first, &end) {
+            true => lock::scan(snapshot, first, &end).take(most).collect::<Result<_, _>>()?,
+            false => Vec::new(),
+        };
+        if let Some((unfinished, _)) = stored.get(most - 1) {
+            end = unfinished.clone();
+        }
+        (self.spill.known, self.spill.stored) = (first.clone()..end, stored);
+        Ok(true)
     }
 
-    fn may_be_spilled(&self, key: &Bytes) -> bool {
-        self.has_spilled && !self.unspilled.contains(key)
+    /// Returns the stored locks of a key that the table may lack, if that needs no lookup.
+    fn known_locks(&self, key: &Bytes) -> Option<&[(Bytes, KeyLocks)]> {
+        if !self.has_spilled {
+            return Some(&[]);
+        }
+        if !self.spill.known.contains(key) {
+            return if self.server.locks.may_be_spilled(key) { None } else { Some(&[]) };
+        }
+        let stored = &self.spill.stored;
+        let rest = &stored[stored.partition_point(|it| it.0 < *key)..];
+        Some(&rest[..rest.iter().take_while(|it| it.0 == *key).count()])
     }
 
     /// Returns a transaction's stored locks on a key, if the table may lack them.
     pub(super) fn spilled_locks(&self, key: &Bytes, id: &Bytes) -> Result<Option<KeyLocks>, Stop> {
-        Ok(if self.may_be_spilled(key) { lock::get(&self.eval.snapshot, key, id)? } else { None })
+        Ok(match self.known_locks(key) {
+            Some(all) => all.iter().find(|it| it.1.txn.id == *id).map(|it| it.1.clone()),
+            None => lock::get(&self.eval.snapshot, key, id)?,
+        })
     }
 
     /// Brings a transaction's locks on a key back into the table, before they change.
@@ -129,14 +150,69 @@ impl Evaluation<'_> {
 
     /// Lets replicated locks leave a crowded table once the batch has taken effect.
     pub(super) fn spill_if_crowded(&mut self, key: &Bytes, id: &Bytes) {
+        if self.server.locks.is_crowded(key) {
+            self.note_spill(key);
+            self.effects.push(Effect::Spilled { id: id.clone(), key: key.clone() });
+        }
+    }
+
+    fn note_spill(&mut self, key: &Bytes) {
+        let (first, last) = self.spill.extent.get_or_insert_with(|| (key.clone(), key.clone()));
+        if *key > *last {
+            *last = key.clone();
+        } else if *key < *first {
+            *first = key.clone();
+        }
+    }
+
+    /// Leaves the grant of a replicated lock to [`Self::finish_locks`], if it may then bypass the
+    /// table. The key's latch excludes others meanwhile.
+    pub(super) fn grants_later(
+        &mut self,
+        key: &Bytes,
+        mode: Mode,
+        since: Timestamp,
+    ) -> Result<bool, Stop> {
+        // Only the table can combine several locks of a key.
+        let is_alike = |other: Mode| (other.number, other.strength) == (mode.number, mode.strength);
+        let is_later = self.spill.admitted.first().is_none_or(|it| is_alike(it.1))
+            && self.spilled_locks(key, &self.txn()?.id)?.is_none();
+        if is_later {
+            self.spill.admitted.push((key.clone(), mode, since));
+        }
+        Ok(is_later)
+    }
+
+    /// Grants the remaining locks, and marks the spilled ones (SPILLED-1). A batch that `is_stopped`
+    /// stores nothing, so the table must keep its locks for the next attempt (SERVER-READ-2).
+    pub(super) fn finish_locks(&mut self, is_stopped: bool) -> Result<(), Stop> {
         let (server, range) = (self.server, &self.eval.descriptor);
-        if !server.locks.is_crowded(key) {
-            return;
+        if let Some(&(_, Mode { number, strength, .. }, _)) = self.spill.admitted.first() {
+            let (txn, is_bulk) = (self.txn()?, self.spill.admitted.len() > MIN_GROUP_KEYS);
+            let mut held = KeyLocks {
+                txn: owned(txn),
+                last_active: self.now.raw(),
+                locks: vec![NumberedLock { number, strength: strength as i32 }],
+                held_since: None,
+            };
+            for (key, mode, ts) in std::mem::take(&mut self.spill.admitted) {
+                let since = self.recorded_since(mode, ts);
+                if is_stopped || !server.locks.grant_spilled(&key, txn, (strength, since), is_bulk)
+                {
+                    self.grant(&key, txn, mode, ts)?;
+                    continue;
+                }
+                held.held_since = since.map(Timestamp::raw);
+                self.note_spill(&key);
+                lock::put(&mut self.batch, key, &held);
+                self.batch_ts = self.batch_ts.max(self.now);
+            }
         }
-        if !std::mem::replace(&mut self.is_spilling, true) {
-            server.locks.mark_spilled(&range.start, &range.end, server.env.clock.monotonic());
+        if let Some((first, last)) = self.spill.extent.take() {
+            let (end, now) = (successor(&last), server.env.clock.monotonic());
+            server.locks.mark_spilled(&first..&end, &range.start..&range.end, now);
         }
-        self.effects.push(Effect::Spilled { id: id.clone(), key: key.clone() });
+        Ok(())
     }
 
     /// Returns the other transactions' spilled locks that conflict with a request.
@@ -147,9 +223,17 @@ impl Evaluation<'_> {
         strength: LockStrength,
     ) -> Result<Vec<KeyLocks>, Stop> {
         let mut found = Vec::new();
-        if self.may_be_spilled(key) && !self.server.env.mutation(Mutant::SpilledLocksIgnored) {
-            for entry in lock::scan(&self.eval.snapshot, key, &successor(key)) {
-                found.extend(Some(entry?.1).filter(|held| conflicts(held, id, strength)));
+        match self.known_locks(key) {
+            Some([]) => {}
+            _ if self.server.env.mutation(Mutant::SpilledLocksIgnored) => {}
+            Some(all) => {
+                let all = all.iter().map(|(_, held)| held);
+                found.extend(all.filter(|held| conflicts(held, id, strength)).cloned());
+            }
+            None => {
+                for entry in lock::scan(&self.eval.snapshot, key, &successor(key)) {
+                    found.extend(Some(entry?.1).filter(|held| conflicts(held, id, strength)));
+                }
             }
         }
         Ok(found)
@@ -192,7 +276,7 @@ impl Evaluation<'_> {
         strength: LockStrength,
     ) -> Result<Option<Bytes>, Stop> {
         let refused = self.server.locks.first_refused((start, end), id, strength, self.place);
-        if refused.is_none() && self.has_spilled {
+        if refused.is_none() && self.server.locks.has_spilled(start, end) {
             for entry in lock::scan(&self.eval.snapshot, start, end) {
                 let (key, held) = entry?;
                 if conflicts(&held, id, strength) {

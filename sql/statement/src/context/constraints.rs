@@ -375,7 +375,7 @@ impl StatementContext<'_> {
             && !self.calls.is_nested()
             && self.open.txn.failed_attempts() == 0
             && self.open.restarts == 0
-            && is_easy_to_validate(&table, &key.columns, queued.changes.len());
+            && is_easy_to_validate(&table, &key.columns, queued.count());
         let link = Link {
             is_validated,
             referring: Columns { table, ids: key.columns.clone() },
@@ -390,7 +390,7 @@ impl StatementContext<'_> {
                 return Ok(());
             }
             let (mut checked, mut block) = (CheckedKeys::default(), 0);
-            while let Some(rows) = queued.earlier_references(block)? {
+            while let Some(rows) = queued.earlier_keys(block)? {
                 let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
                 self.require_referred(&link, &keys, &mut checked, true).await?;
                 block += 1;
@@ -399,7 +399,7 @@ impl StatementContext<'_> {
             return self.require_referred(&link, &keys, &mut checked, true).await;
         }
         for (action, is_deleted) in [(link.key.on_delete, true), (link.key.on_update, false)] {
-            let Some(part) = queued.only(|change| change.new.is_none() == is_deleted) else {
+            let Some(part) = queued.only(is_deleted) else {
                 continue;
             };
             if action == ReferentialAction::NoAction && is_deferred {
@@ -408,22 +408,40 @@ impl StatementContext<'_> {
                 continue;
             }
             let is_safe = self.shut_out_referring(&link).await?;
-            let restriction = match action {
-                ReferentialAction::NoAction | ReferentialAction::Restrict => None,
-                _ => {
-                    let (referring, referred) = (&link.referring.table, &link.referred.table);
-                    Box::pin(super::restricted::for_action(self, referring, referred)).await?
-                }
-            };
-            let role = restriction.as_ref().map(|restriction| restriction.role());
-            self.as_role(role).act(&link, action, is_deleted, &part).await?;
-            restriction.into_iter().for_each(|restriction| restriction.end(self));
-            if !is_safe && matches!(action, ReferentialAction::Cascade | ReferentialAction::SetNull)
-            {
-                let gone: Vec<&Key> =
-                    part.changes.iter().filter_map(|c| c.old.as_deref()).collect();
-                self.confirm_action(&link, &gone).await?;
+            let mut block = 0;
+            while let Some(rows) = part.earlier_keys(block)? {
+                let gone: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
+                self.enforce_removal(&link, action, &gone, &[], is_safe).await?;
+                block += 1;
             }
+            let gone: Vec<&Key> = part.changes.iter().filter_map(|c| c.old.as_deref()).collect();
+            let new: Vec<&Key> = part.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            self.enforce_removal(&link, action, &gone, &new, is_safe).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs and, unless `is_safe`, confirms an action. There are no `new` keys after a deletion.
+    async fn enforce_removal(
+        &mut self,
+        link: &Link,
+        action: ReferentialAction,
+        gone: &[&Key],
+        new: &[&Key],
+        is_safe: bool,
+    ) -> SqlResult<()> {
+        let restriction = match action {
+            ReferentialAction::NoAction | ReferentialAction::Restrict => None,
+            _ => {
+                let (referring, referred) = (&link.referring.table, &link.referred.table);
+                Box::pin(super::restricted::for_action(self, referring, referred)).await?
+            }
+        };
+        let role = restriction.as_ref().map(|restriction| restriction.role());
+        self.as_role(role).act(link, action, gone, new).await?;
+        restriction.into_iter().for_each(|restriction| restriction.end(self));
+        if !is_safe && matches!(action, ReferentialAction::Cascade | ReferentialAction::SetNull) {
+            self.confirm_action(link, gone).await?;
         }
         Ok(())
     }
@@ -455,11 +473,10 @@ impl StatementContext<'_> {
         &mut self,
         link: &Link,
         action: ReferentialAction,
-        is_deleted: bool,
-        queued: &ConstraintChanges,
+        gone: &[&Key],
+        new: &[&Key],
     ) -> SqlResult<()> {
-        let changes = &queued.changes;
-        let gone: Vec<&Key> = changes.iter().filter_map(|change| change.old.as_deref()).collect();
+        let is_deleted = new.is_empty();
         let table = own(&link.referring.table);
         let nothing = |value: &str| {
             let some = &link.key.set_columns;
@@ -473,22 +490,18 @@ impl StatementContext<'_> {
             format!("update {table} set {set}")
         };
         match action {
-            ReferentialAction::NoAction => self.forbid_referring(link, &gone, false).await,
-            ReferentialAction::Restrict => self.forbid_referring(link, &gone, true).await,
-            ReferentialAction::SetNull => self.change(link, &nothing("null"), &gone).await,
+            ReferentialAction::NoAction => self.forbid_referring(link, gone, false).await,
+            ReferentialAction::Restrict => self.forbid_referring(link, gone, true).await,
+            ReferentialAction::SetNull => self.change(link, &nothing("null"), gone).await,
             ReferentialAction::SetDefault => {
-                self.change(link, &nothing("default"), &gone).await?;
+                self.change(link, &nothing("default"), gone).await?;
                 // The default may equal the removed key.
-                self.confirm_action(link, &gone).await
+                self.confirm_action(link, gone).await
             }
-            ReferentialAction::Cascade => {
-                if changes.iter().all(|change| change.new.is_none()) {
-                    return self.change(link, &format!("delete from {table}"), &gone).await;
-                }
-                let new: Vec<&Key> =
-                    changes.iter().filter_map(|change| change.new.as_deref()).collect();
-                self.follow(link, &gone, &new).await
+            ReferentialAction::Cascade if is_deleted => {
+                self.change(link, &format!("delete from {table}"), gone).await
             }
+            ReferentialAction::Cascade => self.follow(link, gone, new).await,
         }
     }
 

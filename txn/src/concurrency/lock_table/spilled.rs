@@ -5,12 +5,16 @@
 //! - SPILLED-2. A mark ends with the lease, or after a check has found all the span's replicated
 //!   locks pinned in the table, if none was spilled since the check began.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::keys::successor;
 
 use super::LockTable;
+use crate::api::{LockStrength, TxnMeta};
 use crate::concurrency::span_map::SpanMap;
 use crate::sync::Mutex;
 
@@ -18,6 +22,8 @@ use crate::sync::Mutex;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// That time while a check is running. It may have to pass the tombstones of millions of locks.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(600);
+/// The most marked spans in a range.
+const MAX_MARKS: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Mark {
@@ -60,9 +66,46 @@ impl LockTable {
             && spans.with(|marks| marks.within(start, end).next().is_some())
     }
 
-    /// Marks a span (SPILLED-1).
-    pub fn mark_spilled(&self, start: &Bytes, end: &Bytes, now: Duration) {
-        self.0.spilled.with(|marks| marks.set(start, end, Some(Mark { at: now, is_check: false })));
+    /// Like [`LockTable::has_spilled`], for one key.
+    pub fn may_be_spilled(&self, key: &[u8]) -> bool {
+        self.0.spilled.has_marks.load(Ordering::SeqCst) && self.has_spilled(key, &successor(key))
+    }
+
+    /// Marks a span of a range (SPILLED-1).
+    pub fn mark_spilled(&self, span: Range<&Bytes>, range: Range<&Bytes>, now: Duration) {
+        let mark = Some(Mark { at: now, is_check: false });
+        let [start, end] = [span.start, span.end].map(|key| Bytes::copy_from_slice(key));
+        self.0.spilled.with(|marks| {
+            marks.set(&start, &end, mark);
+            loop {
+                let parts = marks.parts(range.start, range.end);
+                // The neighbours with the longest common prefix are the likeliest to share a table.
+                let closest = parts.windows(2).max_by_key(|pair| {
+                    pair[0].end.iter().zip(&pair[1].start).take_while(|(a, b)| a == b).count()
+                });
+                let Some(pair) = closest.filter(|_| parts.len() > MAX_MARKS) else { break };
+                marks.set(&pair[0].start, &pair[1].end, mark);
+            }
+        });
+    }
+
+    /// Grants a replicated lock as spilled from the start, and returns true, if the table neither
+    /// knows its key nor has room. One of many (`is_bulk`) leaves half of the room to other locks.
+    pub fn grant_spilled(
+        &self,
+        key: &[u8],
+        txn: &TxnMeta,
+        (strength, since): (LockStrength, Option<Timestamp>),
+        is_bulk: bool,
+    ) -> bool {
+        let limit = if is_bulk { self.bulk_keys() / 2 } else { self.bulk_keys() };
+        self.with(key, |state| {
+            let is_spilled = !state.make_room(limit) && !state.keys.contains_key(key);
+            if is_spilled {
+                state.grants.record(&self.0.tenures, key, txn, strength, since);
+            }
+            is_spilled
+        })
     }
 
     /// Drops a transaction's locks on a key of a marked span, if the range has all of them.
@@ -88,19 +131,34 @@ impl LockTable {
         })
     }
 
-    /// Begins the check of a marked span, if one is due (SPILLED-2).
-    pub fn begin_spill_check(&self, start: &Bytes, end: &Bytes, now: Duration) -> bool {
+    /// Begins the check of a range's marks, if one is due, and returns their extent (SPILLED-2).
+    pub fn begin_spill_check(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+        now: Duration,
+    ) -> Option<Range<Bytes>> {
         self.0.spilled.with(|marks| {
             let due = |it: &Mark| it.at + if it.is_check { CHECK_TIMEOUT } else { CHECK_INTERVAL };
-            let is_due = marks.within(start, end).map(due).max().is_some_and(|due| due <= now);
-            if is_due {
-                marks.set(start, end, Some(Mark { at: now, is_check: true }));
+            marks.within(start, end).map(due).max().filter(|due| *due <= now)?;
+            let parts = marks.parts(start, end);
+            for part in &parts {
+                marks.set(&part.start, &part.end, Some(Mark { at: now, is_check: true }));
             }
-            is_due
+            Some(parts.first()?.start.clone()..parts.last()?.end.clone())
         })
     }
 
-    /// Ends a check that has found no spilled lock (SPILLED-2).
+    /// Restarts the interval before the next check of a range's marks.
+    pub fn postpone_spill_check(&self, start: &Bytes, end: &Bytes, now: Duration) {
+        self.0.spilled.with(|marks| {
+            for part in marks.parts(start, end) {
+                marks.set(&part.start, &part.end, Some(Mark { at: now, is_check: false }));
+            }
+        });
+    }
+
+    /// Unmarks a span in which a check has found no spilled lock (SPILLED-2).
     pub fn unmark_spilled(&self, start: &Bytes, end: &Bytes, began: Duration) {
         self.0.spilled.with(|marks| {
             if marks.within(start, end).all(|mark| *mark == Mark { at: began, is_check: true }) {

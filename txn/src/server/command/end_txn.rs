@@ -130,8 +130,9 @@ impl Evaluation<'_> {
         self.commit_versions()?;
         for key in locked {
             // These keys are not latched, so the snapshot cannot show whether a lock was spilled.
-            let may_be_spilled = self.has_spilled && self.eval.descriptor.contains_key(key);
-            if may_be_spilled || self.server.locks.is_replicated(key, id) {
+            if self.server.locks.is_replicated(key, id)
+                || self.server.locks.may_be_spilled(key) && self.eval.descriptor.contains_key(key)
+            {
                 self.remove_lock(key, id, self.write_ts);
             }
         }

@@ -37,6 +37,7 @@ impl Command for Get {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
+        let found = evaluation.spill.rows.take(&self.key);
         if evaluation.answer_bytes >= MAX_ANSWER_BYTES {
             return Ok(Response { resume: self.key.clone(), ..Response::default() });
         }
@@ -59,7 +60,11 @@ impl Command for Get {
         {
             return Ok(response);
         }
-        let outcome = evaluation.reader(txn, mode.map(|mode| mode.strength)).get(&self.key)?;
+        let reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
+        let outcome = match found {
+            Some((intent, newest)) => reader.get_prefetched(&self.key, intent, newest)?,
+            None => reader.get(&self.key)?,
+        };
         let mut outcome = evaluation.read_handed_off(txn, outcome)?;
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if !outcome.conflicts.is_empty() {

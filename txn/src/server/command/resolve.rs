@@ -97,6 +97,9 @@ impl Evaluation<'_> {
         for (at, key) in keys.iter().enumerate() {
             if at % WINDOW_KEYS == 0 {
                 ahead = Window::over(&self.eval.snapshot, keys[at..].iter().take(WINDOW_KEYS))?;
+                if self.has_spilled && !is_unlocked {
+                    self.look_for_spilled(&Vec::from_iter(keys[at..].iter().take(WINDOW_KEYS)))?;
+                }
             }
             let is_replicated = !is_unlocked && self.is_replicated(key, id)?;
             if !mvcc::resolve(

@@ -174,7 +174,7 @@ async fn a_range_removes_the_spilled_locks_of_a_failed_gateway_and_then_stops_lo
     for _ in 0..4 {
         sleep(Duration::from_secs(6)).await;
         cluster.take_work();
-        db.begin(TxnOptions::default()).get_for_update("x".into()).await.unwrap();
+        db.begin(TxnOptions::default()).get_for_update("k0050x".into()).await.unwrap();
         lookups.push(cluster.take_work().lookups);
     }
     assert_eq!(cluster.count(Space::Held), 0);
@@ -382,10 +382,40 @@ async fn the_stored_locks_of_a_page_are_looked_up_together() {
     cluster.take_work();
     txn.get_many_for_update(&keys(200..400)).await.unwrap();
     let lookups = cluster.take_work().lookups;
-    assert!(lookups < 2 * 200 + 20, "{lookups}: more than those of versions and intents");
+    assert!(lookups < 20, "{lookups}");
     let page = txn.scan_rows((key(0), key(200)), Order::Descending, 200, Some(RowLock::UPDATE));
     assert_eq!(page.await.unwrap().len(), 200);
     assert!(cluster.take_work().lookups < 20);
+    txn.commit().await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    let lookups = cluster.take_work().lookups;
+    assert!(lookups < 40, "the release took {lookups}");
+    assert_clean(&cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
+    async fn lookups(cluster: &LocalCluster, db: &Db) -> [usize; 2] {
+        let mut counts = [0; 2];
+        for (count, other) in counts.iter_mut().zip(["a", "x"]) {
+            let mut txn = db.begin(TxnOptions::default());
+            cluster.take_work();
+            txn.get_for_update(other.into()).await.unwrap();
+            *count = cluster.take_work().lookups;
+        }
+        counts
+    }
+    let (cluster, db) = start(config(128, 5), 400).await;
+    let alone = lookups(&cluster, &db).await;
+    let mut large = begin(&db, Isolation::Serializable);
+    large.get_many_for_update(&keys(0..400)).await.unwrap();
+    assert!(cluster.server().locked_keys() <= 64, "half of the table stays free");
+    assert_eq!(lookups(&cluster, &db).await, alone);
+    // The new leaseholder marks all that follows the loaded locks, until its first check.
+    cluster.change_lease(&key(0));
+    sleep(Duration::from_millis(8_500)).await;
+    assert!(lookups(&cluster, &db).await.iter().zip(alone).all(|(now, then)| *now <= then));
+    assert!(free_rows(&db, Update).await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

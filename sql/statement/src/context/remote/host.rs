@@ -404,7 +404,7 @@ fn conclude(
 }
 
 fn deferred_check(check: &ConstraintChanges) -> Option<DeferredCheck> {
-    check.earlier_references(0).ok()?.is_none().then_some(())?;
+    check.earlier_keys(0).ok()?.is_none().then_some(())?;
     let keys = || check.changes.iter().filter_map(|change| change.new.as_deref());
     (check.concern.side == Side::Referring && keys().flatten().all(wire::is_self_describing))
         .then_some(())?;
