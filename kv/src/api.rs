@@ -568,6 +568,8 @@ pub enum RangeEvent {
         summary: Option<ReadSummary>,
         /// The start of the previous lease, or a later timestamp if that is unknown.
         previous_start: Timestamp,
+        /// The incarnation of that lease's holder, or zero if that is unknown.
+        previous_holder: u64,
     },
     /// This replica's lease was succeeded by another's.
     LeaseLost {

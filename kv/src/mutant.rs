@@ -177,6 +177,8 @@ mutants! {
     RollbackDropsLocks "rollback-drops-locks" Nowhere 0;
     /// A lost lock passes although a rival has held it (breaks LOCK-TABLE-HISTORY-1).
     SecondHolderIgnored "second-holder-ignored" Nowhere 0;
+    /// An aborted transaction keeps the locks that a second node has lost (breaks ASYNC-LOCKS-8).
+    SecondFailureIgnored "second-failure-ignored" Nowhere 0;
     /// A lease transfer does not carry the latest grants (breaks LOCK-TABLE-HISTORY-3).
     GrantsStayBehind "grants-stay-behind" Nowhere 0;
     /// SKIP LOCKED returns a row whose commit is in the log (breaks SERVER-PROVISIONAL-6). txn's

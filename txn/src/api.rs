@@ -28,7 +28,7 @@ pub use self::provisional::{CheckVersion, Provisional};
 pub use self::put_run::{PutRun, RunWrite};
 pub(crate) use self::read_lease::spans_covering;
 pub use self::read_lease::{ReadLease, ReadLeaseCall};
-pub use self::response::{BatchError, BatchResponse, ErrorKind, Response};
+pub use self::response::{BatchError, BatchResponse, ErrorKind, FailedLease, Response};
 pub use self::staging::{InFlight, QueryWrites, Recover, Stage};
 pub use self::stock::{Draw, Drawn, Restock};
 use crate::processor::ModifyRow;

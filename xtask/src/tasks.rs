@@ -111,6 +111,9 @@ const LONG_TESTS: &[Task] = &[
     task("handshakes", "10,000 malformed or slow SQL handshakes", &[
         "MERIDIAN_HANDSHAKES=10000 cargo test --locked -p meridian --test processes malformed_and_slow -- --nocapture",
     ]),
+    task("many-locks", "Lock and reference ten million rows, with bounds on memory and CPU time", &[
+        "LOCKED_ROWS=10000000 cargo test --release --locked -p meridian --test processes many_locks -- --ignored --nocapture",
+    ]),
     task("terminal", "The interactive shell and the demo (needs tmux and less)", &[
         "cargo test --locked -p meridian --test processes terminal:: -- --ignored",
     ]),

@@ -166,6 +166,10 @@ impl Node {
         self.process.id().to_string()
     }
 
+    pub(crate) fn cpu_seconds(&self) -> f64 {
+        self.process.usage().cpu_seconds().unwrap()
+    }
+
     /// Returns a memory figure of the process's status, such as `VmHWM`.
     pub(crate) fn memory_kib(&self, field: &str) -> u64 {
         self.process.usage().memory_kib(field).unwrap()

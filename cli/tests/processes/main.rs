@@ -42,6 +42,7 @@ mod launch;
 mod links;
 mod locks;
 mod manual;
+mod many_locks;
 mod metrics;
 mod migrate;
 mod migrate_store;

@@ -484,13 +484,20 @@ fn lease_event(holder: Holder, state: &RangeState, replaced: LeaseReplaced) -> O
     let (is_ours, previous) = (lease.is_held_by(holder), replaced.previous);
     let is_extension = previous.as_ref().is_some_and(|p| p.sequence == lease.sequence);
     let previous_start = previous.as_ref().unwrap_or(&lease).start_ts();
+    let previous_holder = previous.as_ref().map_or(0, |previous| previous.incarnation);
     let was_ours = previous.is_some_and(|previous| previous.is_held_by(holder));
     let descriptor = state.descriptor.clone();
     match is_ours {
         // An extension continues the same sequence, so the in-memory state is still complete.
         true if !is_extension => {
             let summary = replaced.summary;
-            Some(RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start })
+            Some(RangeEvent::LeaseAcquired {
+                descriptor,
+                lease,
+                summary,
+                previous_start,
+                previous_holder,
+            })
         }
         false if was_ours => Some(RangeEvent::LeaseLost { descriptor }),
         _ => None,

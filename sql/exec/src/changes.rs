@@ -378,7 +378,8 @@ impl ChangeLog {
         let types: Vec<_> = places.map(|at| table.columns[at].ty).collect();
         let spool = spools.entry(concern).or_insert_with(|| Spool::new(&types, held.pool()));
         held.shrink(changes.iter().map(KeyChange::bytes).sum());
-        let mut keys = changes.drain(..).filter_map(|change| change.new.or(change.old)).map(Row::from);
+        let mut keys =
+            changes.drain(..).filter_map(|change| change.new.or(change.old)).map(Row::from);
         while let Some(batch) = next_batch(&types, &mut keys, held.pool())? {
             spool.push(batch)?;
         }

@@ -160,6 +160,45 @@ fn lookup_slots(mut inner: &Node) -> Vec<usize> {
     span.prefix.iter().filter_map(slot).collect()
 }
 
+/// Returns whether two slots of a node are the same, or a join equates them in the rows that match.
+pub(crate) fn are_equated(node: &Node, one: usize, other: usize) -> bool {
+    let (low, high) = (one.min(other), one.max(other));
+    let (left, right) = match node {
+        _ if low == high => return true,
+        Node::Project(node::Project { input, exprs }) => {
+            let [low, high] = [low, high].map(|slot| copied_slot(exprs.get(slot)?));
+            return low.zip(high).is_some_and(|(a, b)| grow_stack(|| are_equated(input, a, b)));
+        }
+        Node::Filter(node::Filter { input, .. })
+        | Node::LockSources(node::LockSources { input, .. }) => {
+            return grow_stack(|| are_equated(input, low, high));
+        }
+        Node::Join(join) => (&*join.left, &*join.right),
+        Node::Apply(apply) => (&*apply.input, &*apply.inner),
+        _ => return false,
+    };
+    let width = left.types().len();
+    match node {
+        _ if high < width => grow_stack(|| are_equated(left, low, high)),
+        _ if low >= width => grow_stack(|| are_equated(right, low - width, high - width)),
+        Node::Join(join) => {
+            let mut pairs = join.equal.iter().map(|(a, b)| copied_slot(a).zip(copied_slot(b)));
+            pairs.any(|pair| pair == Some((low, high - width)))
+        }
+        _ => origins(right, high - width).iter().any(|origin| is_looked_up_by(origin, low)),
+    }
+}
+
+/// Returns whether an index lookup equates a column with this slot of the outer row.
+fn is_looked_up_by(Origin { scan, column, is_copy }: &Origin<'_>, outer: usize) -> bool {
+    let (Some(index), [span]) = (scan.table.index(scan.index), scan.spans.as_slice()) else {
+        return false;
+    };
+    let at = index.key.iter().position(|(id, _)| id == column).filter(|_| *is_copy);
+    let values = at.and_then(|at| span.prefix.get(at));
+    matches!(values, Some(KeyValues::One(Expr::Outer { level: 0, slot, .. })) if *slot == outer)
+}
+
 /// A column from which a slot gets its value.
 pub(crate) struct Origin<'n> {
     pub(crate) scan: &'n node::Scan,

@@ -89,6 +89,62 @@ async fn spooled_references_are_checked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spooled_deletions_are_checked_and_cascade() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    ok(
+        client,
+        "create table p (id int primary key); insert into p select generate_series(1, 1001)",
+    )
+    .await;
+    for (action, left) in
+        [("", None), ("initially deferred", None), ("on delete cascade", Some("1001"))]
+    {
+        ok(client, &format!("create table c (p int references p {action})")).await;
+        ok(client, "insert into c values (1), (1001)").await;
+        let delete = "delete from p where id <= 1000";
+        match left {
+            None => assert_eq!(state(client, delete).await, "23503", "{action}"),
+            Some(left) => {
+                ok(client, delete).await;
+                assert_eq!(ok(client, "select min(p) from c").await[0], left);
+            }
+        }
+        ok(client, "drop table c").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_that_assigns_keys_their_values_admits_references() {
+    let engine = engine(&LocalCluster::new());
+    let [referrer, writer] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    let tables = "create table p (id int primary key, n int);
+        create table parts (id int primary key, n int) partition by range (id);
+        create table low partition of parts for values from (0) to (10);
+        create table high partition of parts for values from (10) to (20);
+        create table c (p int references p, part int references parts);
+        insert into p select generate_series(1, 300), 0; insert into parts values (1, 0), (11, 5)";
+    ok(writer, tables).await;
+    ok(writer, "set lock_timeout = '1s'").await;
+    ok(referrer, "begin; insert into c values (1, 1)").await;
+    for write in [
+        "update p set id = id + 0, n = 1",
+        "update parts set id = 1, n = 1 where id = 1",
+        "update parts set id = 1, n = 1 where n = 0",
+        "update p set id = v.id, n = v.n from (values (1, 1), (2, 2)) v (id, n) where v.id = p.id",
+        "merge into p using parts s on s.id = p.id when matched then update set id = s.id, n = 1",
+    ] {
+        ok(writer, "begin; select from p where id = 9").await;
+        ok(writer, write).await;
+        ok(writer, "rollback").await;
+    }
+    // The first rows keep their keys, but the referenced one does not.
+    ok(referrer, "insert into c values (300, 1)").await;
+    ok(writer, "begin; select from p where id = 9").await;
+    assert_eq!(state(writer, "update p set id = id + id / 300").await, "55P03");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_locks_of_a_failed_statement_are_free_when_its_error_is_reported() {
     for prefix in ["", "begin;", "begin; savepoint s;"] {
         let cluster = LocalCluster::new();

@@ -107,6 +107,24 @@ pub struct Response {
     /// The result of `Draw`.
     #[prost(message, optional, boxed, tag = "1210")]
     pub drawn: Option<Box<Drawn>>,
+    /// For `ShowLocks` and a `Refresh` of a lock: the key's last failover. Requires
+    /// `Gate::StoredLocks`.
+    #[prost(message, optional, boxed, tag = "811")]
+    pub failed_lease: Option<Box<FailedLease>>,
+}
+
+/// A lease that ended without passing on its locks.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct FailedLease {
+    /// The incarnation of its holder, or zero if that is unknown.
+    #[prost(fixed64, tag = "1")]
+    pub holder: u64,
+    /// No earlier lease granted a lock from this timestamp on.
+    #[prost(fixed64, tag = "2")]
+    pub start: u64,
+    /// The start of the next lease.
+    #[prost(fixed64, tag = "3")]
+    pub end: u64,
 }
 
 impl Response {

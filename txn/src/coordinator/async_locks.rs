@@ -27,6 +27,9 @@
 //! - ASYNC-LOCKS-7. The anchor's leaseholder grants no lock to a transaction that it counts as
 //!   aborted, such as one that began on a slow clock just after a failover. The read continues
 //!   under a new ID (ASYNC-LOCKS-5).
+//! - ASYNC-LOCKS-8. A leaseholder gives the locks of an aborted transaction to rivals, and its failure
+//!   erases that history. A new ID therefore keeps a lost lock only if the node that lost it also lost
+//!   the anchor, before the transaction could expire.
 //!
 //! A cluster's only node loses its transactions together with its locks, so it starts no rounds.
 //!
@@ -53,8 +56,8 @@ use super::row_lock::{Replication, RowLock};
 use super::sender::{FanOutDeadline, Piece, Sender, request};
 use super::{Isolation, Txn};
 use crate::api::{
-    BatchRequest, HeldLock, LentGrant, LockMode, LockStrength, Put, Refresh, RequestKind, Span,
-    TxnMeta, WaitPolicy,
+    BatchRequest, FailedLease, HeldLock, LOCK_LOST, LentGrant, LockMode, LockStrength, Put,
+    Refresh, RequestKind, ShowLocks, Span, TXN_EXPIRY, TxnMeta, WaitPolicy,
 };
 use crate::sync::{Mutex, MutexGuard};
 
@@ -146,11 +149,17 @@ pub(super) struct AsyncLocks {
     pub(super) has_others: bool,
     /// A request has found the transaction aborted, and it has no new ID yet.
     is_aborted: bool,
+    /// The transaction has a new ID, and has not taken its locks again under it.
+    is_renewed: bool,
 }
 
 impl AsyncLocks {
     fn state(&self) -> Option<MutexGuard<'_, Pending>> {
         self.pending.as_deref().map(state_of)
+    }
+
+    fn grants(&self) -> Vec<Grant> {
+        self.state().map(|state| state.grants.values().cloned().collect()).unwrap_or_default()
     }
 
     /// Adds their rows' pending locks to writes (ASYNC-LOCKS-1).
@@ -234,28 +243,33 @@ impl AsyncLocks {
 }
 
 /// Takes ascending locks again at the read timestamp of `meta`. Never waits for another holder,
-/// which would show that the lock has not excluded it.
+/// which would show that the lock has not excluded it. Returns the failed leases that had granted some,
+/// each with the time of a grant.
 async fn take_again(
     sender: &Sender,
     meta: &TxnMeta,
     grants: Vec<Grant>,
     replicated: bool,
     bound: FanOutDeadline,
-) -> Result<(), TxnError> {
+) -> Result<Vec<(FailedLease, Timestamp)>, TxnError> {
     let refresh = |grant: &Grant| request(RequestKind::Refresh(grant.check(replicated)));
     let batch = |grants: &[Grant]| BatchRequest {
         txn: Some(meta.clone()),
         requests: grants.iter().map(refresh).collect(),
         ..BatchRequest::default()
     };
+    let mut lost = Vec::new();
     for some in grants.chunks(ROUND_LOCKS) {
         let answers = sender.fan_out(some.to_vec(), bound, batch).await;
-        let answers = answers.map_err(TxnError::from_send)?;
-        if let Some(error) = answers.into_iter().find_map(|(_, it)| it.response.error) {
-            return Err(TxnError::from_server(&error.for_lost_lock()));
+        for (grants, answer) in answers.map_err(TxnError::from_send)? {
+            if let Some(error) = answer.response.error {
+                return Err(TxnError::from_server(&error.for_lost_lock()));
+            }
+            let each = grants.iter().zip(answer.response.responses);
+            lost.extend(each.filter_map(|(grant, it)| Some((*it.failed_lease?, grant.since))));
         }
     }
-    Ok(())
+    Ok(lost)
 }
 
 /// The background task that replicates a transaction's pending locks.
@@ -342,7 +356,9 @@ pub(super) async fn replicate(
             return Err(aborted_error());
         }
     }
-    take_again(sender, meta, grants, true, FanOutDeadline { each, end: Duration::MAX }).await
+    take_again(sender, meta, grants, true, FanOutDeadline { each, end: Duration::MAX })
+        .await
+        .map(drop)
 }
 
 fn is_abort(error: &TxnError) -> bool {
@@ -435,7 +451,44 @@ impl Txn {
         let (read_ts, write_ts) = (ts.raw(), self.state.write_ts().max(ts).raw());
         let meta = TxnMeta { read_ts, write_ts, ..self.state.meta.clone() };
         let taken = take_again(&self.sender, &meta, grants, false, self.fan_out_deadline());
-        self.unless_aborted(taken).await?
+        let lost = self.unless_aborted(taken).await??;
+        if lost.is_empty()
+            || !self.locks.asynchronous.is_renewed
+            || self.mutation(Mutant::SecondFailureIgnored)
+        {
+            return Ok(());
+        }
+        Box::pin(self.ensure_lost_with_anchor(&lost)).await
+    }
+
+    /// Enforces ASYNC-LOCKS-8.
+    async fn ensure_lost_with_anchor(
+        &self,
+        lost: &[(FailedLease, Timestamp)],
+    ) -> Result<(), TxnError> {
+        let anchor = &self.state.meta.anchor;
+        let span = Span { start: anchor.clone(), end: successor(anchor) };
+        let requests = vec![request(RequestKind::ShowLocks(ShowLocks { span }))];
+        let batch = Arc::new(BatchRequest { requests, ..BatchRequest::default() });
+        let sent = self.sender.send_to_key(anchor, batch, true, self.op_deadline()).await;
+        let response = sent.map_err(TxnError::from_send)?.response.responses.pop();
+        let is_one_failure = response.and_then(|it| it.failed_lease).is_some_and(|of_anchor| {
+            lost.iter().all(|(lease, since)| {
+                lease.holder == of_anchor.holder
+                    && of_anchor.start <= since.raw()
+                    && lease.end < since.saturating_add(TXN_EXPIRY).raw()
+            })
+        });
+        if is_one_failure { Ok(()) } else { Err(TxnError::retry(LOCK_LOST)) }
+    }
+
+    /// Takes all pending locks again, unless that has been done since the last change of ID.
+    pub(super) async fn complete_renewal(&mut self) -> Result<(), TxnError> {
+        if self.locks.asynchronous.is_renewed {
+            Box::pin(self.verify_locks(self.locks.asynchronous.grants(), self.read_ts())).await?;
+            self.locks.asynchronous.is_renewed = false;
+        }
+        Ok(())
     }
 
     /// True if [`Txn::recover_locks`] must precede the next statement (ASYNC-LOCKS-6).
@@ -445,19 +498,18 @@ impl Txn {
 
     /// Takes all pending locks again, under a new ID if the transaction was aborted.
     pub(super) async fn recover_locks(&mut self) -> Result<(), TxnError> {
-        let mut grants = Vec::new();
         if let Some(mut state) = self.locks.asynchronous.state() {
             // The doubt remains if this future fails or is dropped.
             (state.task, state.is_doubted) = (None, true);
-            grants.extend(state.grants.values().cloned());
         }
         let mut result = match self.is_aborted() {
             true => Err(aborted_error()),
-            false => self.verify_locks(grants.clone(), self.read_ts()).await,
+            false => self.verify_locks(self.locks.asynchronous.grants(), self.read_ts()).await,
         };
         if !self.flushed && result.as_ref().is_err_and(|error| self.renew_after(error)) {
-            result = self.verify_locks(grants, self.read_ts()).await;
+            result = self.complete_renewal().await;
         }
+        self.locks.asynchronous.is_renewed &= result.is_err();
         if let Some(mut state) = self.locks.asynchronous.state() {
             state.is_doubted = result.is_err();
         }
@@ -500,6 +552,7 @@ impl Txn {
         }
         self.abandon();
         self.state.renew(&self.sender.env);
+        self.locks.asynchronous.is_renewed = true;
         (self.flushed, self.commit.staged, self.locks.asynchronous.is_aborted) =
             (false, None, false);
         self.hold(&self.state.meta.anchor.clone());

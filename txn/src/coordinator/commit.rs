@@ -167,6 +167,7 @@ impl Txn {
         // While the buffer has all writes, an abort need not be final (ASYNC-LOCKS-5).
         let mut may_renew = !self.flushed;
         loop {
+            self.complete_renewal().await?;
             let result = self.commit_once().await;
             // A second delivery of that request may have found a timestamp after all.
             if self.commit.has_sent_checks

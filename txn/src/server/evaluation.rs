@@ -17,8 +17,8 @@ use super::prefetch::Window;
 use super::stock::Stock;
 use super::view::Leased;
 use crate::api::{
-    BatchError, BatchRequest, ErrorKind, KeyLocks, LockMode, LockNumbers, LockStrength, Request, RequestKind,
-    Response, Span, TxnMeta, WaitPolicy,
+    BatchError, BatchRequest, ErrorKind, KeyLocks, LockMode, LockNumbers, LockStrength, Request,
+    RequestKind, Response, Span, TxnMeta, WaitPolicy,
 };
 use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
 use crate::mvcc::{Finished, Intent, Owners, Version};

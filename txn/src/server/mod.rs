@@ -415,7 +415,13 @@ impl RangeObserver for Server {
         inner.newest.follow(event);
         inner.recent.end_epoch(event);
         match event {
-            RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start } => {
+            RangeEvent::LeaseAcquired {
+                descriptor,
+                lease,
+                summary,
+                previous_start,
+                previous_holder,
+            } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
                 let began = lease.start_ts();
                 if !inner.env.mutation(Mutant::StockSurvivesLease) {
@@ -457,7 +463,9 @@ impl RangeObserver for Server {
                 // A lease that expired before the previous one served no read within this offset.
                 let first_grant = previous_start.saturating_sub(inner.env.clock.max_offset());
                 let history = history.filter(|_| !inner.env.mutation(Mutant::GrantsStayBehind));
-                let history = history.unwrap_or_else(|| GrantHistory::after_failover(first_grant));
+                let history = history.unwrap_or_else(|| {
+                    GrantHistory::after_failover(*previous_holder, first_grant..began)
+                });
                 inner.locks.begin_tenure(start, end, history);
                 inner.unloaded.began(descriptor);
                 inner.intents.forget(descriptor.id());
@@ -491,7 +499,8 @@ impl RangeObserver for Server {
                     inner.dead.forget(start, end);
                     inner.locks.clear(start, end);
                     let first_grant = until.saturating_sub(inner.env.clock.max_offset());
-                    inner.locks.begin_tenure(start, end, GrantHistory::after_failover(first_grant));
+                    let history = GrantHistory::after_failover(0, first_grant..until);
+                    inner.locks.begin_tenure(start, end, history);
                 }
                 inner.unloaded.merged(merged, right, served_until.is_some());
                 inner.intents.forget(merged.id());

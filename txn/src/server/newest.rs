@@ -111,7 +111,13 @@ mod tests {
         let acquired = |id, summary| {
             let lease = Lease { start: 10, expiration: 20, ..Lease::default() };
             let previous_start = Timestamp::ZERO;
-            RangeEvent::LeaseAcquired { descriptor: range(id), lease, summary, previous_start }
+            RangeEvent::LeaseAcquired {
+                descriptor: range(id),
+                lease,
+                summary,
+                previous_start,
+                previous_holder: 0,
+            }
         };
         assert_eq!(after(acquired(1, None), 1), 10);
         assert_eq!(after(acquired(2, Some(ReadSummary(Bytes::new()))), 2), 20);

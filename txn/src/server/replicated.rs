@@ -150,7 +150,11 @@ impl ServerState {
                     })?;
                     if loaded == MAX_LOADED || !self.locks.has_room(&key, true) {
                         if !self.env.mutation(Mutant::UnloadedLocksUnmarked) {
-                            self.locks.mark_spilled(&key..&end, &start..&end, self.env.clock.monotonic());
+                            self.locks.mark_spilled(
+                                &key..&end,
+                                &start..&end,
+                                self.env.clock.monotonic(),
+                            );
                         }
                         break;
                     }

@@ -59,7 +59,12 @@ impl ServerState {
 
     /// Unmarks the ends of a span that have no spilled locks. Also removes those of the first owner if
     /// it has ended, since its gateway may have failed. After an error, the next check starts again.
-    async fn check_spilled(self: &Arc<Self>, range: &RangeDescriptor, span: Range<Bytes>, began: Duration) {
+    async fn check_spilled(
+        self: &Arc<Self>,
+        range: &RangeDescriptor,
+        span: Range<Bytes>,
+        began: Duration,
+    ) {
         let (start, end) = (&span.start, &span.end);
         let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: false }];
         // The snapshot must have the locks whose proposals are in flight.

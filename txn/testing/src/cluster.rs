@@ -472,7 +472,13 @@ impl LocalCluster {
         let server = Server::new(env, cluster.clone(), cluster.clone(), memory);
         for (descriptor, lease) in cluster.ranges.lock().unwrap().clone() {
             let (summary, previous_start) = (None, start);
-            let event = RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start };
+            let event = RangeEvent::LeaseAcquired {
+                descriptor,
+                lease,
+                summary,
+                previous_start,
+                previous_holder: 0,
+            };
             server.on_event(&event);
         }
         assert!(cluster.server.set(server).is_ok());
@@ -540,6 +546,11 @@ impl LocalCluster {
         self.begin_lease(key, 2);
     }
 
+    /// Like [`LocalCluster::change_lease`], but the lease was lost by a second node.
+    pub fn fail_second_node(&self, key: &[u8]) {
+        self.begin_lease_with(key, 2, None, 2);
+    }
+
     /// Returns the read summary for transferring the lease of a key's range.
     pub async fn prepare_transfer(&self, key: &[u8]) -> ReadSummary {
         self.server().prepare_transfer(&self.range_of(key)).await.summary
@@ -547,7 +558,7 @@ impl LocalCluster {
 
     /// Receives the lease of a key's range by transfer.
     pub fn take_over(&self, key: &[u8], summary: ReadSummary) {
-        self.begin_lease_with(key, 1, Some(summary));
+        self.begin_lease_with(key, 1, Some(summary), 1);
     }
 
     /// Merges a key's range, as if served by another node, into its left neighbour.
@@ -573,10 +584,16 @@ impl LocalCluster {
     }
 
     fn begin_lease(&self, key: &[u8], steps: u64) {
-        self.begin_lease_with(key, steps, None);
+        self.begin_lease_with(key, steps, None, 1);
     }
 
-    fn begin_lease_with(&self, key: &[u8], steps: u64, summary: Option<ReadSummary>) {
+    fn begin_lease_with(
+        &self,
+        key: &[u8],
+        steps: u64,
+        summary: Option<ReadSummary>,
+        previous_holder: u64,
+    ) {
         let (descriptor, lease, previous_start) = {
             let mut ranges = self.ranges.lock().unwrap();
             let found = ranges.iter_mut().find(|(d, _)| d.contains_key(key));
@@ -588,7 +605,13 @@ impl LocalCluster {
         };
         let server = self.server();
         server.on_event(&RangeEvent::LeaseLost { descriptor: descriptor.clone() });
-        server.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start });
+        server.on_event(&RangeEvent::LeaseAcquired {
+            descriptor,
+            lease,
+            summary,
+            previous_start,
+            previous_holder,
+        });
     }
 
     fn write_bound(&self, range: RangeId) -> Timestamp {

@@ -219,7 +219,13 @@ impl Applier {
             // A transferred lease's start comes from another node's clock.
             let _ = self.env.clock.update(lease.start_ts());
             let (summary, previous_start) = (None, lease.start_ts());
-            let event = RangeEvent::LeaseAcquired { descriptor, lease, summary, previous_start };
+            let event = RangeEvent::LeaseAcquired {
+                descriptor,
+                lease,
+                summary,
+                previous_start,
+                previous_holder: 0,
+            };
             self.observer.on_event(&event);
         }
         let mut shown = None;

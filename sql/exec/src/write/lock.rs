@@ -4,14 +4,13 @@
 //!   then loses the value of a key, it is locked FOR UPDATE before its batch ends.
 //! - LOCK-2. The holder of FOR KEY SHARE may go on to update the row, so a wait under the weaker
 //!   lock could deadlock. A statement that can restart releases its locks before that wait.
-//! - LOCK-3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless an
-//!   unlocked read shows that its keys will stay. That read covers upserts, and updates without
-//!   joins.
+//! - LOCK-3. Any other statement that assigns to a key locks FOR UPDATE from the start, unless its
+//!   join or an unlocked read of its first rows shows that its keys will stay.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::node::MergeAction;
-use sql_plan::{Expr, Leaves, Node, OnConflict, node};
+use sql_plan::{Expr, IndexSpan, Leaves, Node, OnConflict, node};
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -21,7 +20,7 @@ use txn::mvcc::Order;
 
 use crate::context::Run;
 use crate::spans::{self, Keys};
-use crate::store;
+use crate::{lineage, store};
 
 /// The lock of a write that removes no key.
 pub(super) const WRITE: RowLock =
@@ -61,10 +60,16 @@ pub(crate) fn assigns_keys(node: &Node) -> bool {
 /// True if a write assigns to a key of its target, or both updates and deletes.
 fn names_keys(node: &Node) -> bool {
     let Some((table, _)) = updated_tables(node) else { return false };
+    let is_own_value = |at: usize, value: &Expr| match (value, node) {
+        (
+            Expr::Slot(slot, _),
+            Node::Update(node::Update { input, .. }) | Node::Merge(node::Merge { input, .. }),
+        ) => lineage::are_equated(input, at, *slot),
+        _ => matches!(value, Expr::Slot(slot, _) if *slot == at),
+    };
     let assigns = |set: &[(usize, Expr)]| {
-        let changes = |at: usize, value: &Expr| !matches!(value, Expr::Slot(own, _) if *own == at);
         let is_set = |at: usize| {
-            set.iter().any(|it| it.0 == at && changes(at, &it.1))
+            set.iter().any(|it| it.0 == at && !is_own_value(at, &it.1))
                 || table.columns[at].generated.is_some()
         };
         store::key_columns(table).any(is_set)
@@ -103,6 +108,10 @@ fn key_assignments<'s>(
     is_predictable.then_some(set)
 }
 
+fn are_pure(spans: &[IndexSpan]) -> bool {
+    spans.iter().all(|span| span.exprs().into_iter().all(Expr::is_pure))
+}
+
 impl Run<'_> {
     /// Returns the savepoint to which the statement may release its locks (LOCK-2).
     fn restart_point(&self) -> Option<txn::db::Savepoint> {
@@ -132,43 +141,77 @@ impl Run<'_> {
 
     /// Predicts whether an update assigns its rows' keys the values that they have.
     async fn will_keep_keys(&mut self, update: &node::Update) -> SqlResult<bool> {
-        let (table, Node::Scan(scan)) = (&*update.table, &*update.input) else { return Ok(false) };
-        let is_predictable =
-            scan.spans.iter().all(|span| span.exprs().into_iter().all(Expr::is_pure));
-        let index = table.index(scan.index).filter(|it| is_predictable && it.is_ordered());
-        let (Some(index), Some(set)) = (index, key_assignments(table, &update.assignments)) else {
+        let Some(set) = key_assignments(&update.table, &update.assignments) else {
             return Ok(false);
         };
-        let mut keys = Vec::new();
-        for found in spans::keys(scan, index, self).await? {
+        let (mut inputs, mut rows) = (vec![&*update.input], 0);
+        while rows < PREVIEWED_ROWS
+            && let Some(input) = inputs.pop()
+        {
+            let (below, exprs) = match input {
+                Node::Append(append) if append.choice.iter().all(|it| are_pure(&it.spans)) => {
+                    let chosen = spans::inputs(append, self).await?;
+                    inputs.extend(chosen.into_iter().map(|at| &append.inputs[at]));
+                    continue;
+                }
+                Node::Project(it) if it.exprs.iter().all(Expr::is_pure) => {
+                    (&*it.input, Some(&it.exprs[..]))
+                }
+                other => (other, None),
+            };
+            let Node::Scan(scan) = below else { return Ok(false) };
+            let Some(found) = self.preview(scan, exprs, &set).await? else { return Ok(false) };
+            rows += found;
+        }
+        Ok(rows > 0)
+    }
+
+    /// Reads the first rows of a scan, from which `exprs` compute those of the update. Returns their
+    /// number, or `None` if a key may change.
+    async fn preview(
+        &mut self,
+        scan: &node::Scan,
+        exprs: Option<&[Expr]>,
+        set: &[&(usize, Expr)],
+    ) -> SqlResult<Option<usize>> {
+        let table = &*scan.table;
+        let index = table.index(scan.index).filter(|it| are_pure(&scan.spans) && it.is_ordered());
+        let Some(index) = index else { return Ok(None) };
+        let (mut keys, mut is_whole) = (Vec::new(), true);
+        for (at, found) in spans::keys(scan, index, self).await?.into_iter().enumerate() {
             match found {
-                Keys::Point(key) => keys.push(key),
+                Keys::Point(key) if at < PREVIEWED_ROWS => keys.push(key),
                 // The update itself reads several spans in one request.
-                Keys::Span(start, end) if keys.is_empty() => {
+                Keys::Span(start, end) if at == 0 => {
                     let page =
                         self.txn.peek_span((start, end), PREVIEWED_ROWS + 1).await.or_sql()?;
                     keys.extend(page.iter().map(|(key, _)| Bytes::copy_from_slice(key)));
+                    is_whole = keys.len() <= PREVIEWED_ROWS;
                 }
-                _ => return Ok(false),
-            }
-            if !(1..=PREVIEWED_ROWS).contains(&keys.len()) {
-                return Ok(false);
+                _ => is_whole = false,
             }
         }
-        let filter = scan.filter.as_ref().filter(|it| it.is_pure());
+        let (filter, mut has_match) = (scan.filter.as_ref().filter(|it| it.is_pure()), false);
         for (_, stored) in self.peek_rows(table, index, &keys).await? {
             let Ok(old) = self.decode(table, Some(&scan.columns), &stored).await else {
-                return Ok(false);
+                return Ok(None);
             };
-            let is_rejected = match filter {
-                Some(filter) => matches!(self.holds(filter, &old).await, Ok(false)),
-                None => false,
-            };
-            if !is_rejected && !self.keeps_values(&set, &old).await {
-                return Ok(false);
+            if let Some(filter) = filter
+                && matches!(self.holds(filter, &old).await, Ok(false))
+            {
+                continue;
             }
+            let mut computed = Vec::new();
+            for expr in exprs.unwrap_or_default() {
+                let Ok(value) = self.eval(expr, &old).await else { return Ok(None) };
+                computed.push(value);
+            }
+            if !self.keeps_values(set, if exprs.is_some() { &computed } else { &old }).await {
+                return Ok(None);
+            }
+            has_match = true;
         }
-        Ok(true)
+        Ok((is_whole || has_match).then_some(keys.len()))
     }
 
     /// Enforces LOCK-3 for one batch of an upsert.

@@ -11,6 +11,7 @@
 //! - LOCK-TABLE-HISTORY-3. A lease transfer carries the range's latest grants along.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -20,7 +21,7 @@ use kv::keys::successor;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::LockTable;
-use crate::api::{LockStrength, TxnMeta};
+use crate::api::{FailedLease, LockStrength, TxnMeta};
 use crate::concurrency::span_map::SpanMap;
 use crate::sync::Mutex;
 
@@ -54,12 +55,16 @@ pub struct GrantHistory {
     /// (LOCK-TABLE-HISTORY-2).
     #[prost(fixed64, optional, tag = "2")]
     complete_from: Option<u64>,
+    #[prost(message, optional, tag = "3")]
+    failed_lease: Option<FailedLease>,
 }
 
 impl GrantHistory {
-    /// The history after the loss of a lease that made all grants from `first_grant` on.
-    pub fn after_failover(first_grant: Timestamp) -> Self {
-        GrantHistory { grants: Vec::new(), complete_from: Some(first_grant.raw()) }
+    /// The history after the loss of a lease that made all grants of a period.
+    pub fn after_failover(holder: u64, period: Range<Timestamp>) -> Self {
+        let (start, end) = (period.start.raw(), period.end.raw());
+        let failed_lease = Some(FailedLease { holder, start, end });
+        GrantHistory { grants: Vec::new(), complete_from: Some(start), failed_lease }
     }
 }
 
@@ -135,6 +140,11 @@ impl LockTable {
         spans.lock().expect("lock poisoned").set(start, end, Some(tenure));
     }
 
+    /// Returns the last lease of a key that failed, if it is known.
+    pub fn failed_lease(&self, key: &[u8]) -> Option<FailedLease> {
+        self.0.tenures.of(key, &successor(key)).1.failed_lease
+    }
+
     /// Returns true if no rival can have held a lock that `txn` took at `since` and lost
     /// (LOCK-TABLE-HISTORY-1, LOCK-TABLE-HISTORY-2).
     pub fn is_undisturbed(
@@ -176,6 +186,7 @@ impl LockTable {
         if is_complete {
             grants.extend(&inherited.grants);
         }
-        GrantHistory { grants, complete_from: inherited.complete_from.filter(|_| is_complete) }
+        let complete_from = inherited.complete_from.filter(|_| is_complete);
+        GrantHistory { grants, complete_from, failed_lease: inherited.failed_lease }
     }
 }

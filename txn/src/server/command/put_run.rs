@@ -85,6 +85,9 @@ impl Command for PutRun {
             keys.push(Bytes::copy_from_slice(key));
             Ok(())
         })?;
+        if evaluation.has_spilled {
+            evaluation.look_for_spilled(&Vec::from_iter(&keys))?;
+        }
         let stored = self.stored(evaluation, txn, &keys, locked_since)?;
         let left = self.write(evaluation, txn, keys.into_iter().zip(stored))?;
         evaluation.batch.prefer_runs();

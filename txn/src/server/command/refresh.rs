@@ -102,7 +102,13 @@ impl Refresh {
         if takes && (mode.replicated || !is_held) {
             evaluation.grant(key, txn, mode, since)?;
         }
-        Ok(Response { skipped: !takes, ..Response::default() })
+        // Only a lock that is older than its transaction's ID needs this (ASYNC-LOCKS-8).
+        let mut failed_lease = None;
+        if txn.stores_locks && self.from_ts < txn.min_ts {
+            let last = evaluation.server.locks.failed_lease(key);
+            failed_lease = last.filter(|it| self.from_ts < it.end).map(Box::new);
+        }
+        Ok(Response { skipped: !takes, failed_lease, ..Response::default() })
     }
 
     /// Fails if another transaction may have written to the span between `from` and `until`.

@@ -379,6 +379,34 @@ async fn a_second_failure_does_not_hide_a_rival() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_failure_of_a_second_node_does_not_hide_the_rival_of_an_aborted_transaction() {
+    for mutant in [None, Some(Mutant::SecondFailureIgnored)] {
+        for (waits, written) in [(false, "a"), (false, "n"), (true, "a"), (true, "n")] {
+            let (cluster, db) = start(mutant).await;
+            let mut txn = both_rows(&db).await;
+            cluster.change_lease(b"a");
+            assert!(!is_locked(&db, "n").await);
+            cluster.fail_second_node(b"n");
+            sleep(if waits { ROUND } else { Duration::ZERO }).await;
+            let result = match txn.begin_statement().await {
+                Ok(()) => commit(txn, &[written]).await,
+                failed => failed,
+            };
+            let found = (is_lost(&result), result.is_ok());
+            assert_eq!(found, (mutant.is_none(), mutant.is_some()), "{waits} {written} {result:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_failure_of_both_ranges_keeps_the_locks() {
+    let (cluster, db) = start(None).await;
+    let txn = both_rows(&db).await;
+    ["a", "n"].iter().for_each(|key| cluster.change_lease(key.as_bytes()));
+    commit(txn, &["a", "n"]).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_setting_and_an_earlier_cluster_version_replicate_each_lock_at_once() {
     for cluster_version in [2, 3] {
         let cluster = LocalCluster::new();
