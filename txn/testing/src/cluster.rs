@@ -5,9 +5,12 @@
 #![allow(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 #![allow(clippy::unwrap_used, reason = "test support: a broken promise must stop the test")]
 
+// `txn` includes this file by its path, which would change the default.
+#[path = "cluster/faults.rs"]
+mod faults;
+
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
-use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -41,11 +44,12 @@ use kv::rpc::{
 use prost::Message;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
-use txn::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, RequestKind};
+use txn::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, RequestKind};
 use txn::concurrency::CacheConfig;
 use txn::mvcc::Version;
 use txn::server::Server;
 
+pub use self::faults::{FaultTrigger, ProposalFault, SendFault};
 use crate::sync::Mutex;
 
 /// Unix milliseconds at which every test begins.
@@ -203,67 +207,6 @@ impl Engine for TestEngine {
     }
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         async { Ok(()) }.boxed()
-    }
-}
-
-/// An injected proposal outcome.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProposalFault {
-    /// Applied, and reported as unknown.
-    UnknownApplied,
-    /// Not applied, and reported as unknown.
-    UnknownLost,
-    /// Not applied, and reported so.
-    Rejected,
-}
-
-/// A fault to inject into the next batches that end with a given request kind.
-pub struct FaultTrigger {
-    /// The kind: see [`kind_of`].
-    pub request: String,
-    /// The fault.
-    pub fate: SendFault,
-    /// The number of batches affected.
-    pub times: u64,
-}
-
-/// A fault in [`Routing::send`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SendFault {
-    /// The batch is lost, and the sender gets an unknown outcome.
-    Lost,
-    /// The batch executes, but the sender gets an unknown outcome.
-    Unanswered,
-    /// The batch is not delivered, and the sender knows it.
-    Unreachable,
-    /// No answer ever comes.
-    Silent,
-    /// Its server refuses it.
-    Refused(ErrorKind),
-    /// The range splits at this key before the batch arrives.
-    Cut(Bytes),
-    /// The batch is delayed by this many milliseconds.
-    Late(u64),
-}
-
-impl FromStr for SendFault {
-    type Err = String;
-
-    fn from_str(way: &str) -> Result<SendFault, String> {
-        Ok(match way.split_once('@') {
-            None if way == "lost" => SendFault::Lost,
-            None if way == "unanswered" => SendFault::Unanswered,
-            None if way == "unreachable" => SendFault::Unreachable,
-            None if way == "silent" => SendFault::Silent,
-            None if way == "aborted" => SendFault::Refused(ErrorKind::Aborted),
-            None if way == "overtaken" => SendFault::Refused(ErrorKind::RetryAt),
-            None if way == "too_large" => SendFault::Refused(ErrorKind::TooLarge),
-            Some(("late", millis)) => {
-                SendFault::Late(millis.parse().map_err(|_| format!("no time: {millis}"))?)
-            }
-            Some(("cut", key)) => SendFault::Cut(Bytes::copy_from_slice(key.as_bytes())),
-            _ => return Err(format!("nothing is {way}")),
-        })
     }
 }
 
