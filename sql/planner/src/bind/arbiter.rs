@@ -10,7 +10,7 @@ use sql_parse::syntax::{self, ConflictTarget};
 use sql_parse::{ConflictKey, Expression, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::Datum;
 use sqlparser::ast;
 
 use super::implication::implies;
@@ -118,15 +118,7 @@ impl Binder<'_> {
             std::mem::replace(&mut self.origin.source_map, expression.source_map.clone());
         let bound = self.within(level, |binder| binder.expr(&expression.ast));
         self.origin.source_map = source_map;
-        let (mut expr, _) = bound?;
-        // A cast to text means the same whether it is written or implied.
-        expr.change(0, &mut |part, _| {
-            if let Expr::Cast { ty: SqlType::Text, explicit, .. } = part {
-                *explicit = false;
-            }
-            true
-        });
-        Ok(expr)
+        Ok(super::implication::with_implicit_casts(&bound?.0))
     }
 
     /// Binds an index column as an expression over the table's columns.

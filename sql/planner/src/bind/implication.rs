@@ -1,4 +1,4 @@
-//! Proves that one condition implies another, to match the predicates of partial indexes.
+//! Proves that one condition implies another, for partial indexes and CHECK constraints.
 
 use sql_catalog::CatalogView;
 use sql_catalog::function::Function;
@@ -22,8 +22,31 @@ pub(crate) fn implies(
     catalog: &dyn CatalogView,
 ) -> Expr {
     let mut prover = Prover { functions, catalog, steps: 0 };
-    let (given, wanted) = (prover.normalized(given), prover.normalized(wanted));
+    let [given, wanted] = [given, wanted].map(|it| prover.normalized(&with_implicit_casts(it)));
     prover.prove(&given, &wanted)
+}
+
+/// Like [`implies`], for the claim that `check` is false, and not only NULL.
+pub(crate) fn refutes(
+    given: &Expr,
+    check: &Expr,
+    functions: &'static Functions,
+    catalog: &dyn CatalogView,
+) -> Expr {
+    let prover = Prover { functions, catalog, steps: 0 };
+    implies(given, &prover.opposite(&prover.normalized(check)), functions, catalog)
+}
+
+/// Returns a copy for comparisons, in which it does not show whether a cast to `text` was written.
+pub(crate) fn with_implicit_casts(expr: &Expr) -> Expr {
+    let mut expr = expr.clone();
+    expr.change(0, &mut |part, _| {
+        if let Expr::Cast { ty: SqlType::Text, explicit, .. } = part {
+            *explicit = false;
+        }
+        true
+    });
+    expr
 }
 
 fn truth(value: bool) -> Expr {
@@ -103,6 +126,26 @@ impl Prover<'_> {
             (Expr::Slot(..), Some(equals)) => self.call(equals, vec![tested.clone(), truth(value)]),
             _ => condition.clone(),
         }
+    }
+
+    /// Returns a condition that is true only where a normalized one is false.
+    fn opposite(&self, condition: &Expr) -> Expr {
+        const OPPOSITES: [(&str, &str); 6] =
+            [("=", "<>"), ("<>", "="), ("<", ">="), (">=", "<"), (">", "<="), ("<=", ">")];
+        grow_stack(|| match condition {
+            Expr::And(parts) => connect(true, parts.iter().map(|part| self.opposite(part))),
+            Expr::Or(arms) => connect(false, arms.iter().map(|arm| self.opposite(arm))),
+            Expr::Not(inner) => (**inner).clone(),
+            Expr::IsNull(_) => Expr::Not(Box::new(condition.clone())),
+            Expr::Call { function, args, .. } if self.comparison(condition).is_some() => {
+                let found = OPPOSITES.into_iter().find(|(name, _)| {
+                    self.functions.operators(name).iter().any(|it| it.function == function.oid)
+                });
+                let opposite = found.and_then(|(_, name)| self.operator_like(name, function));
+                opposite.map_or(truth(false), |opposite| self.call(opposite, args.clone()))
+            }
+            _ => truth(false),
+        })
     }
 
     fn prove(&mut self, given: &Expr, wanted: &Expr) -> Expr {

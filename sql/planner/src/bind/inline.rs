@@ -224,18 +224,35 @@ fn may_replace(args: &[Expr], uses: &[usize]) -> bool {
         return false;
     }
     args.iter().zip(uses).all(|(arg, uses)| {
-        *uses == 1 || !arg.is_volatile() && (*uses == 0 || arg.size() <= SMALL && !arg.waits())
+        *uses == 1
+            || columns_of(arg).is_some()
+            || !arg.is_volatile() && (*uses == 0 || arg.size() <= SMALL && !arg.waits())
     })
 }
 
-/// Replaces a parameter with its argument.
+/// Returns the columns of an argument that is a table's whole row.
+fn columns_of(arg: &Expr) -> Option<&[Expr]> {
+    let Expr::Cast { input, ty: SqlType::Composite(_), explicit: false } = arg else { return None };
+    let Expr::Row(columns, Some(_)) = &**input else { return None };
+    columns
+        .iter()
+        .all(|it| matches!(it, Expr::Slot(..) | Expr::Outer { .. }))
+        .then_some(&columns[..])
+}
+
+/// Replaces a parameter with its argument, and a field of a whole row with its column.
 fn replace(part: &mut Expr, depth: usize, args: &[Expr]) -> bool {
-    let Expr::Param(at, _) = part else { return true };
-    if let Some(arg) = args.get(*at) {
-        let mut arg = arg.clone();
-        arg.lift(depth);
-        *part = arg;
-    }
+    let value = match &*part {
+        Expr::Param(at, _) => args.get(*at),
+        Expr::Field(row, field, ty) if let Expr::Param(at, _) = **row => {
+            let columns = args.get(at).and_then(columns_of);
+            columns.and_then(|columns| columns.get(*field)).filter(|column| column.ty() == *ty)
+        }
+        _ => None,
+    };
+    let Some(value) = value else { return true };
+    *part = value.clone();
+    part.lift(depth);
     false
 }
 

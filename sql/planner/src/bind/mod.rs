@@ -111,7 +111,7 @@ pub use deparse::deparse_policy;
 pub use deparse::explicit_expression;
 pub(crate) use deparse::{deparse_expression, deparse_view};
 pub(crate) use fold::{constant_cast, fold_call};
-pub(crate) use implication::implies;
+pub(crate) use implication::{implies, refutes, with_implicit_casts};
 pub use inline::statements_of;
 pub(crate) use leakproof::is_leakproof;
 pub(crate) use literals::with_literals;

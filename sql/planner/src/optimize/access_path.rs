@@ -5,9 +5,9 @@
 //! is clearly cheaper: at worst the index costs a second read for each row, whereas a needless table
 //! scan has no bound and conflicts with every writer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use sql_catalog::descriptor::{IndexDescriptor, IndexId};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::search::IndexSearch;
 use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, PlanMethod, node};
 use sql_values::types::{Datum, SqlType};
@@ -35,6 +35,10 @@ const MIN_COSTED_ROWS: f64 = 100.0;
 const CLEAR_MARGIN: f64 = 1.5;
 /// The least share of the rows for which a parameter or the time leads to a table scan.
 const MIN_SCANNED_SHARE: f64 = 0.2;
+/// Added for a row that another restricted index might not read. The column cache may lack it.
+const DISCARDED_ROW: f64 = 0.1;
+/// Added for a path that reads all rows of another, since its range may be fuller than estimated.
+const WIDER_PATH: f64 = 4.0 * cost::ROUND_TRIP;
 
 /// How well an index fits. Greater is better, and earlier fields count first.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +123,24 @@ struct Path {
     is_ordered: bool,
     /// See [`node::Scan::implies_predicate`].
     proof: Option<Box<Expr>>,
+}
+
+impl Path {
+    /// Returns the columns that all its spans restrict.
+    fn columns(&self, table: &TableDescriptor) -> Vec<ColumnId> {
+        let used = |span: &IndexSpan| span.prefix.len() + usize::from(!span.bounds.is_empty());
+        let count = self.found.spans.iter().map(used).min().unwrap_or(0);
+        let key = table.index(self.index).into_iter().flat_map(|index| &index.key);
+        key.take(count).map(|(id, _)| *id).collect()
+    }
+
+    /// True if it restricts the other's columns and more, and is ordered as well.
+    fn is_narrower_than(&self, other: &Path, table: &TableDescriptor) -> bool {
+        let (own, others) = (self.columns(table), other.columns(table));
+        (self.is_ordered || !other.is_ordered)
+            && own.len() > others.len()
+            && others.iter().all(|id| own.contains(id))
+    }
 }
 
 /// Returns a path for each index. The first has the best score.
@@ -243,7 +265,9 @@ fn cheapest(
             false => 1.0,
             true if is_narrowed && restricted().next().is_none() => 1.0,
             true if !path.score.primary && !gives_order => return None,
-            true if restricted().next().is_none() || path.index == favorite.index => 1.0,
+            true if restricted().next().is_none() => 1.0,
+            // The matching rows may all lie at the far end of the order.
+            true if path.index == favorite.index => CLEAR_MARGIN,
             true if scan.is_locking() || !table.is_large() => return None,
             true if path.score.sorted && !restricted().any(|other| other.is_ordered) => {
                 CLEAR_MARGIN
@@ -260,12 +284,19 @@ fn cheapest(
             true => read,
             false => scan_cost::with_cache(read, scan, path.index, &path.found.spans),
         };
-        let read = match is_narrowed {
-            true => {
-                scan_cost::within_predicate(read, rows, scan, path.index, &path.found.spans, facts)
-            }
+        let mut read = match is_narrowed {
+            true => scan_cost::within_predicate(read, rows, scan, path.index, facts),
             false => read,
         };
+        if !path.found.spans.is_empty() && !path.score.unique {
+            let rivals = || restricted().filter(|other| other.index != path.index);
+            if rivals().next().is_some() && !is_narrowed {
+                read.run += ((read.rows - rows) * DISCARDED_ROW).clamp(0.0, cost::FULL_SCAN);
+            }
+            if rivals().any(|other| other.is_narrower_than(path, &scan.table)) {
+                read.startup += WIDER_PATH;
+            }
+        }
         let read = Cost { rows: rows.min(read.rows), ..read };
         let cost = if path.is_ordered { read } else { read.sorted(demand.rows) };
         Some(margin * cost.up_to(cost::fraction(demand.rows, cost.rows)))
@@ -413,27 +444,54 @@ fn union(
     facts: &Facts<'_>,
 ) -> Option<Node> {
     let Expr::Or(arms) = &parts[at] else { return None };
-    if arms.len() > MAX_UNION_ARMS {
-        return None;
-    }
-    let mut groups: BTreeMap<IndexId, Vec<Expr>> = BTreeMap::new();
-    for arm in arms {
-        let Path { score, index, .. } = best(scan, conjuncts_of(arm), facts)?;
-        if !(score.is_selective() || allows_wide && score.is_restricted()) {
-            return None;
+    let mut others = [&parts[..at], &parts[at + 1..]].concat();
+    let is_narrow = |path: &Path| {
+        path.score.is_selective()
+            || allows_wide
+                && (path.score.is_restricted()
+                    || matches!(path.proof.as_deref(), Some(Expr::Const(..))))
+    };
+    // The arms by their index. Those without one search inverted indexes.
+    let mut groups: BTreeMap<Option<IndexId>, Vec<Expr>> = BTreeMap::new();
+    let mut room = MAX_UNION_ARMS.checked_sub(arms.len())?;
+    let mut pending: VecDeque<Expr> = arms.iter().cloned().collect();
+    while let Some(arm) = pending.pop_front() {
+        let own = conjuncts_of(&arm);
+        // The other conditions may supply the leading columns of the arm's index.
+        let with_others = || {
+            let path = best(scan, &[own, &others[..]].concat(), facts)?;
+            (is_narrow(&path) && path.found.enforced[..own.len()].contains(&true)).then_some(path)
+        };
+        let index =
+            best(scan, own, facts).filter(is_narrow).or_else(with_others).map(|it| it.index);
+        if index.is_some() || search::matching(scan, own, None, facts).is_some() {
+            groups.entry(index).or_default().push(arm);
+            continue;
         }
-        groups.entry(index).or_default().push(arm.clone());
+        // `a AND (b OR c)` becomes two arms.
+        let (at, nested) = own.iter().enumerate().find_map(|(at, part)| match part {
+            Expr::Or(nested) => Some((at, nested)),
+            _ => None,
+        })?;
+        room = room.checked_sub(nested.len() * own.len())?;
+        let split = |part| Expr::And([&own[..at], conjuncts_of(part), &own[at + 1..]].concat());
+        pending.extend(nested.iter().map(split));
     }
     if groups.len() < 2 {
         return None;
     }
-    let mut others = [&parts[..at], &parts[at + 1..]].concat();
     let mut inputs = Vec::new();
-    for group in groups.into_values() {
+    for (index, group) in groups {
         let group = if let [only] = group.as_slice() { only.clone() } else { Expr::Or(group) };
         let parts = [&others[..], conjuncts_of(&group)].concat();
-        let path = best(scan, &parts, facts)?;
-        inputs.push(read_by(scan.clone(), parts, path));
+        inputs.push(if index.is_some() {
+            let path = best(scan, &parts, facts)?;
+            read_by(scan.clone(), parts, path)
+        } else {
+            let search = Some(search::matching(scan, &parts, None, facts)?);
+            let (index, filter) = (scan.table.primary_id(), conjunction(parts));
+            Node::Scan(node::Scan { index, spans: Vec::new(), search, filter, ..scan.clone() })
+        });
         others.push(Expr::Not(Box::new(is_true(group))));
     }
     Some(Node::Append(node::Append::of(inputs)))

@@ -8,7 +8,8 @@ use sql_plan::{Expr, JoinKind, Node, Plan, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
-use super::facts::{Facts, conjuncts};
+use super::disjunction::factored;
+use super::facts::{Facts, conjunction, conjuncts};
 use super::question::Question;
 use crate::bind;
 
@@ -68,9 +69,17 @@ fn computed(
     found
 }
 
+fn is_same(known: &Expr, part: &Expr) -> bool {
+    known == part
+        || std::mem::discriminant(known) == std::mem::discriminant(part)
+            && known.ty() == part.ty()
+            && known.size() == part.size()
+            && bind::with_implicit_casts(known) == bind::with_implicit_casts(part)
+}
+
 fn read(expr: &mut Expr, known: &[(usize, Expr)]) {
     expr.change(0, &mut |part, depth| {
-        let column = known.iter().find(|(_, known)| depth == 0 && known == part);
+        let column = known.iter().find(|(_, known)| depth == 0 && is_same(known, part));
         if let Some((slot, known)) = column {
             *part = Expr::Slot(*slot, known.ty());
         }
@@ -94,8 +103,8 @@ fn is_filled(
     holding.iter().any(|held| matches!(held, Expr::Slot(at, _) if columns[*at] == *predicate))
 }
 
-/// Replaces indexed expressions with their hidden columns, in scan filters and the projections
-/// above.
+/// Replaces indexed expressions with their hidden columns, in scan filters and in the projections
+/// and aggregates above.
 pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = super::over_inputs(node, &mut |input| read_columns(input, facts));
     match &mut node {
@@ -118,6 +127,13 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
             if !known.is_empty() {
                 exprs.iter_mut().for_each(|expr| read(expr, &known));
             }
+        }
+        Node::Aggregate(node::Aggregate { input, keys, aggregates, .. }) => {
+            let known = shown(input, facts);
+            let extremes =
+                aggregates.iter_mut().filter(|call| matches!(&*call.function.name, "min" | "max"));
+            let exprs = extremes.flat_map(|call| &mut call.args).chain(keys);
+            exprs.for_each(|expr| read(expr, &known));
         }
         _ => {}
     }
@@ -247,6 +263,11 @@ pub(super) fn predicate_proofs(
         };
         let Expr::Case { mut branches, .. } = expr else { return None };
         let (condition, _) = branches.pop().filter(|_| table.indexes.iter().any(is_last))?;
+        // The scan's conditions have usually been rewritten in this way.
+        let condition = match conjunction(factored(condition.clone(), facts)) {
+            Some(rewritten) if rewritten != condition => Expr::Or(vec![condition, rewritten]),
+            _ => condition,
+        };
         let proof = bind::implies(&given, &condition, facts.functions, facts.catalog);
         let may_hold = match &proof {
             Expr::Const(value, _) => *value == Datum::Bool(true),

@@ -148,6 +148,9 @@ impl KeyColumn {
             Expr::Cast { input, ty: SqlType::Text, .. } => {
                 matches!(input.ty().base(), SqlType::Varchar(_) | SqlType::Citext) && self.is(input)
             }
+            Expr::Cast { input, ty: SqlType::Varchar(None), .. } => {
+                matches!(input.ty().base(), SqlType::Text | SqlType::Varchar(_)) && self.is(input)
+            }
             Expr::Cast { input, ty: SqlType::Oid, .. } => {
                 input.ty().form() == Form::Oid && self.is(input)
             }

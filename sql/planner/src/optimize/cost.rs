@@ -38,7 +38,7 @@ const RESTART: f64 = 5.0;
 const LOOKUPS_PER_REQUEST: f64 = 100.0;
 /// Matching rows are rarely spread evenly, so a plan that stops early is assumed to read this many
 /// times its proportional share.
-const EARLY_STOP_MARGIN: f64 = 2.0;
+pub(super) const EARLY_STOP_MARGIN: f64 = 2.0;
 /// Keeps products of estimates finite.
 const MAX_ESTIMATE: f64 = 1e30;
 

@@ -7,6 +7,7 @@
 use sql_plan::{Expr, Node, Plan, PlanCacheMode};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
+use sql_values::types::datetime::DAY;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::conjuncts_of;
@@ -23,6 +24,7 @@ const MAX_CONDITIONS: usize = 32;
 const SAMPLED_ELEMENTS: usize = 4;
 /// The factor between the estimates of neighbouring classes.
 const CLASS_FACTOR: f64 = 4.0;
+const MINUTES_PER_DAY: f64 = 1_440.0;
 const FALSE: u8 = 0;
 const TRUE: u8 = 1;
 const NULL: u8 = u8::MAX - 1;
@@ -168,6 +170,10 @@ fn answer(question: &Question, value: &dyn Fn(&Expr) -> Option<Datum>) -> Option
         Question::Is(parameter, constant) => Some((value(parameter)? == value(constant)?).into()),
         Question::Size(size) => Some(magnitude(match value(size)? {
             Datum::Array(items) => items.len() as f64,
+            Datum::Interval { months, days, micros } => {
+                let days = 30.0 * f64::from(months) + f64::from(days) + micros as f64 / DAY as f64;
+                (days * MINUTES_PER_DAY).abs()
+            }
             number => number.as_f64()?,
         })),
         Question::Equal(column, other) => match value(other)? {

@@ -1,33 +1,72 @@
 //! Derives conditions from an OR that joins and scans can use on their own.
 
-use sql_plan::Expr;
+use sql_plan::{Expr, node};
 use sql_values::stack::grow_stack;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, Form, SqlType};
 
 use super::constraint::is_repeatable;
 use super::facts::{Comparison, Facts, Side, conjunction, conjuncts, conjuncts_of, side};
 
+/// The longest list of columns that becomes an OR.
+const MAX_LISTED_COLUMNS: usize = 8;
+
 /// Splits a condition into conjuncts, rewriting `(a AND b) OR (a AND c)` as `a AND (b OR c)`.
-/// Also frees comparisons from `NOT (a OR b)` and `a = true`.
+/// Also frees comparisons from NOT, `= true` and `= false`.
 pub(super) fn factored(condition: Expr, facts: &Facts<'_>) -> Vec<Expr> {
-    let is_comparison = |part: &Expr| matches!(part, Expr::Call { function, .. } if facts.comparison(function).or(facts.negated_comparison(function)).is_some());
+    let is_comparison = |part: &Expr| {
+        let Expr::Call { function, .. } = part else { return false };
+        facts.comparison(function).or(facts.negated_comparison(function)).is_some()
+    };
+    let again = |part: Expr| grow_stack(|| factored(part, facts));
+    let not = |part: Expr| Expr::Not(Box::new(part));
     let each = |part| match part {
         Expr::Or(arms) => grow_stack(|| factor(arms, facts)),
         Expr::Not(negated) => match *negated {
-            Expr::Or(arms) if arms.iter().all(is_comparison) => {
-                arms.into_iter().map(|arm| Expr::Not(Box::new(arm))).collect()
+            Expr::Not(test) if facts.never_fails(&test) => again(*test),
+            Expr::Or(arms)
+                if arms.iter().all(|arm| is_comparison(arm) || facts.never_fails(arm)) =>
+            {
+                arms.into_iter().map(not).flat_map(again).collect()
             }
-            other => vec![Expr::Not(Box::new(other))],
+            Expr::And(parts) if parts.iter().all(is_comparison) => {
+                vec![Expr::Or(parts.into_iter().map(not).collect())]
+            }
+            Expr::IsDistinct { sides, .. } if matches!(sides.1, Expr::Const(Datum::Null, _)) => {
+                vec![Expr::IsNull(Box::new(sides.0))]
+            }
+            other => vec![not(other)],
         },
         Expr::Call { function, mut args, .. }
             if facts.comparison(&function) == Some(Comparison::Equal)
-                && matches!(&args[..], [test, Expr::Const(Datum::Bool(true), _)] if is_comparison(test)) =>
+                && matches!(&args[..], [test, Expr::Const(Datum::Bool(_), _)] if is_comparison(test)) =>
         {
-            vec![args.swap_remove(0)]
+            let holds = matches!(args[1], Expr::Const(Datum::Bool(true), _));
+            let test = args.swap_remove(0);
+            vec![if holds { test } else { not(test) }]
         }
         part => vec![part],
     };
     conjuncts(condition).into_iter().flat_map(each).collect()
+}
+
+/// Rewrites `value IN (a, b)` over columns as an OR, whose arms can use different indexes.
+pub(super) fn of_columns(part: Expr) -> Expr {
+    match part {
+        Expr::InList { input, list, equals }
+            if node::Filter::is_one_time(&input)
+                && input.ty().form() != Form::Record
+                && (2..=MAX_LISTED_COLUMNS).contains(&list.len())
+                && list.iter().all(|item| item.is_pure() && !item.slots().is_empty()) =>
+        {
+            let arm = |item| Expr::Call {
+                function: equals.into(),
+                args: vec![(*input).clone(), item],
+                ty: SqlType::Bool,
+            };
+            Expr::Or(list.into_iter().map(arm).collect())
+        }
+        part => part,
+    }
 }
 
 fn factor(arms: Vec<Expr>, facts: &Facts<'_>) -> Vec<Expr> {
@@ -51,8 +90,14 @@ fn factor(arms: Vec<Expr>, facts: &Facts<'_>) -> Vec<Expr> {
 
 /// Returns the condition on one side of a join that an OR over both sides implies.
 pub(super) fn implied_for(of: Side, part: &Expr, width: usize, facts: &Facts<'_>) -> Option<Expr> {
+    implied(part, &|term| side(term, width) == of && facts.never_fails(term))
+}
+
+/// Reduces each arm of an OR to its usable terms, if each has some.
+pub(super) fn implied(part: &Expr, is_usable: &dyn Fn(&Expr) -> bool) -> Option<Expr> {
     let Expr::Or(arms) = part else { return None };
-    let is_usable = |term: &&Expr| side(term, width) == of && facts.never_fails(term);
-    let each = |arm| conjunction(conjuncts_of(arm).iter().filter(is_usable).cloned().collect());
+    let each = |arm| {
+        conjunction(conjuncts_of(arm).iter().filter(|term| is_usable(term)).cloned().collect())
+    };
     arms.iter().map(each).collect::<Option<_>>().map(Expr::Or)
 }

@@ -12,7 +12,7 @@ pub(crate) use sql_plan::conjuncts;
 use sql_plan::{Expr, Node, Plan, PlanMethod, PlanOptions, SubqueryKind, node};
 use sql_values::error::SqlError;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 
 use super::question::{Question, is_of_parameters};
 use super::statistics::{self, StatisticsSource, TableProfile};
@@ -236,6 +236,10 @@ impl<'a> Facts<'a> {
 
     /// Returns a type's equality function.
     pub(crate) fn equality(&self, ty: SqlType) -> Option<&'static Function> {
+        const ENUM_EQUALS: u32 = 3508;
+        if ty.form() == Form::Enum {
+            return self.functions.function(ENUM_EQUALS);
+        }
         let exact = ParamType::Exact(ty.base());
         let operators = self.functions.operators("=");
         let found = operators.iter().find(|o| o.left == Some(exact) && o.right == exact);

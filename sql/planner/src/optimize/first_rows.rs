@@ -1,6 +1,7 @@
 //! Plans that yield their first rows early, for nodes that would otherwise read their whole input:
 //! a merge of ordered inputs, a sort of ties only, and grouping in index order.
 
+use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::family::{Bound, KeySource, Strategy};
 use sql_catalog::function::Body;
 use sql_plan::node::{self, SortMethod};
@@ -10,10 +11,11 @@ use sql_values::types::{Datum, SqlType};
 use super::cost;
 use super::demand::{Demand, SlotSet};
 use super::estimate::{Profile, profile};
-use super::facts::Facts;
+use super::facts::{Facts, conjuncts_of};
 use super::join_graph::Planner;
 use super::limit::{needs_reversal, provide_order, through};
 use super::properties::{is_constant, is_reorderable};
+use super::pushdown::push;
 use super::selectivity::{column_of, groups};
 
 /// The most leading keys of a sort for which an index is sought.
@@ -50,6 +52,40 @@ pub(super) fn merged(
     }
     let method = if is_divided { SortMethod::Concatenate } else { SortMethod::Merge };
     node::Sort::by(method, Node::Append(append), keys.to_vec())
+}
+
+/// Plans ASC NULLS FIRST or DESC NULLS LAST as two scans, because an index has its NULLs at the other end.
+pub(super) fn nulls_apart(
+    scan: &node::Scan,
+    demand: Demand<'_>,
+    planner: Planner,
+    facts: &Facts<'_>,
+) -> Option<Node> {
+    let keys = demand.rows.and(Some(demand.order))?;
+    let first = keys.first().filter(|key| key.nulls_first != key.descending)?;
+    let Expr::Slot(slot, _) = first.expr else { return None };
+    let (whole, is_null) = (Node::Scan(scan.clone()), Expr::IsNull(Box::new(first.expr.clone())));
+    let decides_nulls =
+        |part: &Expr| *part == is_null || facts.rejects_nulls(part, &|at| at == slot);
+    let applies = keys.iter().all(|key| matches!(key.expr, Expr::Slot(..)))
+        && scan.limit.is_none()
+        && !facts.never_null(&first.expr, &whole)
+        && !scan.filter.iter().flat_map(conjuncts_of).any(decides_nulls)
+        && is_reorderable(&whole, facts);
+    applies.then_some(())?;
+    let plan = |test: Expr| planner(push(whole.clone(), vec![test], facts), demand, facts);
+    let mut values = plan(Expr::Not(Box::new(is_null.clone())));
+    let has_column =
+        |index: &IndexDescriptor| index.key.iter().any(|(id, _)| *id == scan.columns[slot]);
+    let is_indexed =
+        matches!(&values, Node::Scan(it) if it.table.index(it.index).is_some_and(has_column));
+    (is_indexed && provide_order(&mut values, keys, facts)).then_some(())?;
+    let mut nulls = plan(is_null);
+    if !provide_order(&mut nulls, keys, facts) {
+        nulls = node::Sort::of(nulls, keys.to_vec());
+    }
+    let both = Node::Append(node::Append::of(vec![nulls, values]));
+    Some(node::Sort::by(SortMethod::Concatenate, both, keys.to_vec()))
 }
 
 /// True if the inputs are partitions with ascending ranges of the key, none of which has a NULL.

@@ -68,7 +68,7 @@ pub(super) struct Predicate {
     pub(super) relations: Set,
     /// The dependent relation in whose join condition it is. `None` if it filters joined rows.
     pub(super) owner: Option<usize>,
-    is_hashable: bool,
+    pub(super) is_hashable: bool,
     /// For a hashable equality: the relations and values of each operand.
     operands: Option<[(Set, Column); 2]>,
     /// Identifies the class of equal columns that the operands belong to.

@@ -10,8 +10,9 @@ use sql_values::stack::grow_stack;
 use super::cost::Cost;
 use super::demand::Demand;
 use super::estimate::profile;
-use super::facts::{Facts, add_outer_level, to_inner};
+use super::facts::{Facts, add_outer_level, slots, to_inner};
 use super::join_graph::{Graph, Planner, Predicate, Relation};
+use super::properties::is_constant;
 
 /// The plan of a relation for one outer row, which it reads by the graph's slot numbers.
 pub(super) struct Lookup {
@@ -46,7 +47,11 @@ impl Lookups {
         if graph.pinned & (1 << relation) != 0 && !target.source.as_ref().is_some_and(is_table) {
             return None;
         }
-        let useful = on.iter().filter(|at| may_use_index(target, &graph.predicates[**at]));
+        let is_free = graph.pinned == 0;
+        if is_free && matches!(on, [only] if is_decided(target, &graph.predicates[*only], facts)) {
+            return None;
+        }
+        let useful = on.iter().filter(|at| may_use_index(target, &graph.predicates[**at], is_free));
         let entry = self.known.entry((relation, useful.copied().collect()));
         entry.or_insert_with_key(|(_, on)| plan(graph, target, on, self.planner, facts)).clone()
     }
@@ -66,16 +71,41 @@ fn is_table(node: &Node) -> bool {
     })
 }
 
-fn may_use_index(relation: &Relation, predicate: &Predicate) -> bool {
+/// True if a large relation has one value in the joined column. Each lookup would read all its rows,
+/// but be estimated for an average value.
+fn is_decided(relation: &Relation, predicate: &Predicate, facts: &Facts<'_>) -> bool {
+    const MANY_ROWS: f64 = 32.0;
+    let Some(source) = relation.source.as_ref().filter(|_| relation.cost.rows > MANY_ROWS) else {
+        return false;
+    };
+    let mut own = predicate.expr.slots().into_iter().filter(|slot| relation.slots.contains(slot));
+    let columns = slots(source);
+    own.all(|slot| is_constant(&columns[slot - relation.slots.start], source, facts))
+}
+
+/// With `may_wait`, a subquery or a user's function may compute the key from the outer row.
+fn may_use_index(relation: &Relation, predicate: &Predicate, may_wait: bool) -> bool {
+    let is_own = |slot: &usize| relation.slots.contains(slot);
+    let (mut is_computed, mut waits_for_row) = (false, false);
+    predicate.expr.parts(&mut |operand| {
+        if operand.slots().iter().any(is_own) {
+            is_computed |= !matches!(operand, Expr::Slot(..));
+            waits_for_row |= operand.waits();
+        }
+    });
     let is_indexed = |slot: usize| match &relation.source {
         Some(Node::Scan(scan)) => {
             let mut keys = scan.table.indexes.iter().flat_map(|index| &index.key);
-            keys.any(|(id, _)| *id == scan.columns[slot - relation.slots.start])
+            keys.any(|(id, _)| {
+                *id == scan.columns[slot - relation.slots.start]
+                    || is_computed && scan.table.index_computing(*id).is_some()
+            })
         }
         _ => true,
     };
-    let mut own = predicate.expr.slots().into_iter().filter(|slot| relation.slots.contains(slot));
-    own.any(is_indexed) && !predicate.expr.waits() && !predicate.expr.is_volatile()
+    predicate.expr.slots().into_iter().filter(is_own).any(is_indexed)
+        && (!predicate.expr.waits() || may_wait && predicate.is_hashable && !waits_for_row)
+        && !predicate.expr.is_volatile()
 }
 
 fn plan(
@@ -101,6 +131,7 @@ fn plan(
         to_inner(expr, width)
     });
     let node = super::pushdown::push(add_outer_level(source.clone()), parts.collect(), facts);
+    let node = super::computed::read_columns(node, facts);
     let node = planner(node, Demand::all_rows(relation.needed), facts);
     if !seeks_by_outer_row(&node, 0) {
         return None;

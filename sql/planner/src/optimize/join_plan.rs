@@ -15,15 +15,16 @@ use super::join_graph::{Graph, Planner};
 use super::join_lookup::Lookups;
 use super::join_search::{Candidate, Method, Search};
 use super::limit::needs_reversal;
-use super::properties::reads_queue;
+use super::properties::{may_stop_early, reads_queue};
 use super::subquery::{beside, refers_out};
 use super::unmapped;
 
 /// Plans a tree of joins. The result has the same rows and slots.
 pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Facts<'_>) -> Node {
     let is_claim = demand.rows.is_some() && reads_queue(&root, facts);
+    let is_page = demand.rows.is_some() && !demand.order.is_empty() && may_stop_early(&root, facts);
     let mut graph = Graph::new(root, demand.slots, planner, facts);
-    let chosen = choose(&mut graph, demand, is_claim, planner, facts);
+    let chosen = choose(&mut graph, demand, is_claim, is_page, planner, facts);
     let Built { node, slots } = build(&mut graph, &chosen, facts);
     let node = filtered(node, graph.constants);
     if slots == graph.output {
@@ -35,10 +36,12 @@ pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Fac
 }
 
 /// With `is_claim`, the first relation is a queue from which SKIP LOCKED takes the first rows.
+/// With `is_page`, only the first rows of an order need their locks.
 fn choose(
     graph: &mut Graph,
     demand: Demand<'_>,
     is_claim: bool,
+    is_page: bool,
     planner: Planner,
     facts: &Facts<'_>,
 ) -> Rc<Candidate> {
@@ -46,9 +49,9 @@ fn choose(
     let mut search = Search { graph, facts, lookups, fraction: 1.0, driver: None };
     let whole = search.best();
     let fraction = cost::fraction(demand.rows, whole.cost.rows);
-    // Stopping early changes which rows a pinned relation locks or evaluates. Only a claim asks
-    // for that.
-    if !is_claim && (fraction >= 1.0 || graph.pinned != 0) {
+    // Stopping early changes which rows a pinned relation locks or evaluates. Only a claim or a
+    // page asks for that.
+    if !is_claim && (fraction >= 1.0 || graph.pinned != 0 && !is_page) {
         return whole;
     }
     // In the order of the whole table, a claim from one named queue would read the others' backlog.
@@ -64,6 +67,12 @@ fn choose(
         return whole;
     };
     if is_claim && (at != 0 || matches!(node, Node::Sort(_))) {
+        return whole;
+    }
+    // Above READ COMMITTED, the driver also locks the rows without a partner that it passes.
+    let locks_more = cost.rows * fraction > whole.cost.rows
+        || matches!(&node, Node::Sort(sort) if sort.is_whole());
+    if !is_claim && graph.locking != 0 && locks_more {
         return whole;
     }
     search.driver = Some((at, cost));
@@ -111,7 +120,8 @@ fn driver(
     };
     let keys: Vec<SortKey> = order.iter().map(own).collect::<Option<_>>()?;
     let source = relation.source.as_ref().filter(|source| facts.spend(source.size()))?;
-    let rows = Some(relation.cost.rows * fraction);
+    // The relation's own plan adds the margin again.
+    let rows = Some(relation.cost.rows * fraction / cost::EARLY_STOP_MARGIN);
     let mut node =
         planner(source.clone(), Demand { order: &keys, rows, slots: relation.needed }, facts);
     if !keys.is_empty() && needs_reversal(&node, &keys, facts).is_none() {

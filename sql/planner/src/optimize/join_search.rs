@@ -204,11 +204,13 @@ impl Search<'_> {
                 Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
             // A page of lookups costs the same however large the table grows, and needs no column cache.
             if !is_pinned
-                && !lookup.is_batched
                 && left.cost.rows * self.fraction <= PAGE_ROWS
                 && right.cost.rows > 2.0 * PAGE_ROWS
             {
-                inner.startup /= PAGE_DISCOUNT;
+                match lookup.is_batched {
+                    true => inner.run -= inner.run.min(cost::SEEK) / 2.0,
+                    false => inner.startup /= PAGE_DISCOUNT,
+                }
             }
             let mut cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
             // Each open-ended lookup may lock as much as the scan that it replaces.

@@ -20,7 +20,7 @@ use sql_plan::{Expr, Node, SortKey, WaitPolicy, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
-use super::facts::Facts;
+use super::facts::{Facts, slots};
 use super::limit::total;
 use super::pushdown::{MAX_SUBSTITUTED, substitute};
 
@@ -109,6 +109,7 @@ pub(super) fn below_projections(
             let size: usize = exprs.iter().map(Expr::size).sum();
             (size <= MAX_SUBSTITUTED).then_some((found, exprs))
         }
+        Node::Sort(sort) if sort.merged().is_some() => Some((base(node), slots(node))),
         Node::Sort(node::Sort { input, keys, limit: None, .. }) => {
             let (found, below) = below_projections(input, base)?;
             let key = |key: &SortKey| SortKey {
@@ -124,10 +125,7 @@ pub(super) fn below_projections(
             Some((node::Sort::of(found, keys), below))
         }
         Node::Sort(_) => None,
-        _ => {
-            let types = node.types().into_iter().enumerate();
-            Some((base(node), types.map(|(slot, ty)| Expr::Slot(slot, ty)).collect()))
-        }
+        _ => Some((base(node), slots(node))),
     })
 }
 

@@ -8,7 +8,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
-use super::properties::{is_constant, is_reorderable, reads_queue};
+use super::properties::{is_constant, is_reorderable, may_stop_early, reads_queue};
 
 /// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
@@ -136,7 +136,7 @@ pub(super) fn needs_reversal(node: &Node, keys: &[SortKey], facts: &Facts<'_>) -
             None
         }
         Node::Join(node::Join { left: input, .. }) | Node::Apply(node::Apply { input, .. })
-            if (is_reorderable(node, facts) || reads_queue(node, facts))
+            if (may_stop_early(node, facts) || reads_queue(node, facts))
                 && reads_only(input, keys) =>
         {
             needs_reversal(input, keys, facts)

@@ -52,7 +52,7 @@ fn by_index(input: &Node, aggregates: &[AggregateCall], facts: &Facts<'_>) -> Op
 
 /// Scans, filtered and projected, that may be read more than once.
 fn is_plain(node: &Node) -> bool {
-    let steady = |expr: &Expr| !expr.is_volatile() && !expr.has_subquery();
+    let steady = super::constraint::is_repeatable;
     grow_stack(|| match node {
         Node::Project(node::Project { input, exprs }) => {
             exprs.iter().all(steady) && is_plain(input)

@@ -47,6 +47,7 @@ mod pull_up;
 mod pushdown;
 mod question;
 mod recheck_partners;
+mod refute;
 mod sampling;
 mod scan_cost;
 mod search;
@@ -143,14 +144,15 @@ fn whole(node: Node, rows: Option<f64>, facts: &Facts<'_>) -> Node {
         unused_join::remove(&mut node, facts);
     }
     let mut node = defer::subqueries(node);
+    refute::scans(&mut node, false, facts);
     window_limit::inputs(&mut node, facts);
     limit::drop_constant_keys(&mut node, facts);
     inner_plans(&mut node, facts);
     let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));
     let node = if has_barriers { barrier::remove_unneeded(node, facts) } else { node };
     let node = effects::calls_last(node);
-    let node = min_max::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);
+    let node = min_max::first_and_last(node, facts);
     let node = late_locking::locks(node, facts);
     let mut node = physical::choose(node, rows, facts);
     computed::restore_calls(&mut node, facts);

@@ -9,7 +9,7 @@ use super::demand::{Demand, SlotSet, row_count, rows_read};
 use super::estimate::profile;
 use super::facts::Facts;
 use super::limit::through;
-use super::properties::{is_reorderable, reads_queue};
+use super::properties::{is_reorderable, may_stop_early, reads_queue};
 use super::{access_path, cost, early_limit, first_rows, join_graph, join_plan, take};
 
 /// Makes the final choices. Scans lose the conditions that their spans enforce, so a plan passes
@@ -20,7 +20,8 @@ pub(crate) fn choose(node: Node, rows: Option<f64>, facts: &Facts<'_>) -> Node {
 
 fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
     grow_stack(|| match node {
-        Node::Scan(scan) => access_path::settled(scan, demand, facts),
+        Node::Scan(scan) => first_rows::nulls_apart(&scan, demand, plan, facts)
+            .unwrap_or_else(|| access_path::settled(scan, demand, facts)),
         Node::Limit(limit) if limit.is_barrier() => {
             node::Limit::barrier(plan(*limit.input, demand, facts))
         }
@@ -53,11 +54,11 @@ fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
     })
 }
 
-fn may_merge(append: &Node, demand: Demand<'_>, facts: &Facts<'_>) -> bool {
+fn may_merge(node: &Node, demand: Demand<'_>, facts: &Facts<'_>) -> bool {
     demand.rows.is_some()
         && !demand.order.is_empty()
         && demand.order.iter().all(|key| matches!(key.expr, Expr::Slot(..)))
-        && is_reorderable(append, facts)
+        && may_stop_early(node, facts)
 }
 
 fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
@@ -80,7 +81,7 @@ fn plan_inputs(mut node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
             super::limit::reads_only(&window.input, demand.order).then(|| demand.order.to_vec())
         }
         Node::LockRows(_) if demand.order.is_empty() => Some(Vec::new()),
-        Node::Apply(apply) if demand.rows.is_some() && is_reorderable(&node, facts) => {
+        Node::Apply(apply) if demand.rows.is_some() && may_stop_early(&node, facts) => {
             super::limit::reads_only(&apply.input, demand.order).then(|| demand.order.to_vec())
         }
         Node::Join(node::Join { left: input, .. }) | Node::Apply(node::Apply { input, .. })

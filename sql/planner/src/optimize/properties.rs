@@ -19,6 +19,43 @@ pub(super) fn is_reorderable(node: &Node, facts: &Facts<'_>) -> bool {
     check(node, &mut joins, facts)
 }
 
+/// True if a LIMIT may stop the plan early: it is reorderable, but for the locks on the rows that it
+/// yields. The locks of a subquery must not depend on its reader.
+pub(super) fn may_stop_early(node: &Node, facts: &Facts<'_>) -> bool {
+    locks_only_results(node, &mut 0, facts)
+}
+
+fn locks_only_results(node: &Node, joins: &mut usize, facts: &Facts<'_>) -> bool {
+    let mut allowed = true;
+    grow_stack(|| {
+        match node {
+            Node::Join(node::Join { kind, left, right, .. })
+            | Node::Apply(node::Apply { kind, input: left, inner: right, .. }) => {
+                *joins += 1;
+                allowed = *joins <= MAX_JOINS
+                    && locks_only_results(left, joins, facts)
+                    && match kind {
+                        JoinKind::Inner => locks_only_results(right, joins, facts),
+                        _ => check(right, joins, facts),
+                    };
+            }
+            Node::Sort(sort) if sort.is_whole() => return check(node, joins, facts),
+            Node::Scan(_)
+            | Node::Project(_)
+            | Node::Filter(_)
+            | Node::Sort(_)
+            | Node::Append(node::Append { choice: Some(_), .. }) => {
+                node.inputs(&mut |input, _| {
+                    allowed = allowed && locks_only_results(input, joins, facts)
+                });
+            }
+            _ => return check(node, joins, facts),
+        }
+        node.exprs(&mut |expr| allowed = allowed && !expr.is_volatile());
+        allowed && node.subplans().into_iter().all(|plan| is_reorderable(plan, facts))
+    })
+}
+
 fn check(node: &Node, joins: &mut usize, facts: &Facts<'_>) -> bool {
     *joins += usize::from(matches!(node, Node::Join(_) | Node::Apply(_)));
     let mut allowed = match node {

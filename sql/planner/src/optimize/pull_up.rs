@@ -1,7 +1,10 @@
 //! Dissolves simple subqueries in FROM that would fix the order of a join: a single row of computed
 //! values becomes a projection, and a LATERAL subquery that only filters becomes a plain join.
+//! LATERAL VALUES moves next to the table that it reads.
 
+use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
+use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
 use super::facts::{Facts, conjunction, filtered, slots};
@@ -15,7 +18,7 @@ use crate::bind::is_leakproof;
 pub(super) fn subqueries(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = super::over_inputs(node, &mut |input| subqueries(input, facts));
     let replacement = match &mut node {
-        Node::Apply(apply) => lateral(apply, facts),
+        Node::Apply(apply) => lateral(apply, facts).or_else(|| below_join(apply, facts)),
         Node::Join(join) if join.kind == JoinKind::Inner && join.equal.is_empty() => {
             constants(join)
         }
@@ -95,7 +98,8 @@ fn lateral(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     }
     let Node::Filter(filter) = below else { return None };
     let is_plain = matches!(*filter.input, Node::Scan(_))
-        && apply.condition.iter().chain([&filter.predicate]).all(|it| facts.never_fails(it));
+        && apply.condition.iter().chain([&filter.predicate]).all(Expr::is_pure)
+        && apply.condition.iter().chain([&beside(filter.predicate.clone(), width)]).all(is_safe);
     let (right, outer) =
         (is_plain && is_reorderable(&apply.input, facts)).then(|| free(below))??;
     let mut parts: Vec<_> = outer.into_iter().map(|part| beside(part, width)).collect();
@@ -103,4 +107,63 @@ fn lateral(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     let (left, right) = (Box::new(take(&mut apply.input)), Box::new(right));
     let join = node::Join::new(kind, left, right, Vec::new(), conjunction(parts));
     Some(projected(Node::Join(join), exprs, None))
+}
+
+/// True for a VALUES list that may be computed for any row.
+fn is_safe_list(node: &Node, facts: &Facts<'_>) -> bool {
+    !node.contains(&|node| {
+        let mut is_safe = matches!(node, Node::Values(_) | Node::Project(_));
+        node.exprs(&mut |expr| is_safe = is_safe && facts.never_fails(expr));
+        !is_safe
+    })
+}
+
+/// Moves LATERAL VALUES below a join with a table that it does not read, which can then use its keys.
+fn below_join(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
+    let applied = |input: &mut Node, inner: &mut Node| {
+        let (input, inner) = (Box::new(take(input)), Box::new(take(inner)));
+        let mut apply = node::Apply { kind: JoinKind::Inner, input, inner, condition: None };
+        grow_stack(|| below_join(&mut apply, facts)).unwrap_or(Node::Apply(apply))
+    };
+    let node::Apply { kind: JoinKind::Inner, input, inner, condition } = apply else { return None };
+    let width = input.types().len();
+    if let Node::Join(join) = &mut **inner
+        && matches!(join.kind, JoinKind::Inner | JoinKind::Left)
+        && join.equal.is_empty()
+        && join.condition.iter().all(Expr::is_pure)
+        && is_safe_list(&join.left, facts)
+        && !join.right.is_correlated()
+        && is_reorderable(&join.right, facts)
+    {
+        *join.left = applied(input, &mut join.left);
+        join.condition = join.condition.take().map(|on| beside(on, width));
+        return Some(filtered(take(inner), condition.take().into_iter().collect()));
+    }
+    (is_safe_list(inner, facts) && is_reorderable(input, facts)).then_some(())?;
+    let Node::Join(node::Join { kind: JoinKind::Inner, left, right, condition: None, .. }) =
+        &mut **input
+    else {
+        return None;
+    };
+    let (middle, added, mut read) = (left.types().len(), inner.types().len(), Vec::<usize>::new());
+    inner.change(1, &mut |expr, depth| {
+        read.extend(own_slot(expr, depth).map(|(slot, _)| slot));
+        true
+    });
+    let is_of_left = read.iter().all(|slot| *slot < middle);
+    if is_of_left {
+        **left = applied(left, inner);
+    } else {
+        read.iter().all(|slot| *slot >= middle).then_some(())?;
+        inner.change(1, &mut |expr, _| {
+            if let Expr::Outer { level: 0, slot, .. } = expr {
+                *slot -= middle;
+            }
+            true
+        });
+        **right = applied(right, inner);
+    }
+    let mut exprs = slots(input);
+    exprs[middle..].rotate_left(if is_of_left { added } else { 0 });
+    Some(projected(take(input), exprs, condition.take()))
 }

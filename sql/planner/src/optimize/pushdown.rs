@@ -6,7 +6,7 @@ use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::types::{Form, SqlType};
 
-use super::disjunction::{factored, implied_for};
+use super::disjunction::{factored, implied_for, of_columns};
 use super::facts::{
     Comparison, Facts, Side, conjunction, conjuncts, filtered, rank, side, to_inner, to_right,
 };
@@ -116,7 +116,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
         }
         Node::Scan(scan @ node::Scan { limit: None, .. }) => {
             let mut all = scan.filter.map(conjuncts).unwrap_or_default();
-            all.append(&mut parts);
+            all.extend(parts.into_iter().map(of_columns));
             add_implied(&mut all, facts);
             Node::Scan(node::Scan { filter: conjunction(all), ..scan })
         }
@@ -133,7 +133,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
 }
 
 /// True if equal values of the type are identical.
-fn has_one_form(ty: SqlType) -> bool {
+pub(super) fn has_one_form(ty: SqlType) -> bool {
     use Form as F;
     match ty.form() {
         F::Bool | F::Int2 | F::Int4 | F::Int8 | F::Oid | F::Uuid | F::Enum => true,
@@ -249,10 +249,45 @@ fn join(
             transfer((&into_right, right_key), (&mut to_left, left_key), facts);
         }
     }
+    for keys in equal.iter().filter(|_| kind == JoinKind::Full) {
+        for (of_left, of_right) in
+            above.iter().filter_map(|part| on_merged_key(part, keys, width, facts))
+        {
+            to_left.push(of_left);
+            into_right.push(of_right);
+        }
+    }
     let left = Box::new(push(left, to_left, facts));
     let right = Box::new(push(right, into_right, facts));
     let node = Node::Join(node::Join::new(kind, left, right, equal, conjunction(kept)));
     filtered(node, above)
+}
+
+/// Rewrites a condition on the USING column of a full join for each side's key. Partners have the same
+/// key, so both pass or both fail.
+fn on_merged_key(
+    part: &Expr,
+    (left, right): &(Expr, Expr),
+    width: usize,
+    facts: &Facts<'_>,
+) -> Option<(Expr, Expr)> {
+    let is_safe = part.is_pure() && is_leakproof(part, facts.functions, facts.catalog);
+    (is_safe && has_one_form(left.ty()) && left.ty() == right.ty()).then_some(())?;
+    let mut keys = [left.clone(), right.clone()];
+    keys[1].shift(width);
+    let over = |key: &Expr| {
+        let (mut part, mut reads_more) = (part.clone(), false);
+        part.change(0, &mut |found, _| {
+            reads_more |= matches!(found, Expr::Slot(..));
+            let is_merged = matches!(&*found, Expr::Coalesce(sides, _) if sides.len() == 2 && keys.iter().all(|it| sides.contains(it)));
+            if is_merged {
+                *found = key.clone();
+            }
+            !is_merged
+        });
+        (!reads_more).then_some(part)
+    };
+    over(left).zip(over(right))
 }
 
 /// Given `a = b` and `a = value` on one table, adds `b = value`.

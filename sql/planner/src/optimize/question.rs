@@ -11,7 +11,7 @@ pub(super) enum Question {
     Holds(Expr),
     /// Does the parameter have the value of this constant, which an indexed expression has?
     Is(Expr, Expr),
-    /// How large is the number, or how long the array?
+    /// How large is the number, or how long the array or the interval?
     Size(Expr),
     /// How many rows have the value, or one of the array's?
     Equal(Box<Column>, Expr),

@@ -111,12 +111,11 @@ pub(super) fn within_predicate(
     matches: f64,
     scan: &node::Scan,
     index: IndexId,
-    spans: &[IndexSpan],
     facts: &Facts<'_>,
 ) -> Cost {
     let Some((id, _)) = scan.table.index(index).and_then(|it| it.key.last()) else { return read };
     let share = 1.0 - facts.table(&scan.table).column(&scan.table, *id).null_fraction;
-    let fixed = read.run.min(if spans.is_empty() { cost::FULL_SCAN } else { cost::SEEK });
+    let fixed = read.run.min(cost::SEEK);
     Cost { run: fixed + (read.run - fixed) * share.max(matches / read.rows).min(1.0), ..read }
 }
 
@@ -148,7 +147,7 @@ pub(super) fn of_scan(
     let parts = scan.filter.iter().flat_map(conjuncts_of).filter(is_new);
     let share = selectivity::filter(parts, &mut columns, facts);
     let cost = match scan.always_implies_predicate() {
-        true => within_predicate(cost, cost.rows * share, scan, scan.index, &scan.spans, facts),
+        true => within_predicate(cost, cost.rows * share, scan, scan.index, facts),
         false => cost,
     };
     (cost, share, columns)

@@ -67,8 +67,11 @@ pub(super) fn constant(expr: &Expr, facts: &Facts<'_>) -> Option<Datum> {
 /// Estimates the present time plus or minus constants, ignoring time zones and the lengths of months.
 fn rough_time(expr: &Expr, facts: &Facts<'_>) -> Option<i64> {
     let Expr::Call { function, args, .. } = expr else { return None };
-    let time =
-        |arg| if let Datum::TimestampTz(time) = constant(arg, facts)? { Some(time) } else { None };
+    let time = |arg| match constant(arg, facts)? {
+        Datum::Timestamp(time) | Datum::TimestampTz(time) => Some(time),
+        Datum::Date(days) => i64::from(days).checked_mul(DAY),
+        _ => None,
+    };
     let name = &*function.name;
     match (name, &args[..]) {
         (
@@ -81,6 +84,17 @@ fn rough_time(expr: &Expr, facts: &Facts<'_>) -> Option<i64> {
         ) => facts.options.time,
         ("current_date", []) => facts.options.time.map(|now| now - now.rem_euclid(DAY)),
         ("date", [arg]) => time(arg).map(|time| time.saturating_sub(time.rem_euclid(DAY))),
+        ("date_trunc", [Expr::Const(Datum::Text(unit), _), arg, ..]) => {
+            let days = match &**unit {
+                "year" => 365,
+                "quarter" => 91,
+                "month" => 30,
+                "week" => 7,
+                "day" => 1,
+                _ => 0,
+            };
+            time(arg)?.checked_sub(days * DAY / 2)
+        }
         ("timestamp" | "timestamptz", [arg]) | ("timezone", [_, arg]) => time(arg),
         (_, [start, by])
             if name.ends_with("_interval") || matches!(name, "date_mii" | "date_pli") =>
@@ -240,8 +254,8 @@ fn ask_about_bounds(column: &Column, bounds: &[KeyBound], facts: &Facts<'_>) {
     let mut ends = [None, None];
     for bound in bounds {
         match bound {
-            KeyBound::Lower(value, _) => ends[0] = Some(value),
-            KeyBound::Upper(value, _) => ends[1] = Some(value),
+            KeyBound::Lower(value, _) => ends[0] = Some(unshifted(value, facts)),
+            KeyBound::Upper(value, _) => ends[1] = Some(unshifted(value, facts)),
             KeyBound::Prefix(text, pattern) if !facts.hides_rows && is_of_parameters(text) => {
                 facts.ask(Question::Prefix(Box::new(column.clone()), text.clone(), *pattern));
             }
@@ -251,6 +265,20 @@ fn ask_about_bounds(column: &Column, bounds: &[KeyBound], facts: &Facts<'_>) {
     if ends.into_iter().flatten().any(is_of_parameters) {
         facts.ask(Question::Between(Box::new(column.clone()), ends.map(|end| end.cloned())));
     }
+}
+
+/// Returns the time to which a bound adds intervals, and asks about those. Their sum depends on the
+/// time zone, so it cannot classify the parameters itself.
+fn unshifted<'e>(mut bound: &'e Expr, facts: &Facts<'_>) -> &'e Expr {
+    while let Expr::Call { args, .. } = bound
+        && let [start, by] = &args[..]
+        && by.ty().form() == Form::Interval
+        && !is_of_parameters(bound)
+    {
+        facts.ask(Question::Size(by.clone()));
+        bound = start;
+    }
+    bound
 }
 
 fn restrict(column: &mut Column, distinct: f64) {

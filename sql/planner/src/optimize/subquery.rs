@@ -7,7 +7,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::ctid;
-use super::facts::{Facts, conjuncts, filtered};
+use super::facts::{Comparison, Facts, conjuncts, filtered};
 
 /// Maximum conjuncts per filter that become joins. Each adds a plan level that every row passes
 /// through.
@@ -15,7 +15,22 @@ const MAX_JOINS: usize = 300;
 
 /// Rewrites filters, from the inputs up. With `keeps_not_in`, NOT IN stays a subquery.
 pub(crate) fn decorrelate(node: Node, keeps_not_in: bool, facts: &Facts<'_>) -> Node {
-    let node = super::over_inputs(node, &mut |input| decorrelate(input, keeps_not_in, facts));
+    rewrite(node, keeps_not_in, false, facts)
+}
+
+/// `stops_early` is true if a LIMIT, `min` or `max` may need only the node's first rows.
+fn rewrite(node: Node, keeps_not_in: bool, stops_early: bool, facts: &Facts<'_>) -> Node {
+    let below = match &node {
+        Node::Limit(limit) => stops_early || limit.limit.is_some(),
+        Node::Aggregate(all) => {
+            all.keys.is_empty()
+                && all.aggregates.iter().all(|call| matches!(&*call.function.name, "min" | "max"))
+        }
+        Node::Project(_) | Node::Sort(_) | Node::Filter(_) => stops_early,
+        _ => false,
+    };
+    let node = super::over_inputs(node, &mut |input| rewrite(input, keeps_not_in, below, facts));
+    let node = tests_above_join(node, facts);
     let Node::Filter(node::Filter { input, predicate }) = node else { return node };
     let mut input = *input;
     let mut kept = Vec::new();
@@ -38,9 +53,40 @@ pub(crate) fn decorrelate(node: Node, keeps_not_in: bool, facts: &Facts<'_>) -> 
         }
     }
     let types = input.types();
-    let input = compute_once(input, &mut kept, facts);
+    let input = compute_once(input, &mut kept, stops_early, facts);
     ctid::compare_keys(&mut kept, facts);
     only_first(filtered(input, kept), types)
+}
+
+/// Moves EXISTS and IN from the condition of an inner join to a filter, if they can become joins.
+fn tests_above_join(mut node: Node, facts: &Facts<'_>) -> Node {
+    let Node::Join(node::Join { kind: JoinKind::Inner, condition: Some(condition), .. }) = &node
+    else {
+        return node;
+    };
+    if !condition.has_subquery() || !super::with::is_free(&node) {
+        return node;
+    }
+    let (tests, rest): (Vec<_>, Vec<_>) = conjuncts(condition.clone())
+        .into_iter()
+        .partition(|part| as_join(part, &node, facts).is_some());
+    if let Node::Join(join) = &mut node {
+        join.condition = super::facts::conjunction(rest);
+    }
+    filtered(node, tests)
+}
+
+/// True if a value that is compared with these slots is better a bound of their scan, which keeps the
+/// order of its index. Only a join's value prunes partitions and leaves lookups batched.
+fn bounds_scan(comparison: Comparison, slots: &[usize], input: &Node) -> bool {
+    let needs_join = |node: &Node| match node {
+        Node::Append(_) | Node::VirtualScan(_) => true,
+        Node::Join(_) | Node::Apply(_) => comparison == Comparison::Equal,
+        _ => false,
+    };
+    matches!(slots, [slot] if may_be_key(*slot, input))
+        && !input.contains(&needs_join)
+        && super::with::is_free(input)
 }
 
 pub(super) fn is_not_in(expr: &Expr) -> bool {
@@ -51,18 +97,20 @@ pub(super) fn is_not_in(expr: &Expr) -> bool {
 
 /// Moves uncorrelated scalar subqueries in comparisons into a one-row join input. They then run
 /// once and can drive an index lookup.
-fn compute_once(input: Node, parts: &mut [Expr], facts: &Facts<'_>) -> Node {
+fn compute_once(input: Node, parts: &mut [Expr], stops_early: bool, facts: &Facts<'_>) -> Node {
     let types = input.types();
     let mut values = Vec::new();
     for part in parts {
         let Expr::Call { function, args, .. } = part else { continue };
-        if facts.comparison(function).is_none() {
-            continue;
-        }
+        let Some(comparison) = facts.comparison(function) else { continue };
         let slots: Vec<usize> = args.iter().flat_map(Expr::slots).collect();
         for arg in args {
             let Expr::Subquery { kind: SubqueryKind::Scalar, plan, ty } = arg else { continue };
             if plan.is_correlated() || must_wait_for_row(plan, &slots, &input, facts) {
+                continue;
+            }
+            if stops_early && super::with::is_free(plan) && bounds_scan(comparison, &slots, &input)
+            {
                 continue;
             }
             let slot = Expr::Slot(types.len() + values.len(), *ty);
@@ -215,7 +263,7 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
     }
 }
 
-/// Strips projections, sorts, DISTINCT and LIMIT from a plan that is only tested for emptiness.
+/// Strips projections, sorts, grouping and LIMIT from a plan that is only tested for emptiness.
 pub(super) fn rows_only(plan: &Node) -> &Node {
     let mut plan = plan;
     loop {
@@ -223,6 +271,14 @@ pub(super) fn rows_only(plan: &Node) -> &Node {
             Node::Project(node::Project { input, .. })
             | Node::Sort(node::Sort { input, limit: None, .. })
             | Node::Distinct(node::Distinct { input, .. }) => input,
+            Node::Aggregate(node::Aggregate { input, keys, sets, aggregates })
+                if !keys.is_empty()
+                    && keys.iter().all(Expr::is_pure)
+                    && sets.is_empty()
+                    && aggregates.is_empty() =>
+            {
+                input
+            }
             Node::Limit(node::Limit {
                 input,
                 limit: Some(Expr::Const(rows, _)),

@@ -1,4 +1,4 @@
-//! Removes a left join whose right side has at most one match and supplies no column that is read.
+//! Removes a join that yields each left row once and supplies no column that is read.
 
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::stack::grow_stack;
@@ -24,7 +24,9 @@ pub(super) fn remove(node: &mut Node, facts: &Facts<'_>) {
 fn right_side(node: &Node) -> Option<&Node> {
     match node {
         Node::Join(node::Join { kind: JoinKind::Left, right, .. })
-        | Node::Apply(node::Apply { kind: JoinKind::Left, inner: right, .. }) => Some(right),
+        | Node::Apply(node::Apply {
+            kind: JoinKind::Left | JoinKind::Inner, inner: right, ..
+        }) => Some(right),
         _ => None,
     }
 }

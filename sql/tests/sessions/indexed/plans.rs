@@ -23,6 +23,16 @@ const LOG: &str = "
     create index on log (at);
     insert into log select g, nullif(g * 7 % 500, 3), 0 from generate_series(0, 499) g";
 
+const TASKS: &str = "
+    create type stage as enum ('new', 'done');
+    create table task (id int primary key, org int, a int, b int, due int, name varchar(9),
+        stage stage, tags int[]);
+    insert into task select g, g % 2, g, 601 - g, case when g % 100 > 0 then g / 2 end, 'n' || g,
+        'new', array[g] from generate_series(1, 600) g;
+    create index on task (org, a); create index on task (org, b); create index on task (due);
+    create index on task (upper(name)); create index on task using gin (tags);
+    create index on task (a) where not (b <> 7 and b <> 8)";
+
 struct Pair {
     optimized: Session,
     plain: Session,
@@ -281,4 +291,190 @@ async fn one_wanted_row_needs_only_a_small_page() {
         (8, "select exists (select from post where id > 20 and doc is not null)"),
     ])
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn negations_lists_and_contradictions_read_few_rows() {
+    let mut pair = Pair::new(BLOG).await;
+    pair.same("prepare twice as select count(*) from post where author = $1 and author = $2").await;
+    let cases = [
+        (0, "select id from post where state = 'done' and state = 'new'"),
+        (
+            0,
+            "select id from post where author = 3 and (author, state) in ((1, 'new'), (2, 'done'))",
+        ),
+        (0, "execute twice(3, 4)"),
+        (0, "execute twice(3, null)"),
+        (10, "execute twice(3, 3)"),
+        (2, "select id from post where not (id <> 5 and id <> 6)"),
+        (2, "select id from post where not (id not in (5, 6))"),
+        (5, "select id from post where not (id > 5 or state = 'x' and at = 1)"),
+        (5, "select id from post where (id > 5) = false"),
+        (0, "select id from post where author is not distinct from null"),
+        (6, "select id from post where state::varchar = 'new' order by id + 0"),
+        (20, "select id from post where 7 in (author, at) order by id"),
+        (
+            20,
+            "select id from post where author = 1 or doc is not null and (at = 3 or id = 9) order by id",
+        ),
+        (2, "select id, name, at from author full join post using (id) where id = 5"),
+        (
+            4,
+            "select id, name, at from author full join post using (id) where id in (0, 50) order by 1",
+        ),
+        (
+            1020,
+            "select id from author a full join post using (id) where id = 50 or a.id = 0 order by 1",
+        ),
+    ];
+    pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn subqueries_and_lateral_items_reach_indexes() {
+    let mut pair = Pair::new(BLOG).await;
+    let cases = [
+        (
+            6,
+            "select id from post where id >= (select id from post where id = 900) order by id limit 5",
+        ),
+        (3, "select max(id) from post where id < (select max(id) from post)"),
+        (
+            30,
+            "select p.at from author a left join post p on p.id = (select max(id) from post where author = a.id) where a.id < 3 order by 1",
+        ),
+        (
+            30,
+            "select p.id from post p join author a on a.id = p.author and p.id in (select id from author where id < 3) order by 1",
+        ),
+        (
+            10,
+            "select id from post p where exists (select from author a where a.id = p.id and a.id < 3 group by a.id) order by 1",
+        ),
+        (
+            3,
+            "select id from author a, lateral (select count(*) from post where author = a.id) x order by id limit 3",
+        ),
+        (
+            40,
+            "select p.id from post p, lateral (select name from author a where a.id = p.author and lower(name) = 'n3') x order by 1",
+        ),
+        (
+            70,
+            "select sum(p.at - x) from author a, post p, lateral (values (a.id), (7)) v (x) where p.id = x",
+        ),
+        (
+            70,
+            "select sum(p.at - x) from post p, author a, lateral (values (a.id), (7)) v (x) where p.id = x",
+        ),
+        (
+            70,
+            "select sum(p.at - x) from author a, lateral (values (a.id), (7)) v (x) join post p on p.id = x",
+        ),
+    ];
+    pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn expressions_null_orders_and_unions_use_their_indexes() {
+    let mut pair = Pair::new(TASKS).await;
+    let later = "create function later(task) returns setof task stable language sql
+        as 'select * from task where id > $1.id'";
+    ok(&mut pair.optimized, later).await;
+    let cases = [
+        (2, "select max(upper(name)) from task"),
+        (2, "select id from task where upper(name::text) = 'N5'"),
+        (4, "select id from (values ('N1'), ('x')) v (n) join task on upper(name) = n"),
+        (
+            2,
+            "select u.id from task t join task u on u.stage = t.stage and u.id = t.b where t.id = 5",
+        ),
+        (5, "select due from task order by due desc nulls last limit 5"),
+        (20, "select id from task order by due nulls first, id limit 9"),
+        (60, "select id from task order by due desc nulls last, b limit 5"),
+        (1200, "select due from task order by due desc nulls last limit 9 offset 590"),
+        (4, "select id from task where org = 1 and (a = 5 or b = 6) order by id"),
+        (20, "select id from task where tags @> '{4}' or due = 2 order by id"),
+        (4, "select sum(id) from task where not (b <> 7 and b <> 8)"),
+        (
+            3,
+            "select x.id from task t, lateral (select * from later(t) order by id limit 2) x where t.id = 5",
+        ),
+    ];
+    pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_stops_joins_that_lock() {
+    let mut pair = Pair::new(BLOG).await;
+    let cases = [
+        (
+            80,
+            "select p.id from post p join author a on a.id = p.author order by p.id limit 3 for update of p",
+        ),
+        (
+            80,
+            "select p.id from post p left join author a on a.id = p.author order by p.id desc limit 3 for update of p",
+        ),
+        (
+            80,
+            "select p.id from post p join post q on q.id = p.author order by p.id limit 3 for update",
+        ),
+    ];
+    pair.read_at_most(&cases).await;
+    pair.same("set default_transaction_isolation = 'read committed'").await;
+    pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_stops_merges_that_lock_or_have_parameters() {
+    let mut pair = Pair::new(LOG).await;
+    pair.same("prepare page as select at from log order by at limit $1").await;
+    let cases = [
+        (30, "select id from log order by id desc limit 3 for update"),
+        (30, "select id from log order by id limit 3 for update skip locked"),
+        (40, "execute page(1)"),
+        (100, "execute page(20)"),
+    ];
+    pair.read_at_most(&cases).await;
+    pair.same("set default_transaction_isolation = 'read committed'").await;
+    pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn checks_exclude_inheritance_children() {
+    let mut pair = Pair::new(
+        "create table t (n int, s varchar(9));
+        create table low (check (n >= 0 and n < 100), check (s in ('a', 'b'))) inherits (t);
+        create table high (check (n >= 100)) inherits (t);
+        insert into low select nullif(g, 9), 'a' from generate_series(0, 99) g;
+        insert into high values (100, 'c');
+        alter table high add check (n > 200) not valid",
+    )
+    .await;
+    pair.same("prepare above as select * from t where n >= $1").await;
+    let cases = [
+        (1, "select * from t where n = 100"),
+        (1, "select * from t where s = 'c'"),
+        (1, "execute above(100)"),
+        (101, "execute above(99)"),
+        (101, "select * from t where n is null"),
+        (101, "select * from t where n = 5 or s = 'c'"),
+    ];
+    pair.read_at_most(&cases).await;
+    ok(&mut pair.optimized, "alter table low drop constraint low_n_check").await;
+    ok(&mut pair.optimized, "insert into low values (500)").await;
+    pair.same("execute above(100)").await;
+    assert_eq!(state(&mut pair.optimized, "alter table t add check (n in (1, 2))").await, "23514");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_foreign_key_check_holds_only_its_partition() {
+    let Pair { optimized: mut one, plain: mut other } = Pair::new(LOG).await;
+    ok(&mut one, "create table note (log int references log)").await;
+    assert_eq!(state(&mut one, "insert into note values (500)").await, "23503");
+    ok(&mut one, "begin; insert into note values (7)").await;
+    ok(&mut other, "reset all; set lock_timeout = '5s'").await;
+    ok(&mut other, "begin; lock table log5; commit").await;
+    assert_eq!(state(&mut other, "delete from log where id = 7").await, "55P03");
 }

@@ -150,3 +150,34 @@ async fn functions_see_the_session_under_a_permit() {
         assert!(row.starts_with("reader,8,32400,read committed,t,"), "{row}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_variant_has_its_own_permit() {
+    let partitions = "create table p (id int primary key, n int) partition by list (id);
+        create table rest partition of p default;
+        do $$ begin for i in 2..9 loop
+            execute format('create table p%s partition of p for values in (%s)', i, i);
+        end loop; end $$;
+        insert into p values (1, 10), (2, 20); insert into t values (2, 20)";
+    let moved = "truncate rest; create table p1 partition of p for values in (1);
+        insert into p values (1, 11)";
+    for (query, change) in [
+        ("select n from t where $1::int is null or id = $1", REPLACE),
+        ("select n from p where id = $1", moved),
+    ] {
+        let (cluster, here, mut other) = two_nodes().await;
+        ok(&mut other, partitions).await;
+        let client = &mut session(&here);
+        warm_up(client, query).await;
+        for id in [2, 2, 1, 2] {
+            assert_eq!(execute(client, "q", id).await[0], format!("{id}0"));
+        }
+        delay_read(&cluster, 3_000);
+        let (read, ()) = futures::join!(execute(client, "q", 1), async {
+            pause(1).await;
+            // Without a permit, the read would hold a lease for which this waits.
+            assert_eq!(outcome(&mut other, change, 2_000).await, "00000", "{query}");
+        });
+        assert_eq!(read, ["11", "SELECT 1"], "{query}");
+    }
+}
