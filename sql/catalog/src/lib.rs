@@ -195,6 +195,19 @@ pub trait CatalogView: Send + Sync {
     }
     /// Every object of a schema, by name.
     fn descriptors(&self, schema: &str) -> SqlResult<Vec<Descriptor>>;
+    /// Searches at least the sequences that a table owns and the objects whose definitions, other than
+    /// defaults, name it.
+    fn linked(
+        &self,
+        _table: TableId,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> SqlResult<Vec<Descriptor>> {
+        let mut all = Vec::new();
+        for (schema, _) in self.schemas() {
+            all.extend(self.descriptors(&schema)?.into_iter().filter(is_wanted));
+        }
+        Ok(all)
+    }
     /// The descriptor, of any kind, that has this name itself or has an index with this name.
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
         Ok(self.descriptors(schema)?.into_iter().find(|table| {
@@ -226,8 +239,8 @@ pub trait CatalogView: Send + Sync {
     fn comment_in(&self, _class: u32, oid: u32, column: u16) -> Option<String> {
         self.comment(oid, column)
     }
-    /// Returns all comments as (catalog OID, object OID, column, text).
-    fn comments(&self) -> Vec<(u32, u32, u16, String)> {
+    /// Returns the comments on one OID, or all, as (catalog OID, object OID, column, text).
+    fn comments(&self, _only: Option<u32>) -> Vec<(u32, u32, u16, String)> {
         Vec::new()
     }
     /// Every schema, with its oid.

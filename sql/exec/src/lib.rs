@@ -59,12 +59,12 @@ pub mod access;
 mod authorized;
 pub mod changes;
 mod context;
-mod system_rows;
 mod eval;
 mod large;
 mod moves;
 pub mod scalar;
 mod spans;
+mod system_rows;
 
 mod pushdown;
 mod read;

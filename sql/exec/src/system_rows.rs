@@ -17,6 +17,8 @@ use crate::lookup_cache::{LookupCache, RowIndex, hash_alike, is_invariant};
 
 /// Searches by name or OID that run before the table is hashed. They make few rows each.
 const KEYED_SEARCHES: usize = 256;
+/// Any other search may cost as much as making all rows.
+const OTHER_SEARCHES: usize = 2;
 
 /// Returns at least the rows that satisfy the scan's equalities, which come with their values.
 pub(crate) fn search(
@@ -48,9 +50,9 @@ pub(crate) fn search(
         }
         Some(index)
     };
-    // Any other search may cost as much as making all rows.
     let is_cheap = varying.iter().any(|(slot, _)| node.finds_directly(*slot));
-    let Some(index) = indexes.get(node, if is_cheap { KEYED_SEARCHES } else { 1 }, build) else {
+    let after = if is_cheap { KEYED_SEARCHES } else { OTHER_SEARCHES };
+    let Some(index) = indexes.get(node, after, build) else {
         return generate(node, &[constant, varying].concat(), ctx);
     };
     let key: Row = varying.into_iter().map(|(_, value)| value).collect();
@@ -77,4 +79,3 @@ pub(crate) fn positions(node: &node::VirtualScan) -> SqlResult<Vec<usize>> {
     };
     node.columns.iter().map(position).collect()
 }
-

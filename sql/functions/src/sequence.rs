@@ -59,7 +59,7 @@ fn serial_sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         let owner = other.sequence().and_then(|sequence| sequence.owner);
         owner.is_some_and(|owner| owner.table == table.id && owner.column == column.id)
     };
-    let found = ctx.catalog.descriptors(&table.schema)?.into_iter().find(|other| owns(other));
+    let found = ctx.catalog.linked(table.id, &owns)?.into_iter().min_by_key(|it| it.name.clone());
     Ok(found.map_or(Datum::Null, |sequence| Datum::text(qualified_in_full(&sequence))))
 }
 

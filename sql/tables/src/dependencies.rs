@@ -30,15 +30,18 @@ fn depends(rows: &mut Builder<'_>, what: ObjectAddress, on: ObjectAddress, kind:
     if !rows.may_have("classid", what.0) || !rows.may_have("refclassid", on.0) {
         return;
     }
-    add_row!(rows, [
-        ("classid", Datum::Oid(what.0)),
-        ("objid", Datum::Oid(what.1)),
-        ("objsubid", Datum::Int4(what.2)),
-        ("refclassid", Datum::Oid(on.0)),
-        ("refobjid", Datum::Oid(on.1)),
-        ("refobjsubid", Datum::Int4(on.2)),
-        ("deptype", letter(kind)),
-    ]);
+    add_row!(
+        rows,
+        [
+            ("classid", Datum::Oid(what.0)),
+            ("objid", Datum::Oid(what.1)),
+            ("objsubid", Datum::Int4(what.2)),
+            ("refclassid", Datum::Oid(on.0)),
+            ("refobjid", Datum::Oid(on.1)),
+            ("refobjsubid", Datum::Int4(on.2)),
+            ("deptype", letter(kind)),
+        ]
+    );
 }
 
 /// Adds dependencies on user-defined types.

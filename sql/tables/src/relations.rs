@@ -35,33 +35,38 @@ pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let element = row_type(table);
     let array = element | 1;
     for (oid, is_array) in [(element, false), (array, true)] {
-        let functions = LazyCell::new(|| io::of_type(if is_array { TypeId::Text.array() } else { SqlType::Record }));
+        let functions = LazyCell::new(|| {
+            io::of_type(if is_array { TypeId::Text.array() } else { SqlType::Record })
+        });
         let name = || format!("{}{}", if is_array { "_" } else { "" }, table.name);
         let letter_of = |plain, array| letter(if is_array { array } else { plain });
         let oid_of = |plain, array| Datum::Oid(if is_array { array } else { plain });
-        add_row!(rows, [
-            ("oid", Datum::Oid(oid)),
-            ("typname", text(cut_bytes(&name(), MAX_NAME))),
-            ("typnamespace", rows.schema_of(table)),
-            ("typowner", Datum::Oid(table.rights.own.owner)),
-            ("typlen", Datum::Int2(-1)),
-            ("typtype", letter_of('c', 'b')),
-            ("typcategory", letter_of('C', 'A')),
-            ("typisdefined", Datum::Bool(true)),
-            ("typdelim", letter(',')),
-            ("typrelid", oid_of(table.id.0, 0)),
-            ("typelem", oid_of(0, element)),
-            ("typarray", oid_of(array, 0)),
-            ("typsubscript", Datum::Oid(functions.subscript)),
-            ("typinput", Datum::Oid(functions.input)),
-            ("typoutput", Datum::Oid(functions.output)),
-            ("typreceive", Datum::Oid(functions.receive)),
-            ("typsend", Datum::Oid(functions.send)),
-            ("typanalyze", Datum::Oid(functions.analyze)),
-            ("typalign", letter('d')),
-            ("typstorage", letter('x')),
-            ("typtypmod", Datum::Int4(-1)),
-        ]);
+        add_row!(
+            rows,
+            [
+                ("oid", Datum::Oid(oid)),
+                ("typname", text(cut_bytes(&name(), MAX_NAME))),
+                ("typnamespace", rows.schema_of(table)),
+                ("typowner", Datum::Oid(table.rights.own.owner)),
+                ("typlen", Datum::Int2(-1)),
+                ("typtype", letter_of('c', 'b')),
+                ("typcategory", letter_of('C', 'A')),
+                ("typisdefined", Datum::Bool(true)),
+                ("typdelim", letter(',')),
+                ("typrelid", oid_of(table.id.0, 0)),
+                ("typelem", oid_of(0, element)),
+                ("typarray", oid_of(array, 0)),
+                ("typsubscript", Datum::Oid(functions.subscript)),
+                ("typinput", Datum::Oid(functions.input)),
+                ("typoutput", Datum::Oid(functions.output)),
+                ("typreceive", Datum::Oid(functions.receive)),
+                ("typsend", Datum::Oid(functions.send)),
+                ("typanalyze", Datum::Oid(functions.analyze)),
+                ("typalign", letter('d')),
+                ("typstorage", letter('x')),
+                ("typtypmod", Datum::Int4(-1)),
+            ]
+        );
     }
 }
 
@@ -225,51 +230,57 @@ fn class_row(rows: &mut Builder<'_>, table: &TableDescriptor, composite: Option<
         Some(count) => (count as f32, summary.bytes.div_ceil(PAGE_BYTES)),
         None => (-1.0, 0),
     };
-    add_row!(rows, [
-        ("oid", Datum::Oid(table.id.0)),
-        ("relname", text(table.name.as_str())),
-        ("relnamespace", rows.schema_of(table)),
-        (
-            "reltype",
-            Datum::Oid(if is_sequence {
-                0
-            } else {
-                composite.map_or(row_type(table), UserType::oid)
-            }),
-        ),
-        ("relowner", Datum::Oid(table.rights.own.owner)),
-        ("relacl", rows.known.grants(&table.rights.own)),
-        (
-            "relam",
-            Datum::Oid(
-                match is_view || is_sequence || table.is_partitioned() || composite.is_some() {
-                    true => 0,
-                    false => oids::HEAP,
-                },
+    add_row!(
+        rows,
+        [
+            ("oid", Datum::Oid(table.id.0)),
+            ("relname", text(table.name.as_str())),
+            ("relnamespace", rows.schema_of(table)),
+            (
+                "reltype",
+                Datum::Oid(if is_sequence {
+                    0
+                } else {
+                    composite.map_or(row_type(table), UserType::oid)
+                }),
             ),
-        ),
-        ("relfilenode", Datum::Oid(if matches!(kind, 'c' | 'p' | 'v') { 0 } else { table.id.0 })),
-        ("reltuples", Datum::Float4(tuples)),
-        ("relpages", Datum::Int4(i32::try_from(pages).unwrap_or(i32::MAX))),
-        ("relhasindex", Datum::Bool(named_indexes(table).next().is_some())),
-        ("relpersistence", persistence(table)),
-        ("reloptions", options(table)),
-        ("relkind", letter(kind)),
-        ("relnatts", Datum::Int2(last_attribute(table) as i16)),
-        ("relhastriggers", Datum::Bool(has_triggers(table))),
-        ("relchecks", Datum::Int2(table.checks.len() as i16)),
-        ("relhasrules", Datum::Bool(table.view().is_some())),
-        ("relrowsecurity", Datum::Bool(table.row_security.is_enabled)),
-        ("relforcerowsecurity", Datum::Bool(table.row_security.is_forced)),
-        ("relispopulated", Datum::Bool(table.view().is_none_or(|view| view.populated))),
-        (
-            "relreplident",
-            letter(if table.is_stored() { table.replica_identity.unwrap_or('d') } else { 'n' }),
-        ),
-        ("relhassubclass", Datum::Bool(table.has_family())),
-        ("relispartition", Datum::Bool(is_partition)),
-        ("relpartbound", bound.map_or(Datum::Null, text)),
-    ]);
+            ("relowner", Datum::Oid(table.rights.own.owner)),
+            ("relacl", rows.known.grants(&table.rights.own)),
+            (
+                "relam",
+                Datum::Oid(
+                    match is_view || is_sequence || table.is_partitioned() || composite.is_some() {
+                        true => 0,
+                        false => oids::HEAP,
+                    },
+                ),
+            ),
+            (
+                "relfilenode",
+                Datum::Oid(if matches!(kind, 'c' | 'p' | 'v') { 0 } else { table.id.0 })
+            ),
+            ("reltuples", Datum::Float4(tuples)),
+            ("relpages", Datum::Int4(i32::try_from(pages).unwrap_or(i32::MAX))),
+            ("relhasindex", Datum::Bool(named_indexes(table).next().is_some())),
+            ("relpersistence", persistence(table)),
+            ("reloptions", options(table)),
+            ("relkind", letter(kind)),
+            ("relnatts", Datum::Int2(last_attribute(table) as i16)),
+            ("relhastriggers", Datum::Bool(has_triggers(table))),
+            ("relchecks", Datum::Int2(table.checks.len() as i16)),
+            ("relhasrules", Datum::Bool(table.view().is_some())),
+            ("relrowsecurity", Datum::Bool(table.row_security.is_enabled)),
+            ("relforcerowsecurity", Datum::Bool(table.row_security.is_forced)),
+            ("relispopulated", Datum::Bool(table.view().is_none_or(|view| view.populated))),
+            (
+                "relreplident",
+                letter(if table.is_stored() { table.replica_identity.unwrap_or('d') } else { 'n' }),
+            ),
+            ("relhassubclass", Datum::Bool(table.has_family())),
+            ("relispartition", Datum::Bool(is_partition)),
+            ("relpartbound", bound.map_or(Datum::Null, text)),
+        ]
+    );
 }
 
 fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalContext<'_>) {
@@ -278,26 +289,29 @@ fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalCont
             continue;
         }
         let options = || index_options(index, ctx.catalog.comment(index.oid, ZONE_LABEL));
-        add_row!(rows, [
-            ("oid", Datum::Oid(index.oid)),
-            ("relname", text(index.name.as_str())),
-            ("reloptions", option_array(&options())),
-            ("relnamespace", rows.schema_of(table)),
-            ("relowner", Datum::Oid(table.rights.own.owner)),
-            ("relam", Datum::Oid(index.method.oid())),
-            ("relfilenode", Datum::Oid(if table.is_partitioned() { 0 } else { index.oid })),
-            (
-                "relhassubclass",
-                Datum::Bool(table.is_partitioned() && !table.family.children.is_empty()),
-            ),
-            ("reltuples", Datum::Float4(rows.summary(table).analyzed_rows.unwrap_or(0) as f32)),
-            ("relpersistence", persistence(table)),
-            ("relkind", letter(if table.is_partitioned() { 'I' } else { 'i' })),
-            ("relispartition", Datum::Bool(index.parent.is_some())),
-            ("relnatts", Datum::Int2((index.declared().len() + index.include.len()) as i16)),
-            ("relispopulated", Datum::Bool(true)),
-            ("relreplident", letter('n')),
-        ]);
+        add_row!(
+            rows,
+            [
+                ("oid", Datum::Oid(index.oid)),
+                ("relname", text(index.name.as_str())),
+                ("reloptions", option_array(&options())),
+                ("relnamespace", rows.schema_of(table)),
+                ("relowner", Datum::Oid(table.rights.own.owner)),
+                ("relam", Datum::Oid(index.method.oid())),
+                ("relfilenode", Datum::Oid(if table.is_partitioned() { 0 } else { index.oid })),
+                (
+                    "relhassubclass",
+                    Datum::Bool(table.is_partitioned() && !table.family.children.is_empty()),
+                ),
+                ("reltuples", Datum::Float4(rows.summary(table).analyzed_rows.unwrap_or(0) as f32)),
+                ("relpersistence", persistence(table)),
+                ("relkind", letter(if table.is_partitioned() { 'I' } else { 'i' })),
+                ("relispartition", Datum::Bool(index.parent.is_some())),
+                ("relnatts", Datum::Int2((index.declared().len() + index.include.len()) as i16)),
+                ("relispopulated", Datum::Bool(true)),
+                ("relreplident", letter('n')),
+            ]
+        );
     }
 }
 
@@ -310,44 +324,47 @@ fn attribute(
     rights: Option<&Rights>,
 ) {
     let ty = column.ty;
-    add_row!(rows, [
-        ("attrelid", Datum::Oid(relation)),
-        ("attname", text(column.name.as_str())),
-        ("atttypid", Datum::Oid(ty.oid())),
-        ("attstattarget", Datum::Int4(column.tuning.statistics.unwrap_or(-1))),
-        ("attlen", Datum::Int2(ty.typlen())),
-        ("attnum", Datum::Int2(number)),
-        ("attndims", Datum::Int4(i32::from(matches!(ty.uncollated(), SqlType::Array(_))))),
-        ("attcacheoff", Datum::Int4(-1)),
-        ("atttypmod", Datum::Int4(ty.typmod())),
-        ("attbyval", Datum::Bool(ty.is_by_value())),
-        ("attalign", letter(ty.def().align)),
-        ("attstorage", letter(column.tuning.storage.unwrap_or_else(|| storage(ty)))),
-        ("attcompression", column.tuning.compression.map_or_else(|| text(""), letter)),
-        ("attoptions", option_array(&column.tuning.options)),
-        ("attnotnull", Datum::Bool(column.not_null)),
-        ("atthasdef", Datum::Bool(shown_default(column).is_some())),
-        (
-            "attidentity",
-            text(match column.identity {
-                None => "",
-                Some(Identity::Always) => "a",
-                Some(Identity::ByDefault) => "d",
-            }),
-        ),
-        (
-            "attgenerated",
-            text(match column.generated {
-                None => "",
-                Some(_) if column.is_virtual => "v",
-                Some(_) => "s",
-            }),
-        ),
-        ("attislocal", Datum::Bool(!column.inherited)),
-        ("attinhcount", Datum::Int4(above as i32)),
-        ("attcollation", Datum::Oid(ty.collation_oid())),
-        ("attacl", rights.map_or(Datum::Null, |rights| rows.known.grants(rights))),
-    ]);
+    add_row!(
+        rows,
+        [
+            ("attrelid", Datum::Oid(relation)),
+            ("attname", text(column.name.as_str())),
+            ("atttypid", Datum::Oid(ty.oid())),
+            ("attstattarget", Datum::Int4(column.tuning.statistics.unwrap_or(-1))),
+            ("attlen", Datum::Int2(ty.typlen())),
+            ("attnum", Datum::Int2(number)),
+            ("attndims", Datum::Int4(i32::from(matches!(ty.uncollated(), SqlType::Array(_))))),
+            ("attcacheoff", Datum::Int4(-1)),
+            ("atttypmod", Datum::Int4(ty.typmod())),
+            ("attbyval", Datum::Bool(ty.is_by_value())),
+            ("attalign", letter(ty.def().align)),
+            ("attstorage", letter(column.tuning.storage.unwrap_or_else(|| storage(ty)))),
+            ("attcompression", column.tuning.compression.map_or_else(|| text(""), letter)),
+            ("attoptions", option_array(&column.tuning.options)),
+            ("attnotnull", Datum::Bool(column.not_null)),
+            ("atthasdef", Datum::Bool(shown_default(column).is_some())),
+            (
+                "attidentity",
+                text(match column.identity {
+                    None => "",
+                    Some(Identity::Always) => "a",
+                    Some(Identity::ByDefault) => "d",
+                }),
+            ),
+            (
+                "attgenerated",
+                text(match column.generated {
+                    None => "",
+                    Some(_) if column.is_virtual => "v",
+                    Some(_) => "s",
+                }),
+            ),
+            ("attislocal", Datum::Bool(!column.inherited)),
+            ("attinhcount", Datum::Int4(above as i32)),
+            ("attcollation", Datum::Oid(ty.collation_oid())),
+            ("attacl", rights.map_or(Datum::Null, |rights| rows.known.grants(rights))),
+        ]
+    );
 }
 
 fn dropped_attribute(rows: &mut Builder<'_>, table: &TableDescriptor, number: u16) {
@@ -385,7 +402,8 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         {
             if let Some(at) = table.position(*id) {
                 // Naming an expression means parsing it.
-                let name = rows.slot("attname").map(|_| index_attribute_name(&table.columns[at], &names));
+                let name =
+                    rows.slot("attname").map(|_| index_attribute_name(&table.columns[at], &names));
                 let name = name.unwrap_or_default();
                 names.push(name.clone());
                 let column = ColumnDescriptor {
@@ -430,12 +448,15 @@ pub(super) fn shown_default(column: &ColumnDescriptor) -> Option<&str> {
 fn defaults(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for column in visible(table) {
         if let Some(default) = shown_default(column) {
-            add_row!(rows, [
-                ("oid", Datum::Oid(default_oid(table, column.id))),
-                ("adrelid", Datum::Oid(table.id.0)),
-                ("adnum", Datum::Int2(column.id.0 as i16)),
-                ("adbin", text(default)),
-            ]);
+            add_row!(
+                rows,
+                [
+                    ("oid", Datum::Oid(default_oid(table, column.id))),
+                    ("adrelid", Datum::Oid(table.id.0)),
+                    ("adnum", Datum::Int2(column.id.0 as i16)),
+                    ("adbin", text(default)),
+                ]
+            );
         }
     }
 }
@@ -498,28 +519,31 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let options = key.enumerate().map(|(at, (_, descending))| {
             Datum::Int2(i16::from(*descending) | i16::from(index.has_nulls_first(at)) << 1)
         });
-        add_row!(rows, [
-            ("indexrelid", Datum::Oid(index.oid)),
-            ("indrelid", Datum::Oid(table.id.0)),
-            ("indnatts", Datum::Int2((index.declared().len() + index.include.len()) as i16)),
-            ("indnkeyatts", Datum::Int2(index.declared().len() as i16)),
-            ("indisunique", Datum::Bool(index.demands_unique())),
-            ("indnullsnotdistinct", Datum::Bool(index.nulls_equal)),
-            ("indisprimary", Datum::Bool(index.primary)),
-            ("indisexclusion", Datum::Bool(index.is_exclusion())),
-            ("indimmediate", Datum::Bool(index.deferral == Deferral::Never)),
-            ("indisclustered", Datum::Bool(table.clustered_index == Some(index.oid))),
-            ("indisreplident", Datum::Bool(table.replica_index == Some(index.oid))),
-            ("indisvalid", Datum::Bool(is_complete(rows, table, index.oid))),
-            ("indisready", Datum::Bool(true)),
-            ("indislive", Datum::Bool(true)),
-            ("indkey", Datum::Array(numbers(table, index).into())),
-            ("indcollation", Datum::Array(collations.collect::<Vec<_>>().into())),
-            ("indclass", Datum::Array(classes.collect::<Vec<_>>().into())),
-            ("indexprs", expressions(table, index)),
-            ("indpred", table.predicate(index).map_or(Datum::Null, text)),
-            ("indoption", Datum::Array(options.collect::<Vec<_>>().into())),
-        ]);
+        add_row!(
+            rows,
+            [
+                ("indexrelid", Datum::Oid(index.oid)),
+                ("indrelid", Datum::Oid(table.id.0)),
+                ("indnatts", Datum::Int2((index.declared().len() + index.include.len()) as i16)),
+                ("indnkeyatts", Datum::Int2(index.declared().len() as i16)),
+                ("indisunique", Datum::Bool(index.demands_unique())),
+                ("indnullsnotdistinct", Datum::Bool(index.nulls_equal)),
+                ("indisprimary", Datum::Bool(index.primary)),
+                ("indisexclusion", Datum::Bool(index.is_exclusion())),
+                ("indimmediate", Datum::Bool(index.deferral == Deferral::Never)),
+                ("indisclustered", Datum::Bool(table.clustered_index == Some(index.oid))),
+                ("indisreplident", Datum::Bool(table.replica_index == Some(index.oid))),
+                ("indisvalid", Datum::Bool(is_complete(rows, table, index.oid))),
+                ("indisready", Datum::Bool(true)),
+                ("indislive", Datum::Bool(true)),
+                ("indkey", Datum::Array(numbers(table, index).into())),
+                ("indcollation", Datum::Array(collations.collect::<Vec<_>>().into())),
+                ("indclass", Datum::Array(classes.collect::<Vec<_>>().into())),
+                ("indexprs", expressions(table, index)),
+                ("indpred", table.predicate(index).map_or(Datum::Null, text)),
+                ("indoption", Datum::Array(options.collect::<Vec<_>>().into())),
+            ]
+        );
     }
 }
 

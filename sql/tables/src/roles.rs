@@ -189,7 +189,7 @@ pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
                 rows.add(&[
                     ("setdatabase", Datum::Oid(database.map_or(0, |id| id.0))),
                     ("setrole", Datum::Oid(role.unwrap_or(0))),
-                    ("setconfig", config(&all, database, role)),
+                    ("setconfig", config(all, database, role)),
                 ]);
             }
         }

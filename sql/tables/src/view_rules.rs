@@ -15,15 +15,18 @@ use super::{Builder, letter, lookup, text};
 pub(super) fn rules(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for view in lookup::relations(rows, ctx)?.iter().filter(|table| table.view().is_some()) {
         ctx.spend(1)?;
-        add_row!(rows, [
-            ("oid", Datum::Oid(rule_oid(view))),
-            ("rulename", text("_RETURN")),
-            ("ev_class", Datum::Oid(view.id.0)),
-            ("ev_type", letter('1')),
-            ("ev_enabled", letter('O')),
-            ("is_instead", Datum::Bool(true)),
-            ("ev_action", text(action(view, ctx))),
-        ]);
+        add_row!(
+            rows,
+            [
+                ("oid", Datum::Oid(rule_oid(view))),
+                ("rulename", text("_RETURN")),
+                ("ev_class", Datum::Oid(view.id.0)),
+                ("ev_type", letter('1')),
+                ("ev_enabled", letter('O')),
+                ("is_instead", Datum::Bool(true)),
+                ("ev_action", text(action(view, ctx))),
+            ]
+        );
     }
     Ok(())
 }

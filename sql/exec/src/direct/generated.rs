@@ -32,7 +32,11 @@ impl Frame<'_> {
         Ok(rows)
     }
 
-    pub(super) fn function_rows(&mut self, node: &node::TableFunction, sink: Sink<'_>) -> Step<bool> {
+    pub(super) fn function_rows(
+        &mut self,
+        node: &node::TableFunction,
+        sink: Sink<'_>,
+    ) -> Step<bool> {
         let mut sets = Vec::new();
         for call in &node.calls {
             let Body::Set(body, _) = call.function.body else { return Err(Stop::Unevaluated) };

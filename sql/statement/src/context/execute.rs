@@ -35,7 +35,7 @@ use super::{
     system_tables,
 };
 use crate::boxed::pin_in_place;
-use crate::sinks::{Named, append_current_names};
+use crate::sinks::{Named, append_current_names, send_row};
 
 impl StatementContext<'_> {
     /// Runs a plan and checks its constraints. Loads and COPY check them in a separate call.
@@ -43,14 +43,17 @@ impl StatementContext<'_> {
         &mut self,
         params: &[Datum],
         plan: &Plan,
-        mode: RunMode<'_>,
+        mut mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
         if snapshots::needs_early_move(&self.open.txn, plan) {
             self.open.txn.try_early_move().await.or_sql()?;
         }
         if plan.looks_up > CatalogPreload::Nothing {
-            Box::pin(descriptors::load(self, plan, params)).await?;
+            let rows = Box::pin(descriptors::load(self, plan, params)).await?;
+            if let (Some(rows), RunMode::Run(sink)) = (rows, &mut mode) {
+                return Box::pin(self.send_rows(plan, rows, &mut **sink)).await;
+            }
         }
         self.check_leases().await?;
         let mut done = match self.execute_plan(params, plan, mode).await {
@@ -65,6 +68,21 @@ impl StatementContext<'_> {
             self.check_leases().await?;
         }
         done
+    }
+
+    /// Sends the result of a complete dry run.
+    async fn send_rows(
+        &mut self,
+        plan: &Plan,
+        rows: Vec<Row>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<RunResult> {
+        self.check_leases().await?;
+        for row in &rows {
+            send_row(sink, &plan.columns, row)?;
+            exec::flush_if_full(&mut self.open.txn, sink).await?;
+        }
+        Ok(RunResult::Count(rows.len() as u64))
     }
 
     /// Fails with 40001 if the schema leases cannot cover the read timestamp
@@ -414,10 +432,10 @@ async fn run_as(
     let txn = &mut *scope.txn;
     match mode {
         RunMode::Dry(missing) => {
-            let is_complete = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
+            let rows = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
             *missing = view.take_missing();
-            missing.extend((!is_complete).then_some(Missing::Whole));
-            Ok(RunResult::Count(0))
+            missing.extend(rows.is_none().then_some(Missing::Whole));
+            Ok(RunResult::Rows(rows.unwrap_or_default()))
         }
         RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.may_show_names()) => {
             let mut named = Named { sink, plan: &plan, context };

@@ -108,6 +108,18 @@ pub(super) async fn load<'a>(
     };
     let (rows, session) = (session.system_rows, open.shown.clone());
     let (schemas, authority) = (OnceLock::new(), OnceLock::new());
-    let tables = SystemData { settings, states, analyses, locks, slots, session, cluster, bound, schemas, authority, rows };
+    let tables = SystemData {
+        settings,
+        states,
+        analyses,
+        locks,
+        slots,
+        session,
+        cluster,
+        bound,
+        schemas,
+        authority,
+        rows,
+    };
     Ok((tables, known_locks.map_or_else(OnceLock::new, OnceLock::from)))
 }
