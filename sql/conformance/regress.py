@@ -2,7 +2,7 @@
 """Runs PostgreSQL 15's own regression suite against a server, and prints the share of unchanged hunks, file by file.
 
     regress.py [--source DIR] [--out DIR] [--only NAME,...] [--keep] [--markdown] [--reasons N]
-               [--statement-timeout SECONDS] CONNECTION
+               [--statement-timeout SECONDS] [--min-share PERCENT] CONNECTION
 
 CONNECTION is a connection string for psql, of a superuser and an empty database. The suite comes from Debian's source package, by
 `apt-get source` with lists of our own beside the system's, and stays in DIR (default ~/.cache/meridian-regress): nothing of it
@@ -197,6 +197,7 @@ def main():
     parser.add_argument("--markdown", action="store_true")
     parser.add_argument("--reasons", type=int, default=0)
     parser.add_argument("--statement-timeout", type=int, default=STATEMENT_SECONDS)
+    parser.add_argument("--min-share", type=float, default=0, help="fail below this percentage")
     options = parser.parse_args()
     suite = fetch(os.path.abspath(options.source))
     os.makedirs(options.out, exist_ok=True)
@@ -229,6 +230,8 @@ def main():
     print(row.format("all", statements, same, 100 * same / max(statements, 1)))
     for reason, count in reasons.most_common(options.reasons):
         print(f"{count:6} {reason}")
+    if 100 * same < options.min_share * statements:
+        sys.exit(f"fewer than {options.min_share} % of the statements are unchanged")
 
 
 if __name__ == "__main__":
