@@ -197,6 +197,10 @@ pub trait PgSession: Send + 'static {
     fn stream_end(&mut self) -> BoxFuture<'_, SqlResult<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
+    /// True if a cancellation must discard the running statement's output.
+    fn withholds_result(&self) -> bool {
+        false
+    }
     /// Handles a call dropped by a cancel request. Returns 57014, or 40003 if the outcome is
     /// unknown.
     fn cancelled(&mut self) -> SqlError;

@@ -34,6 +34,20 @@ impl DescriptorCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
+    /// Decodes one descriptor, without keeping it.
+    pub(crate) fn table(
+        &self,
+        key: &Bytes,
+        stored: &Bytes,
+        node: &NodeVersion,
+    ) -> SqlResult<Descriptor> {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match known.binary_search_by(|entry| entry.key.cmp(key)) {
+            Ok(at) if known[at].stored == *stored => Ok(known[at].table.clone()),
+            _ => codec::read_table(stored, node),
+        }
+    }
+
     /// Decodes `rows`, which must be all of the catalog's descriptors in key order.
     pub(crate) fn tables(&self, rows: &[Row], node: &NodeVersion) -> SqlResult<Vec<Descriptor>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -53,7 +53,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use crate::comments::{self, Comment, Place};
+use crate::comments::{self, Comments};
 use crate::deadlock::Holder;
 pub use crate::deadlock::SessionWaits;
 use crate::lease::Leases;
@@ -89,6 +89,10 @@ pub enum Missing {
     Owner(QualifiedName),
     /// A table by id.
     Id(TableId),
+    /// The comments on an OID, or all comments.
+    Comments(Option<u32>),
+    /// The sequences that a table owns, and the objects whose definitions name it.
+    Linked(TableId),
     /// Every table.
     Whole,
 }
@@ -257,8 +261,7 @@ pub struct TxnCatalog {
     schemas: Option<BTreeMap<String, u32>>,
     /// The session's temporary schema, which may be younger than the transaction.
     temporary: Option<(Arc<str>, u32)>,
-    /// Comments, if loaded.
-    comments: Option<BTreeMap<Place, Comment>>,
+    comments: Option<Comments>,
     /// The transaction reads a historical snapshot, which is immutable and needs no lease.
     is_past: bool,
     committing: bool,
@@ -519,21 +522,6 @@ impl TxnCatalog {
         comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
         self.schedule_deletion(txn, keys::catalog_of(database.id).to_vec())?;
         self.schedule_deletion(txn, row::database_prefix(database.id))
-    }
-
-    /// Returns the loaded comments.
-    pub fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
-        self.comments.iter().flatten().map(|(place, comment)| (*place, comment))
-    }
-
-    /// Returns the comment on an object or column.
-    pub fn comment(&self, place: Place) -> Option<&Comment> {
-        self.comments.as_ref()?.get(&place)
-    }
-
-    /// Invalidates the loaded comments.
-    pub fn forget_comments(&mut self) {
-        self.comments = None;
     }
 
     /// Returns all loaded descriptors.

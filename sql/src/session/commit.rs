@@ -266,7 +266,14 @@ impl Session {
     /// because a future is as large as its largest state and is copied when moved.
     pub(super) async fn finish_implicit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         match &self.state {
-            State::Open(open) if !open.explicit => pin_in_place(|| self.commit(sink)).await,
+            State::Open(open) if !open.explicit => {
+                let is_withheld = self.withholds_result();
+                let committed = pin_in_place(|| self.commit(sink)).await;
+                if is_withheld && committed.is_err() && sink.can_discard() {
+                    sink.discard();
+                }
+                committed
+            }
             _ => Ok(()),
         }
     }

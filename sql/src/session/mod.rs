@@ -457,7 +457,12 @@ impl Session {
                 self.interrupt.set_timeout(None);
                 Ok(Step::Done)
             }
-            None => Err(self.timed_out()),
+            None => {
+                if self.withholds_result() && sink.can_discard() {
+                    sink.discard();
+                }
+                Err(self.timed_out())
+            }
         }
     }
 

@@ -36,6 +36,12 @@ impl Session {
         }
     }
 
+    /// True if the running statement's output must be discarded unless it commits, because it may
+    /// show a version that is not durable (TXN-PROVISIONAL-1).
+    pub fn withholds_result(&self) -> bool {
+        matches!(&self.state, State::Open(open) if open.txn.is_optimistic())
+    }
+
     /// Describes a statement for a call. `last` marks a portal's SELECT that is its whole transaction.
     pub(super) fn request<'a>(
         &self,

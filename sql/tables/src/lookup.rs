@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, table_of_row_type};
 use sql_values::error::SqlResult;
 use sql_values::types::{CollationDef, Datum, MAX_NAME};
 
-use super::Builder;
+use super::{Builder, oids, user_objects};
 
 type Descriptors = Vec<Descriptor>;
 
@@ -38,6 +39,37 @@ pub(super) fn relations(
     ctx: &EvalContext<'_>,
 ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     Ok(descriptors(rows, ctx)?.into_iter().filter_map(Descriptor::into_relation).collect())
+}
+
+/// Returns at least the descriptors from which the wanted rows of `pg_depend` are made.
+pub(super) fn dependents(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Descriptors> {
+    if rows.wanted_oid("classid") == Some(oids::PG_CLASS)
+        && let Some(oid) = rows.wanted_oid("refobjid")
+        && let Some(table) = ctx.catalog.table_by_id(TableId(oid))?
+        && !table.is_virtual()
+    {
+        // Children have no links, but the search sees them once they are loaded.
+        for child in &table.family.children {
+            ctx.catalog.table_by_id(child.table)?;
+        }
+        return ctx.catalog.linked(table.id, &|other| {
+            other.relation().is_some_and(|other| may_depend(other, table.id))
+                && rows.schemas.contains_key(&other.schema)
+        });
+    }
+    let mut all = ctx.catalog.descriptors(NO_SCHEMA)?;
+    all.extend(user_objects(ctx)?);
+    Ok(all)
+}
+
+/// Returns whether a relation or one of its indexes may depend on the relation `on`.
+fn may_depend(table: &TableDescriptor, on: TableId) -> bool {
+    table.id == on
+        || table.sequence().and_then(|it| it.owner).is_some_and(|owner| owner.table == on)
+        || table.family.parents.contains(&on)
+        // The expression of an index or a partition key can name any relation.
+        || table.is_partitioned()
+        || table.columns.iter().any(|column| column.hidden && column.generated.is_some())
 }
 
 /// Returns at least the wanted collations, with their owners.

@@ -614,7 +614,7 @@ async fn a_cancelled_call_cannot_commit_later() {
     let (nodes, mut client, mut other) = Nodes::start(None).await;
     fail(&nodes.cluster, "call", SendFault::Late(2_500));
     fail(&nodes.cluster, "query", SendFault::Late(2_000));
-    let interrupt = client.interrupt().clone();
+    let interrupt = client.interrupt();
     let cancel = async {
         pause(10).await;
         interrupt.raise(sql_values::interrupt::Reason::User);

@@ -479,6 +479,9 @@ where
     /// The error of a statement that a cancel request has ended.
     fn cancelled(&mut self) -> SqlError {
         self.registration.signals.cancel.clear();
+        if self.session.withholds_result() && self.wire.writer.can_discard() {
+            self.wire.writer.discard();
+        }
         self.session.cancelled()
     }
 }

@@ -285,7 +285,7 @@ impl TxnCatalog {
         // Under the schema lock, the commit deadline protects the descriptor.
         let is_entered = self.entered.contains_key(&id);
         let read = if is_entered { txn.peek(key).await } else { txn.get(key).await };
-        match decoded(read, self.leases.db().version())? {
+        match self.decode(id, read.or_sql()?)? {
             Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
             None => self.forget(id),
         }
@@ -305,7 +305,9 @@ impl TxnCatalog {
         }
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
             schema_lock::pass(&self.leases, id, Level::Structure, self.wait_options(txn)).await?;
-            self.leases.want(self.place(id));
+            if !self.is_dump() {
+                self.leases.want(self.place(id));
+            }
             return Ok(false);
         }
         let (lease, has_waited) = self.wait_for_lease(txn, id, Level::Structure).await?;
@@ -621,10 +623,11 @@ impl TxnCatalog {
 
     pub(super) async fn read_committed_descriptor(&self, txn: &Txn, id: TableId) -> Found {
         let mut beside = self.begin_beside(txn, TxnOptions::default());
-        let table = decoded(
-            beside.peek(keys::descriptor(self.database, id)).await,
-            self.leases.db().version(),
-        )?;
+        let stored = beside.peek(keys::descriptor(self.database, id)).await.or_sql()?;
+        let table = self.decode(id, stored)?;
+        if self.is_dump() {
+            return Ok(table);
+        }
         if table.is_some() && self.leases_together(txn) {
             self.leases.want_together(self.database, &[id]);
         } else if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {

@@ -4,16 +4,19 @@
 //! commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
 //! any other before a statement reads or writes its table (SCHEMA-STORE-1).
 
+use bytes::Bytes;
 use sql_catalog::CatalogPreload;
-use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, Txn};
 
 use super::TxnCatalog;
-use crate::{ALL_ROWS, MAX_TABLES, codec, comments, databases, keys};
+use crate::comments::{Comment, Place, range_of};
+use crate::descriptor_cache::DescriptorCache;
+use crate::{ALL_ROWS, MAX_TABLES, codec, databases, keys};
 
 impl TxnCatalog {
     /// Browses as much as a statement may ask for.
@@ -54,10 +57,51 @@ impl TxnCatalog {
         if !self.is_whole {
             Box::pin(self.load_descriptors(txn)).await?;
         }
-        if self.comments.is_none() {
-            self.comments = Some(Box::pin(comments::read_all(txn, self.database)).await?);
-        }
-        Ok(())
+        let known = self.comments.get_or_insert_default();
+        Box::pin(known.read(txn, self.database, range_of(None))).await.map(drop)
+    }
+
+    /// Returns whether the comments on an OID, or all comments, are loaded.
+    pub fn has_comments(&self, only: Option<u32>) -> bool {
+        self.comments.as_ref().is_some_and(|known| known.covers(&range_of(only)))
+    }
+
+    /// Returns the loaded comments, on one OID or on all.
+    pub fn known_comments(&self, only: Option<u32>) -> impl Iterator<Item = (Place, &Comment)> {
+        let (first, last) = range_of(only).into_inner();
+        let known = self.comments.iter();
+        let found = known.flat_map(move |it| it.found.range((first, 0u16)..=(last, u16::MAX)));
+        found.map(|(place, comment)| (*place, comment))
+    }
+
+    /// Returns the comment on an object or column.
+    pub fn comment(&self, place: Place) -> Option<&Comment> {
+        self.comments.as_ref()?.found.get(&place)
+    }
+
+    /// Invalidates the loaded comments.
+    pub fn forget_comments(&mut self) {
+        self.comments = None;
+    }
+
+    pub(super) fn descriptor_cache(&self) -> &DescriptorCache {
+        self.presence.as_ref().map_or(&self.leases.decoded, |known| &known.decoded)
+    }
+
+    /// Decodes a stored descriptor, unless the node has done so in its last whole browse.
+    pub(super) fn decode(
+        &self,
+        id: TableId,
+        stored: Option<Bytes>,
+    ) -> SqlResult<Option<Descriptor>> {
+        let (key, node) = (keys::descriptor(self.database, id), self.leases.db().version());
+        stored.map(|stored| self.descriptor_cache().table(&key, &stored, node)).transpose()
+    }
+
+    /// Returns whether the transaction reads the whole catalog and can change nothing, as a dump does.
+    /// Its use of a table is no sign that the node will need a lease.
+    pub(super) fn is_dump(&self) -> bool {
+        self.is_whole && self.statement.is_read_only
     }
 
     /// Moves to the present and browses, for a schema change that looks for a role's objects.
@@ -105,9 +149,6 @@ impl TxnCatalog {
             let text = format!("the catalog has more than {MAX_TABLES} tables");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        self.presence
-            .as_ref()
-            .map_or(&self.leases.decoded, |known| &known.decoded)
-            .tables(&rows, self.leases.db().version())
+        self.descriptor_cache().tables(&rows, self.leases.db().version())
     }
 }

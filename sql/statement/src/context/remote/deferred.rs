@@ -21,7 +21,7 @@ pub(super) fn export(cx: &StatementContext<'_>) -> Option<Vec<DeferredCheck>> {
 }
 
 fn encode(check: &ConstraintChanges) -> Option<DeferredCheck> {
-    check.earlier_references(0).ok()?.is_none().then_some(())?;
+    check.earlier_keys(0).ok()?.is_none().then_some(())?;
     let (mut values, mut width) = (BytesMut::new(), 0);
     for key in check.changes.iter().flat_map(|change| [&change.old, &change.new]) {
         append_datum(&mut values, &Datum::Bool(key.is_some())).ok()?;
