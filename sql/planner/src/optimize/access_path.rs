@@ -305,6 +305,30 @@ fn cheapest(
     priced.min_by(|a, b| a.1.total_cmp(&b.1))
 }
 
+/// Corrects the score of a scan that locks the first rows of an order. A queue's statistics are often
+/// outdated, so they only break ties, or keep most of a large table from being sorted.
+fn for_locked_page(
+    scan: &node::Scan,
+    parts: &[Expr],
+    paths: &[Path],
+    demand: Demand<'_>,
+    facts: &Facts<'_>,
+) -> Option<usize> {
+    let best = paths.first().filter(|_| scan.is_locking() && demand.rows.is_some())?.score;
+    let sorted = paths.iter().position(|path| path.score.sorted).filter(|_| !best.unique)?;
+    let table = facts.table(&scan.table);
+    (table.is_analyzed && table.is_large()).then_some(())?;
+    if !best.sorted {
+        let share = selectivity::filter(parts, &mut scan_cost::columns(scan, facts), facts);
+        return (share > 0.5).then_some(sorted);
+    }
+    let rows = |path: &Path| {
+        scan_cost::of_spans(scan, path.index, &path.found.spans, demand.slots, facts).rows
+    };
+    let ties = paths.iter().take_while(|path| path.score == best).map(rows).enumerate();
+    ties.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(at, _)| at)
+}
+
 fn conditions(scan: &node::Scan) -> Vec<Expr> {
     scan.filter.clone().map(conjuncts).unwrap_or_default()
 }
@@ -331,6 +355,7 @@ pub(super) fn settled(scan: node::Scan, demand: Demand<'_>, facts: &Facts<'_>) -
     let parts = conditions(&scan);
     let paths = paths(&scan, &parts, demand, facts);
     let (at, price) = cheapest(&scan, &parts, &paths, demand, facts).unzip();
+    let at = at.or_else(|| for_locked_page(&scan, &parts, &paths, demand, facts));
     if let search @ Some(_) = better_search(&scan, &parts, &paths, at.unwrap_or(0), demand, facts) {
         let index = scan.table.primary_id();
         return Node::Scan(node::Scan { index, spans: Vec::new(), search, ..scan });

@@ -123,13 +123,13 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
             }
         }
         Node::Project(node::Project { input, exprs }) => {
-            let known = shown(input, facts);
+            let known = exposed(input, facts);
             if !known.is_empty() {
                 exprs.iter_mut().for_each(|expr| read(expr, &known));
             }
         }
         Node::Aggregate(node::Aggregate { input, keys, aggregates, .. }) => {
-            let known = shown(input, facts);
+            let known = exposed(input, facts);
             let extremes =
                 aggregates.iter_mut().filter(|call| matches!(&*call.function.name, "min" | "max"));
             let exprs = extremes.flat_map(|call| &mut call.args).chain(keys);
@@ -138,6 +138,27 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
         _ => {}
     }
     node
+}
+
+/// Like [`shown`], and appends the hidden columns to the projections of views in between.
+fn exposed(node: &mut Node, facts: &Facts<'_>) -> Vec<(usize, Expr)> {
+    let Node::Project(node::Project { input, exprs }) = node else { return shown(node, facts) };
+    let mut known = grow_stack(|| exposed(input, facts));
+    known.retain_mut(|(slot, expr)| {
+        let find = |slot, ty| exprs.iter().position(|it| *it == Expr::Slot(slot, ty));
+        let mut is_whole = true;
+        expr.map_slots(&mut |below, ty| {
+            is_whole &= find(below, ty).is_some();
+            Expr::Slot(find(below, ty).unwrap_or_default(), ty)
+        });
+        let at = find(*slot, expr.ty()).unwrap_or(exprs.len());
+        if is_whole && at == exprs.len() {
+            exprs.push(Expr::Slot(*slot, expr.ty()));
+        }
+        *slot = at;
+        is_whole
+    });
+    known
 }
 
 /// Returns the hidden columns that can stand for their expressions above a scan, or above joins

@@ -6,6 +6,7 @@ use sql_values::types::{Datum, Form, SqlType};
 
 use super::constraint::is_repeatable;
 use super::facts::{Comparison, Facts, Side, conjunction, conjuncts, conjuncts_of, side};
+use crate::bind::is_leakproof;
 
 /// The longest list of columns that becomes an OR.
 const MAX_LISTED_COLUMNS: usize = 8;
@@ -90,7 +91,13 @@ fn factor(arms: Vec<Expr>, facts: &Facts<'_>) -> Vec<Expr> {
 
 /// Returns the condition on one side of a join that an OR over both sides implies.
 pub(super) fn implied_for(of: Side, part: &Expr, width: usize, facts: &Facts<'_>) -> Option<Expr> {
-    implied(part, &|term| side(term, width) == of && facts.never_fails(term))
+    // A part that reads no column counts as leakproof even if it can fail.
+    let is_safe = |term: &Expr| {
+        term.is_pure()
+            && is_leakproof(term, facts.functions, facts.catalog)
+            && !term.any(&mut |it| it.slots().is_empty() && !facts.never_fails(it))
+    };
+    implied(part, &|term| side(term, width) == of && (facts.never_fails(term) || is_safe(term)))
 }
 
 /// Reduces each arm of an OR to its usable terms, if each has some.

@@ -360,6 +360,17 @@ impl Graph {
         (set.is_power_of_two() && self.relations[at].kind != JoinKind::Inner).then_some(at)
     }
 
+    /// Returns the primary key of the set's only relation, over the graph's row, if it is a table.
+    pub(super) fn row_key(&self, set: Set) -> Option<Vec<Expr>> {
+        let relation = set.is_power_of_two().then(|| &self.relations[set.ilog2() as usize])?;
+        let Some(Node::Scan(scan)) = &relation.source else { return None };
+        let key = scan.table.primary()?.key.iter().map(|(id, _)| {
+            let slot = relation.slots.start + scan.columns.iter().position(|it| it == id)?;
+            Some(Expr::Slot(slot, self.types[slot]))
+        });
+        key.collect()
+    }
+
     /// True if no predicate ties the set to another relation.
     pub(super) fn is_isolated(&self, set: Set) -> bool {
         self.predicates.iter().all(|one| one.relations & set == 0 || is_subset(one.relations, set))

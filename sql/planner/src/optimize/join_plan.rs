@@ -180,7 +180,9 @@ fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
             method: *method,
         }),
         Method::Lookup(lookup) => {
-            if graph.dependent(left_set).is_some() {
+            let is_reversed = graph.dependent(left_set).is_some();
+            let may_repeat = is_reversed && !edge.on.iter().all(|at| key(at).is_some());
+            if is_reversed && !may_repeat {
                 let on = keys.map(|(key, _)| over(key, &left.slots)).collect();
                 input = Box::new(Node::Distinct(node::Distinct { input, on }));
             }
@@ -193,7 +195,14 @@ fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
                 true
             });
             let condition = condition_without(&|at| lookup.predicates.contains(at));
-            batched(node::Apply { kind, input, inner, condition }, facts)
+            let pairs = batched(node::Apply { kind, input, inner, condition }, facts);
+            match may_repeat.then(|| graph.row_key(right_set)).flatten() {
+                Some(key) => {
+                    let on = key.iter().map(|part| over(part, &both)).collect();
+                    Node::Distinct(node::Distinct { input: Box::new(pairs), on })
+                }
+                None => pairs,
+            }
         }
     };
     let slots = if matches!(kind, JoinKind::Semi | JoinKind::Anti) { left.slots } else { both };

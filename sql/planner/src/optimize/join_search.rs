@@ -227,6 +227,7 @@ impl Search<'_> {
     }
 
     /// If a semi join has only equalities, each distinct key of its subquery finds different rows.
+    /// Otherwise the rows are made distinct by their primary key.
     fn reversed_semi_join(
         &mut self,
         subquery: usize,
@@ -243,7 +244,10 @@ impl Search<'_> {
         }
         let edge = graph.edge(left.set, right.set);
         if !edge.on.iter().all(|at| graph.predicates[*at].key(left.set, right.set).is_some()) {
-            return None;
+            // The conditions now see the pairs after a row's first match too.
+            let is_safe = |at: &usize| self.facts.never_fails(&graph.predicates[*at].expr);
+            (graph.pinned == 0 && edge.on.iter().all(is_safe)).then_some(())?;
+            graph.row_key(right.set)?;
         }
         let lookup = self.lookup(right.set, &edge)?;
         let (matching, kept) = graph.selectivity(&edge, right.set, left.set);

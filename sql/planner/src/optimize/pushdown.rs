@@ -240,6 +240,9 @@ fn join(
         if of_left && kind != JoinKind::Full && kind != JoinKind::Inner {
             to_left.push(part);
         } else {
+            if kind == JoinKind::Left {
+                to_left.extend(implied_for(Side::Left, &part, width, facts));
+            }
             above.push(part);
         }
     }

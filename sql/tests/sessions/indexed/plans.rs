@@ -1,10 +1,11 @@
 //! Plans by the keys that they read. Each must also return the rows of an unoptimized plan.
 
 use sql::session::Session;
+use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::partial::keys_read;
-use crate::support::{engine, first, ok, pause, session, state};
+use crate::support::{engine, first, ok, pause, session, state, unfinalized};
 
 const BLOG: &str = "
     create table author (id int primary key, name varchar(9) not null);
@@ -340,6 +341,14 @@ async fn subqueries_and_lateral_items_reach_indexes() {
         ),
         (3, "select max(id) from post where id < (select max(id) from post)"),
         (
+            40,
+            "select id from post p where exists (select from author a where a.id < 4 and p.id <= a.id and p.id > 0) order by 1",
+        ),
+        (
+            30,
+            "select p.id from post p left join author a on a.id = p.author where p.id = 5 and a.name = 'x' or p.id = 6",
+        ),
+        (
             30,
             "select p.at from author a left join post p on p.id = (select max(id) from post where author = a.id) where a.id < 3 order by 1",
         ),
@@ -383,6 +392,7 @@ async fn expressions_null_orders_and_unions_use_their_indexes() {
     ok(&mut pair.optimized, later).await;
     let cases = [
         (2, "select max(upper(name)) from task"),
+        (2, "select min(upper(n)) from (select id, name n from task) x"),
         (2, "select id from task where upper(name::text) = 'N5'"),
         (4, "select id from (values ('N1'), ('x')) v (n) join task on upper(name) = n"),
         (
@@ -477,4 +487,24 @@ async fn a_foreign_key_check_holds_only_its_partition() {
     ok(&mut other, "reset all; set lock_timeout = '5s'").await;
     ok(&mut other, "begin; lock table log5; commit").await;
     assert_eq!(state(&mut other, "delete from log where id = 7").await, "55P03");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_history_is_shown_once_the_upgrade_is_finalized() {
+    let (engine, version) = unfinalized(&LocalCluster::new(), ClusterVersion(3));
+    let mut one = session(&engine).with_connection_id(1);
+    ok(&mut one, "create table t (id int primary key, a int)").await;
+    let query = "select id from t where a = 1";
+    for text in [query, "create index on t (a)", query, query] {
+        ok(&mut one, text).await;
+        pause(61_000).await;
+    }
+    let all = engine.monitor.statements().await.items;
+    let found = all.iter().find(|it| it.calls == 3).unwrap();
+    assert_eq!(found.plan_changed, 0);
+    assert!(engine.monitor.statement_history(found.query_id).await.items.is_empty());
+    version.activate(ClusterVersion::NEWEST);
+    let found = engine.monitor.statement_history(found.query_id).await.items.remove(0);
+    assert_ne!(found.plan_changed, 0);
+    assert_eq!(found.history.unwrap().plans.len(), 2);
 }
