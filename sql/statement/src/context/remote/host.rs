@@ -525,7 +525,7 @@ fn conclude(
     for message in open.notes.notifications() {
         output.notifications.extend([message.0.clone(), message.1.clone()]);
     }
-    output.is_needless = true;
+    output.is_needless = !open.txn.has_read();
     for table in open.catalog.uses() {
         output.is_needless &=
             open.catalog.known_by_id(table.id).is_some_and(|it| !it.is_relation());
