@@ -280,9 +280,6 @@ mutants! {
     HandoffDropsWrite "handoff-drops-write" Keys 10;
     /// A locking read takes a committed intent for aborted (breaks HANDOFF-2).
     HandoffReadsStale "handoff-reads-stale" Keys 10;
-    /// A write resolves a handed-off intent before its record is committed (breaks
-    /// HANDOFF-4).
-    HandoffResolvesStaged "handoff-resolves-staged" Keys 10;
     /// A commit is released although an earlier entry may make it fail (breaks
     /// CERTAIN-1).
     ReleasedWhenUncertain "released-when-uncertain" HotRows 4;

@@ -6,7 +6,6 @@
 
 mod amend;
 mod call;
-mod hand_off;
 mod provisional;
 mod put_run;
 mod read_lease;
@@ -23,7 +22,6 @@ use kv::engine::Run;
 
 pub use self::amend::Amend;
 pub use self::call::*;
-pub use self::hand_off::HandOff;
 pub use self::provisional::{CheckVersion, Provisional};
 pub use self::put_run::{PutRun, RunWrite};
 pub(crate) use self::read_lease::spans_covering;
@@ -360,8 +358,9 @@ macro_rules! requests {
     };
 }
 
+// Tag 422 is retired. Release 0.2.0 sends a hint under it, and ignores the refusal.
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 422, 500, 820, 890, 900, 1210, 1211";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 500, 820, 890, 900, 1210, 1211";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -406,8 +405,6 @@ requests! {
     ("20") ShowLocks(ShowLocks): ShowLocks;
     /// Runs a program over the rows of a span. Must be alone in its batch.
     ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
-    /// Passes the keys of a parallel commit to their waiters. In-memory only.
-    ("422") HandOff(HandOff): HandOff;
     /// Changes a key by a program and commits. Must be alone in its batch.
     ("500", boxed) ModifyRow(Box<ModifyRow>): ModifyRow;
     /// Checks that a provisional version was not lost.

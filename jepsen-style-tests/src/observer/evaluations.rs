@@ -269,13 +269,6 @@ fn answered(
             releases(model, txn_id(&it.txn_id), &[], false);
         }
         RequestKind::Resolve(it) => releases(model, txn_id(&it.txn_id), &it.keys, false),
-        RequestKind::HandOff(it) => {
-            releases(model, txn_id(&it.txn_id), &[], false);
-            let fate = Fate::Committed(it.commit_ts);
-            decide(model, txn_id(&it.txn_id), fate, "HANDOFF-1")?;
-            model.txn(txn_id(&it.txn_id)).handed_off_at = Some(it.commit_ts);
-            model.reach(batch.node, Path::StagedHandedOff);
-        }
         RequestKind::PushTxn(push) => pushed(model, batch, push, response)?,
         RequestKind::QueryTxn(_) => model.reach(batch.node, Path::CommitQueried),
         _ => {}
@@ -365,17 +358,6 @@ fn check_rows(
             let may_be_visible =
                 owner.is_commit_evaluated && surviving(intent, &owner.ignored).is_some();
             if intent.txn.id == reader.id || may_be_visible {
-                continue;
-            }
-            if owner.handed_off_at.is_some_and(|committed| committed <= ts)
-                && let Some(value) = surviving(intent, &[])
-            {
-                require!(
-                    found == value.as_deref().map(fingerprint),
-                    "HANDOFF-2",
-                    "a read of {} missed a commit that was handed off",
-                    key.escape_ascii()
-                );
                 continue;
             }
             if intent.txn.write_ts <= ts && !owner.is_commit_evaluated {

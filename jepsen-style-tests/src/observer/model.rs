@@ -251,8 +251,6 @@ pub(super) struct Txn {
     pub(super) is_record_forbidden: bool,
     /// A lease holder has evaluated the request that commits its record.
     pub(super) is_commit_evaluated: bool,
-    /// The commit timestamp that a `HandOff` has reported.
-    pub(super) handed_off_at: Option<u64>,
     pub(super) ignored: Vec<SequenceRange>,
     /// Keys with intents whose resolution has not been evaluated.
     pub(super) unresolved: BTreeSet<Vec<u8>>,

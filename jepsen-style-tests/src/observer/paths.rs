@@ -62,7 +62,6 @@ paths! {
     CallFilledPartition "row inserted through its parent table in one call",
     CallUpdatedPartition "row updated through its parent table in one call",
     CleanupCarried "deferred cleanup carried by another write",
-    StagedHandedOff "key passed to its next writer before the record was committed",
     IntentHandedOff "committed intent resolved by the next write of its key",
     ProvisionalRead "row updated before its last commit was durable",
     PredecessorLost "commit lost while other statements met its rows",

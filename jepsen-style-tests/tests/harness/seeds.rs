@@ -190,14 +190,10 @@ fn the_commit_drills_pass_and_find_each_mutant_of_their_paths() {
         let found = (1..=5).map(|seed| violations(seed, Some(mutant))).find(|it| !it.is_empty());
         assert!(found.as_ref().is_some_and(|it| it.starts_with(rule)), "{mutant:?}: {found:?}");
     }
-    // These have drills of their own, which must not depend on a lucky schedule.
-    for (mutant, rule) in [
-        (Mutant::HandoffResolvesStaged, "PARALLEL-COMMIT-3"),
-        (Mutant::RunOverIntents, "MVCC-READ-2"),
-    ] {
-        let finds = (1..=5).filter(|seed| violations(*seed, Some(mutant)).starts_with(rule));
-        assert_eq!(finds.take(3).count(), 3, "{mutant:?}");
-    }
+    // This has a drill of its own, which must not depend on a lucky schedule.
+    let is_found =
+        |seed: &u64| violations(*seed, Some(Mutant::RunOverIntents)).starts_with("MVCC-READ-2");
+    assert_eq!((1..=5).filter(is_found).take(3).count(), 3);
 }
 
 #[test]

@@ -34,10 +34,7 @@ pub struct BatchResponse {
     /// writes.
     #[prost(bool, tag = "421")]
     pub may_defer: bool,
-    /// The range is busy, and a request waits for these writes, so the gateway should send a
-    /// [`HandOff`](super::HandOff).
-    #[prost(bool, tag = "422")]
-    pub has_waiters: bool,
+    // Tag 422 is retired.
     /// The answer to a [`ReadLeaseCall`](super::ReadLeaseCall).
     #[prost(message, repeated, tag = "941")]
     pub read_leases: Vec<ReadLease>,

@@ -30,8 +30,8 @@ use super::heartbeat::status;
 use super::sender::{Answer, FanOutDeadline, Piece, Sender, request};
 use super::spans::{SpanSet, named_or_covered};
 use crate::api::{
-    BatchRequest, CollectTxn, EndTxn, HandOff, Recover, RequestKind, Resolve, Span, TxnMeta,
-    TxnRecord, TxnStatus,
+    BatchRequest, CollectTxn, EndTxn, Recover, RequestKind, Resolve, Span, TxnMeta, TxnRecord,
+    TxnStatus,
 };
 
 /// Maximum keys resolved together with the record, since a client may be waiting.
@@ -230,27 +230,6 @@ impl Unresolved {
         }
         is_done
     }
-}
-
-/// Tells the leaseholders of `keys` of an implicit commit, in the background (`server::handoff`).
-/// Keys on the anchor's range would gain nothing, because the record's commit latches them.
-pub(super) fn hand_off(sender: &Sender, (id, ts): (&Bytes, Timestamp), mut keys: Vec<Bytes>) {
-    if keys.is_empty() {
-        return;
-    }
-    keys.sort_unstable();
-    let (owned, txn_id) = (sender.clone(), id.clone());
-    let send = async move {
-        let batch = |keys: &[Bytes]| {
-            let kind = HandOff { txn_id: txn_id.clone(), commit_ts: ts.raw(), keys: keys.to_vec() };
-            untransacted(RequestKind::HandOff(kind), false)
-        };
-        let limit = owned.config.cleanup_timeout;
-        let bound = FanOutDeadline { each: limit, end: owned.deadline_in(limit) };
-        // If it fails, the resolution releases the waiters.
-        let _ = owned.fan_out(keys, bound, batch).await;
-    };
-    sender.env.tasks.spawn("txn-handoff", Box::pin(send));
 }
 
 /// Sends a batch that commits the record and resolves those of the ascending `keys` that are on its

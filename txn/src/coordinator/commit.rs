@@ -68,7 +68,7 @@ use kv::range::bootstrap::DATA_PREFIX;
 use kv::range::descriptor::RangeDescriptor;
 use kv::version::Gate;
 
-use super::cleanup::{Outcome, Unresolved, commit_resolving, hand_off};
+use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
@@ -110,8 +110,6 @@ pub(super) struct CommitState {
     pub(super) asks_to_defer: bool,
     /// Every leaseholder has agreed so far (`server::deferred`).
     pub(super) may_defer: bool,
-    /// The written keys of the batches whose leaseholders have asked for a handoff.
-    pub(super) awaited: Vec<Bytes>,
 }
 
 impl CommitState {
@@ -467,9 +465,6 @@ impl Txn {
             None if self.commit.staged.is_some() => Outcome::Pushed(ts),
             None => Outcome::Committed(ts),
         };
-        if staged.is_some() && meta.ignored.is_empty() {
-            hand_off(&self.sender, (&meta.id, ts), std::mem::take(&mut self.commit.awaited));
-        }
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
         // The commit is durable, so the client need not wait for intent resolution.
         drop(unresolved.spawn(&self.sender));
@@ -561,9 +556,6 @@ impl Txn {
                     continue;
                 }
                 self.commit.may_defer &= answer.response.may_defer;
-                if answer.response.has_waiters {
-                    self.commit.awaited.extend(puts.iter().map(|put| put.key.clone()));
-                }
                 let Some(error) = &answer.response.error else { continue };
                 match ErrorKind::try_from(error.kind) {
                     Ok(ErrorKind::RetryAt) => {

@@ -20,11 +20,6 @@ pub struct Owners {
 }
 
 impl Owners {
-    /// Returns a transaction's outcome, if its intents may be resolved by it.
-    pub fn recorded(&self, id: &[u8]) -> Option<&Finished> {
-        self.finished.get(id).filter(|finished| !finished.is_staged)
-    }
-
     /// Returns whether the intent's owner was pushed to commit above `ts`.
     pub fn is_pushed_above(&self, intent: &Intent, ts: Timestamp) -> bool {
         self.pushed.get(&intent.txn.id).is_some_and(|above| ts <= *above)
@@ -38,9 +33,6 @@ pub struct Finished {
     pub commit_ts: Option<Timestamp>,
     /// Rolled-back writes.
     pub ignored: Vec<SequenceRange>,
-    /// The record may still be staged. Readers may use the outcome, but no request may resolve an
-    /// intent by it (PARALLEL-COMMIT-3).
-    pub is_staged: bool,
 }
 
 impl Finished {
@@ -50,7 +42,6 @@ impl Finished {
             TxnStatus::Committed => Some(Finished {
                 commit_ts: Some(Timestamp::from_raw(record.commit_ts)),
                 ignored: record.ignored.clone(),
-                is_staged: false,
             }),
             TxnStatus::Aborted => Some(Finished::default()),
             TxnStatus::Pending | TxnStatus::Unrecorded | TxnStatus::Staging => None,
@@ -60,7 +51,7 @@ impl Finished {
     /// Returns the outcome in a `Resolve` request.
     pub fn of_resolution(resolve: &Resolve) -> Finished {
         let commit_ts = (resolve.commit_ts != 0).then_some(Timestamp::from_raw(resolve.commit_ts));
-        Finished { commit_ts, ignored: resolve.ignored.clone(), is_staged: false }
+        Finished { commit_ts, ignored: resolve.ignored.clone() }
     }
 
     /// Returns the version that an intent resolves to, if any.

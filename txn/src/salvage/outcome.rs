@@ -116,5 +116,5 @@ impl<'a> Outcomes<'a> {
 
 fn committed(record: TxnRecord) -> Outcome {
     let commit_ts = Some(Timestamp::from_raw(record.commit_ts));
-    Outcome::Known(Finished { commit_ts, ignored: record.ignored, is_staged: false })
+    Outcome::Known(Finished { commit_ts, ignored: record.ignored })
 }

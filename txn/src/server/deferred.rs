@@ -291,8 +291,7 @@ impl ServerState {
         }
         let response = self.run_boxed(range, request).await?;
         let may_defer = response.error.is_none() && self.agree(range, request);
-        let has_waiters = !may_defer && self.awaits_handoff(range, request);
-        Ok(BatchResponse { may_defer, has_waiters, ..response })
+        Ok(BatchResponse { may_defer, ..response })
     }
 
     /// Runs a request that has left the queue. After a failure its caller repeats it.

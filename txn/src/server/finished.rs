@@ -35,8 +35,7 @@ impl FinishedTxns {
             return;
         }
         let mut state = self.0.lock().expect("lock poisoned");
-        if let Some(known) = state.by_id.get_mut(id) {
-            known.is_staged &= finished.is_staged;
+        if state.by_id.contains_key(id) {
             return;
         }
         // Copy the ID so that it does not keep the request's buffer alive.

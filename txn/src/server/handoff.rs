@@ -7,19 +7,16 @@
 //!                                and reads the intent         unless another write has
 //! ```
 //!
-//! The gateway of a parallel commit sends a `HandOff` as soon as it may acknowledge its client, so
-//! the next writer's statements overlap the round that commits the record. Otherwise the owner's
-//! resolution releases the lock.
+//! The owner's resolution releases the lock when it is deferred ([`super::deferred`]).
 //!
 //! Any other request that needs the key finds the intent again, and resolves it as usual.
 //!
-//! - HANDOFF-1. Only a committed transaction hands off a key. It must have rolled back no write and
-//!   hold no replicated lock there, because a resolution has more to do for those.
+//! - HANDOFF-1. Only a transaction whose record is committed hands off a key, or a recovery could
+//!   miss the intent. It must have rolled back no write and hold no replicated lock there, because
+//!   a resolution has more to do for those.
 //! - HANDOFF-2. The locking read takes the intent for the key's newest version.
 //! - HANDOFF-3. A write that replaces the intent also commits it, in the same command. The owner's
 //!   own resolution then finds nothing to do.
-//! - HANDOFF-4. That write waits until the owner's record is known to be committed. A recovery
-//!   would otherwise miss the intent, and abort the owner.
 //!
 //! That command changes one stored key twice: it removes and writes the intent, or writes two
 //! versions. The later operation wins, and the range's size counts both steps.
@@ -32,7 +29,7 @@ use kv::version::Gate;
 
 use super::ServerState;
 use super::evaluation::{Evaluation, Stop, is_next_writer};
-use crate::api::{BatchRequest, Put, Request, RequestKind, TxnMeta};
+use crate::api::{BatchRequest, Put, RequestKind, TxnMeta};
 use crate::concurrency::Holder;
 use crate::mvcc::{self, Finished, Intent, Outcome, Owners, Reader, Uncertainty, Version, intent};
 use crate::observer::{self, TxnEvent};
@@ -50,20 +47,9 @@ impl ServerState {
             && self.env.version.is_active(Gate::DeferredCleanup)
     }
 
-    /// Returns whether the writer of a batch should send a `HandOff` when it has committed.
-    pub(super) fn awaits_handoff(&self, range: RangeId, request: &BatchRequest) -> bool {
-        let is_awaited = |one: &Request| match &one.kind {
-            Some(RequestKind::Put(put)) => self.locks.has_waiters(&put.key),
-            _ => false,
-        };
-        request.may_defer
-            && request.requests.iter().any(is_awaited)
-            && self.deferred.is_busy(range, self.env.clock.monotonic())
-    }
-
     /// Returns a transaction's outcome, if that is known and allows a handoff of `key` (HANDOFF-1).
     fn outcome_for_handoff(&self, id: &Bytes, key: &Bytes, owners: &Owners) -> Option<Finished> {
-        let finished = owners.recorded(id).cloned().or_else(|| self.finished.recall(id))?;
+        let finished = owners.finished.get(id).cloned().or_else(|| self.finished.recall(id))?;
         let is_plain = finished.commit_ts.is_some() && finished.ignored.is_empty();
         (is_plain && !self.locks.is_replicated(key, id)).then_some(finished)
     }
@@ -125,7 +111,7 @@ impl Evaluation<'_> {
             return None;
         }
         let outcome = server.outcome_for_handoff(&found.txn.id, key, self.owners);
-        let version = outcome.filter(|finished| !finished.is_staged)?.version_of(found)?;
+        let version = outcome?.version_of(found)?;
         let values =
             [put.value.as_ref(), version.value.as_ref(), newest.and_then(|it| it.value.as_ref())];
         // For the same reason, a read in this batch would miss the version.

@@ -190,7 +190,7 @@ impl ServerState {
         let mut seen = BTreeSet::new();
         for (key, intent) in found {
             let id = &intent.txn.id;
-            if let Some(finished) = attempt.owners.recorded(id)
+            if let Some(finished) = attempt.owners.finished.get(id)
                 && seen.insert(id)
             {
                 let span = Span { start: key.clone(), end: end.clone() };
@@ -428,7 +428,7 @@ impl ServerState {
         for holder in self.locks.conflicting_holders(blocker.key, &txn.id, mode.strength) {
             let id = &holder.txn.id;
             let mut pause = FIRST_ROUND;
-            while attempt.owners.recorded(id).is_none() && !attempt.alive.contains(id) {
+            while !attempt.owners.finished.contains_key(id) && !attempt.alive.contains(id) {
                 let pushed = self.push(Some(txn), &holder.txn, holder.last_active).await;
                 let record = pushed.map(|(record, _)| record);
                 let is_staged =
@@ -527,10 +527,6 @@ impl ServerState {
         // A plain reader can interpret the intents from the outcome, which saves it a round of
         // consensus.
         if blocker.mode.is_some() {
-            // The request waits on, until the owner's resolution or a push shows the record.
-            if finished.is_staged {
-                return Ok(false);
-            }
             let span = Span { start: blocker.key.clone(), end: blocker.end.clone() };
             self.resolve_for(range, id, finished, span).await.map_err(WaitError::Refused)?;
         }
@@ -587,7 +583,7 @@ impl Attempt {
         let mut has_new_outcome = false;
         for (_, intent) in found {
             let id = &intent.txn.id;
-            if self.owners.recorded(id).is_none()
+            if !self.owners.finished.contains_key(id)
                 && let Some(finished) = server.finished.recall(id)
             {
                 has_new_outcome |= self.owners.finished.insert(id.clone(), finished).is_none();

@@ -1,8 +1,8 @@
-//! The drill of a key that is handed off long before its owner's record is committed.
+//! The drill of a key that is awaited long before its owner's record is committed.
 //!
 //! The owner's gateway has a slow link to the record's leaseholder, and a fast one to the key's.
-//! The next write of the key therefore arrives while the record is still staged, and the observer
-//! checks that it waits (HANDOFF-4).
+//! The next writer of the key therefore asks while the record is still staged, and the observer
+//! checks that it waits (HANDOFF-1).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,6 @@ mod delete_span;
 mod draw;
 mod end_txn;
 mod get;
-mod hand_off;
 mod heartbeat;
 mod ingest;
 mod modify_row;

@@ -168,7 +168,6 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::ProcessScan(_) => "process",
         RequestKind::ModifyRow(_) => "modify",
         RequestKind::CheckVersion(_) => "check",
-        RequestKind::HandOff(_) => "hand off",
         RequestKind::Ingest(_) => "ingest",
         RequestKind::Amend(_) => "amend",
         RequestKind::Draw(_) => "draw",

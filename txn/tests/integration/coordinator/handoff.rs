@@ -131,29 +131,25 @@ async fn a_feed_reports_both_versions_of_one_entry() {
 
 /// The gateway of the first transaction never commits its record, so a recovery must.
 #[tokio::test(start_paused = true)]
-async fn a_successor_reads_a_staged_commit_at_once_but_writes_only_after_its_record() {
-    for mutant in [None, Some(Mutant::HandoffResolvesStaged)] {
-        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
-        cluster.meet(FaultTrigger { request: "recover".into(), fate: SendFault::Silent, times: 1 });
-        cluster.split("m");
-        let db = db(&cluster);
-        for _ in 0..2 {
-            warm_up(&db).await;
-        }
-        let (mut first, mut next) =
-            (db.begin(TxnOptions::default()), db.begin(TxnOptions::default()));
-        for key in ["a", "z"] {
-            increment(&mut first, key).await;
-        }
-        let began = Instant::now();
-        let commit = async {
-            sleep(MOMENT).await;
-            first.commit().await.expect("committed");
-        };
-        tokio::join!(increment(&mut next, "z"), commit);
-        assert!(began.elapsed() < 10 * MOMENT, "{:?}", began.elapsed());
-        next.commit().await.expect("committed");
-        assert_eq!(began.elapsed() >= TXN_EXPIRY, mutant.is_none(), "it awaits the recovery");
-        assert_eq!((get(&db, "a").await, get(&db, "z").await), (1, 2));
+async fn a_successor_waits_for_the_record_of_a_staged_commit() {
+    let cluster = LocalCluster::new();
+    cluster.meet(FaultTrigger { request: "recover".into(), fate: SendFault::Silent, times: 1 });
+    cluster.split("m");
+    let db = db(&cluster);
+    for _ in 0..2 {
+        warm_up(&db).await;
     }
+    let (mut first, mut next) = (db.begin(TxnOptions::default()), db.begin(TxnOptions::default()));
+    for key in ["a", "z"] {
+        increment(&mut first, key).await;
+    }
+    let began = Instant::now();
+    let commit = async {
+        sleep(MOMENT).await;
+        first.commit().await.expect("committed");
+    };
+    tokio::join!(increment(&mut next, "z"), commit);
+    assert!(began.elapsed() >= TXN_EXPIRY, "it awaits the recovery");
+    next.commit().await.expect("committed");
+    assert_eq!((get(&db, "a").await, get(&db, "z").await), (1, 2));
 }

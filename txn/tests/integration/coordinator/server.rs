@@ -173,7 +173,6 @@ impl State {
             | RequestKind::ProcessScan(_)
             | RequestKind::ModifyRow(_)
             | RequestKind::CheckVersion(_)
-            | RequestKind::HandOff(_)
             | RequestKind::Ingest(_)
             | RequestKind::Amend(_)
             | RequestKind::Draw(_)
