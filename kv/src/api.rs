@@ -488,8 +488,8 @@ pub trait Ranges: Send + Sync {
 
     /// Returns the range of the local replica that holds `key`.
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>>;
-    /// Like [`Ranges::propose`] for distinct ranges whose only replicas are here. All parts take
-    /// effect or none does (CORE-JOINT-1). A refusal may be temporary.
+    /// Like [`Ranges::propose`] for one range, or for distinct ones whose only replicas are here.
+    /// All parts take effect or none does (CORE-JOINT-1). A refusal may be temporary.
     fn propose_jointly(
         &self,
         parts: Vec<JointPart>,
@@ -506,7 +506,9 @@ pub trait Ranges: Send + Sync {
         batch: WriteBatch,
         write_ts: Timestamp,
         callbacks: Box<dyn ProposalCallbacks>,
-    ) -> BoxFuture<'static, Result<(), ProposeError>>;
+    ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        self.propose_jointly(vec![JointPart { eval, batch, write_ts, callbacks }])
+    }
 }
 
 /// What a local replica has applied.

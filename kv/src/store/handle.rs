@@ -1,6 +1,6 @@
 //! The store handle: admission and proposals for the transaction server, and node administration.
 
-mod joint;
+mod propose;
 mod quorum;
 mod sizes;
 mod snapshots;
@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use prost::Message;
 use tokio::sync::mpsc;
 
+use self::propose::Prepared;
 use crate::api::{
     Access, DiskShortage, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
     RangeSnapshot, Ranges, Urgency, WriteBatch,
@@ -546,105 +547,7 @@ impl StoreHandle {
         };
         let command =
             Command { lease_sequence: lease.sequence, kind: Some(kind), ..Command::default() };
-        self.replicate(range, command, Some(slot), None).await
-    }
-
-    async fn replicate(
-        &self,
-        range: RangeId,
-        command: Command,
-        slot: Option<Slot>,
-        callbacks: Option<Box<dyn ProposalCallbacks>>,
-    ) -> Result<u64, ProposeError> {
-        let bytes = command.encoded_len();
-        if bytes > MAX_COMMAND_BYTES {
-            // Evaluation should prevent this. An oversized entry would block the log forever.
-            tracing::error!(%range, bytes, "command too large");
-            let published = self.shared.published(range);
-            let mut refusal = self.refuse(range, published.as_deref(), RangeErrorReason::Invalid);
-            refusal.message = format!("a command of {bytes} bytes for {range}");
-            return Err(ProposeError::Rejected(refusal));
-        }
-        // Keep the span to report its new ranges if the command races with a split.
-        let span = command.kind.as_ref().and_then(CommandKind::span);
-        let rejected = |reason| {
-            let published = self.shared.published(range);
-            ProposeError::Rejected(self.refuse(range, published.as_deref(), reason))
-        };
-        let queued = self.shared.credits.proposed.take(bytes);
-        // Refuse while the command is certainly not in the log, so that the caller can retry. Once
-        // queued behind a stalled disk, its outcome could become unknown.
-        if queued.is_none() || self.shared.disk.is_suspected() {
-            return Err(rejected(RangeErrorReason::Unavailable));
-        }
-        let Ok(place) = self.inputs.try_reserve() else {
-            return Err(rejected(RangeErrorReason::Unavailable));
-        };
-        let urgency = callbacks.as_ref().map_or(Urgency::Immediate, |known| known.urgency());
-        let (waiter, mut result) = Waiter::new(callbacks);
-        let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
-        place.send(Input::Propose(Box::new(proposal)));
-        let _round = self.remote_round(range);
-        let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
-        let mut early = None;
-        // Background work waits briefly to share the turn and the sync of another proposal. The
-        // guard wakes the loop if none came, even if this future is dropped.
-        if proposers.is_none() {
-            let turn = WakeGuard(self);
-            early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
-            turn.take_inline();
-        } else if Arc::strong_count(&self.proposers) > CROWD + 1 {
-            // Yield so that other proposals can share the turn (STORE-DRIVER-6).
-            let _turn = WakeGuard(self);
-            self.env.tasks.give_way().await;
-        } else if urgency == Urgency::Grouped {
-            // The commit's first proposal to resume runs one turn for all (STORE-DRIVER-7).
-            let turn = WakeGuard(self);
-            self.env.tasks.give_way().await;
-            turn.take_inline();
-        } else {
-            self.take_turn();
-        }
-        let result = match early {
-            Some(result) => result,
-            None => result.await,
-        };
-        match result {
-            Ok(ProposalResult::Applied(value)) => Ok(value),
-            // The range changed its bounds after the evaluation. Name the new ranges.
-            Ok(ProposalResult::Rejected(Rejection::Bounds)) => {
-                let published = self.shared.published(range);
-                let (start, last) = span.unwrap_or_default();
-                let span = (&start[..], &keys::successor(&last)[..]);
-                Err(ProposeError::Rejected(self.refuse_span(range, published.as_deref(), span)))
-            }
-            Ok(ProposalResult::Rejected(Rejection::Floor)) => {
-                Err(rejected(RangeErrorReason::Invalid))
-            }
-            Ok(ProposalResult::Rejected(Rejection::Closed)) => {
-                // This store violated its closed timestamp and cannot be trusted
-                // (MACHINE-6).
-                let what = format!("a write to {range} at a timestamp that was closed");
-                self.shared.fail(Failure::new(FailureKind::Bug, what));
-                Err(rejected(RangeErrorReason::Unavailable))
-            }
-            // The command can never apply, and the range may now be served elsewhere.
-            Ok(
-                ProposalResult::Rejected(Rejection::Lease | Rejection::Members)
-                | ProposalResult::Superseded,
-            ) => Err(rejected(RangeErrorReason::NotLeaseHolder)),
-            // The command can never apply, but a retry on this node may succeed.
-            Ok(
-                ProposalResult::Rejected(Rejection::LeaseIndex | Rejection::Merging)
-                | ProposalResult::Overloaded,
-            ) => Err(rejected(RangeErrorReason::Unavailable)),
-            Err(_) if self.env.mutation(Mutant::UnknownTakenForRefused) => {
-                Err(rejected(RangeErrorReason::NotLeaseHolder))
-            }
-            // The waiter was dropped without a result, and the entry may still commit. A refusal
-            // would let the caller apply the command twice.
-            Err(_) => Err(ProposeError::Unknown),
-        }
+        self.replicate(vec![Prepared { range, command, slot, callbacks: None, queued: None }]).await
     }
 
     /// Checks the lease: the first half of [`Ranges::begin`].
@@ -747,69 +650,6 @@ impl StoreHandle {
         let split = crate::range::command::Split { left: left.clone(), right: right.clone() };
         self.propose_command(range, CommandKind::Split(split)).await?;
         Ok(vec![left, right])
-    }
-}
-
-/// Builds the command for an evaluated batch, or the reason to refuse it.
-fn batch_command(
-    env: &Env,
-    eval: &Eval,
-    mut batch: WriteBatch,
-    write_ts: Timestamp,
-) -> Result<Command, RangeErrorReason> {
-    // A key that no engine takes would stop every replica: it must not get into the log.
-    let too_long = batch.ops.iter().any(|op| {
-        keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
-    });
-    // The next lease may have served reads from the expiration on, and followers may have
-    // served them below the minimum write timestamp. A write must invalidate neither.
-    let too_late = write_ts >= eval.lease.expiration_ts()
-        || env.clock.cover(write_ts.max(env.clock.latest_write())).is_err();
-    let too_early = write_ts < eval.min_write_ts();
-    // An evaluation that declared no write does not hold back the closed timestamp.
-    let is_read = eval.min_write_ts() == Timestamp::ZERO;
-    if env.version.is_active(Gate::WriteRuns) {
-        batch.pack();
-    }
-    let batch = match env.version.is_active(Gate::CopiedValues) {
-        true => Batch::copying(batch, eval.descriptor.replicas.len() > 1),
-        false => batch.into(),
-    };
-    let command = Command {
-        lease_sequence: eval.lease.sequence,
-        write_ts: write_ts.raw(),
-        kind: Some(CommandKind::Batch(batch)),
-        ..Command::default()
-    };
-    match (too_long || is_read, too_late, too_early) {
-        (true, ..) => Err(RangeErrorReason::Invalid),
-        (_, true, _) => Err(RangeErrorReason::NotLeaseHolder),
-        (.., true) => Err(RangeErrorReason::Unavailable),
-        _ => Ok(command),
-    }
-}
-
-/// Wakes the consensus loop on drop if inputs remain queued.
-struct WakeGuard<'h>(&'h StoreHandle);
-
-impl WakeGuard<'_> {
-    fn has_inputs(&self) -> bool {
-        self.0.inputs.capacity() < self.0.inputs.max_capacity()
-    }
-
-    /// Runs the turn on this thread if the driver allows it, which saves the loop's wakeup.
-    fn take_inline(self) {
-        if self.has_inputs() {
-            self.0.take_turn();
-        }
-    }
-}
-
-impl Drop for WakeGuard<'_> {
-    fn drop(&mut self) {
-        if self.has_inputs() {
-            self.0.shared.wake.notify_one();
-        }
     }
 }
 
@@ -933,39 +773,10 @@ impl Ranges for StoreHandle {
         &self,
         parts: Vec<JointPart>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
-        let handle = self.clone();
-        Box::pin(async move { handle.replicate_jointly(parts).await })
+        self.propose_batches(parts)
     }
 
     fn damaged(&self, error: &EngineError) {
         self.shared.read_failed(error);
-    }
-
-    fn propose(
-        &self,
-        eval: Eval,
-        batch: WriteBatch,
-        write_ts: Timestamp,
-        callbacks: Box<dyn ProposalCallbacks>,
-    ) -> BoxFuture<'static, Result<(), ProposeError>> {
-        let range = eval.descriptor.id();
-        let handle = self.clone();
-        let command = batch_command(&self.env, &eval, batch, write_ts);
-        let slot = Some(eval.slot);
-        Box::pin(async move {
-            let command = command.map_err(|reason| {
-                let published = handle.shared.published(range);
-                ProposeError::Rejected(handle.refuse(range, published.as_deref(), reason))
-            })?;
-            let write = WriteId::of(range, &command);
-            handle.env.observe(|| Event::Proposed(write));
-            let result = handle.replicate(range, command, slot, Some(callbacks)).await;
-            match &result {
-                Ok(_) => handle.env.observe(|| Event::Acknowledged(write)),
-                Err(ProposeError::Rejected(_)) => handle.env.observe(|| Event::Refused(write)),
-                Err(ProposeError::Unknown) => {}
-            }
-            result.map(|_| ())
-        })
     }
 }

@@ -50,9 +50,9 @@ impl ServerState {
 }
 
 /// Returns whether the shortened scan's result is valid for the full scan (BOUNDED-SCAN-2).
-pub(super) fn suffices<P>(evaluated: &Result<(Vec<Response>, P), Stop>) -> bool {
+pub(super) fn suffices(evaluated: &Result<Vec<Response>, Stop>) -> bool {
     match evaluated {
-        Ok((responses, _)) => responses.iter().all(|response| !response.resume.is_empty()),
+        Ok(responses) => responses.iter().all(|response| !response.resume.is_empty()),
         // The full scan may need a later timestamp, and a gateway's refreshes are limited.
         Err(Stop::Error(_)) => false,
         Err(_) => true,

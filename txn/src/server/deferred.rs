@@ -41,7 +41,7 @@ use tokio::sync::oneshot;
 
 use self::rates::WriteRates;
 use super::evaluation::{Effect, Evaluation};
-use super::{Proposed, ServerState, command};
+use super::{ServerState, command};
 use crate::api::{BatchRequest, BatchResponse, Request, RequestKind, Response};
 use crate::concurrency::LatchGuard;
 use crate::mvcc::{Finished, Intent, Owners};
@@ -106,20 +106,8 @@ pub(super) struct Carrier {
 pub(super) struct Carried(Vec<(oneshot::Sender<Vec<Response>>, Vec<Response>)>);
 
 impl Carried {
-    /// Answers the requests when the proposal has committed (DEFERRED-2).
-    pub(super) fn answer_after(self, proposal: Proposed) -> Proposed {
-        if self.0.is_empty() {
-            return proposal;
-        }
-        async move {
-            proposal.await?;
-            self.answer();
-            Ok(())
-        }
-        .boxed()
-    }
-
-    fn answer(self) {
+    /// Answers the requests, once the proposal has committed (DEFERRED-2).
+    pub(super) fn answer(self) {
         for (answer, responses) in self.0 {
             // The gateway may have gone.
             let _ = answer.send(responses);
@@ -407,10 +395,14 @@ impl ServerState {
     }
 
     /// Adds the range's deferred requests to a batch that was evaluated under `eval`.
-    pub(super) async fn carry(self: &Arc<Self>, eval: &Eval, carrier: &mut Carrier) -> Carried {
-        let mut carried = Carried::default();
+    pub(super) async fn carry(
+        self: &Arc<Self>,
+        eval: &Eval,
+        carrier: &mut Carrier,
+        carried: &mut Carried,
+    ) {
         if carrier.batch.bulk.is_some() || carrier.batch.bytes() >= MAX_CARRIER_BYTES {
-            return carried;
+            return;
         }
         let range = eval.descriptor.id();
         let waiting = self.deferred.take(MAX_CARRIED, &|it| it.range == range);
@@ -421,9 +413,8 @@ impl ServerState {
             }
         }
         if !carried.0.is_empty() && self.env.mutation(Mutant::CarriedAnsweredEarly) {
-            std::mem::take(&mut carried).answer();
+            std::mem::take(carried).answer();
         }
-        carried
     }
 
     /// Evaluates a request and adds it to the carrier (DEFERRED-1). Returns `None` if it must run

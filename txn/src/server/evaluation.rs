@@ -8,6 +8,7 @@ use kv::api::{DiskShortage, MAX_BATCH_BYTES, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::mutant::Mutant;
+use kv::rpc::RangeError;
 use kv::version::Gate;
 
 use super::ServerState;
@@ -96,12 +97,20 @@ pub(super) enum Stop {
     Forward(Timestamp),
     /// The range's replicated locks must be loaded first.
     UnreadLocks,
-    /// Evaluate again once the commits whose latches the batch has passed are applied or lost.
+    /// Evaluate again without a [`Dependency`], once the last writers' versions are stored or lost.
     Unsettled,
     /// Respond with this error.
     Error(BatchError),
+    /// This replica may not serve the batch, or its proposal has not succeeded.
+    Refused(Box<RangeError>),
     /// The engine failed.
     Engine(EngineError),
+}
+
+impl From<RangeError> for Stop {
+    fn from(error: RangeError) -> Self {
+        Stop::Refused(Box::new(error))
+    }
 }
 
 impl From<EngineError> for Stop {
@@ -178,17 +187,13 @@ pub(super) struct NewVersion {
     pub(super) newest: Option<Version>,
 }
 
-/// What a batch takes from the previous writers of hot rows, before their versions are stored.
-#[derive(Default)]
-pub(super) struct Dependency<'a> {
-    /// The one-phase commits whose latches the batch has passed (`server::provisional`).
-    pub(super) predecessors: &'a [Predecessor],
-    /// The term of those whose versions it has used.
-    pub(super) required_term: Option<u64>,
-    /// A locking read may pass a committed intent (`server::handoff`).
-    pub(super) takes_handoff: bool,
-    /// The versions that writes of this batch have made of such intents.
-    pub(super) handed_off: Vec<(Bytes, Version)>,
+/// A version that a batch takes from a row's last writer before it is stored
+/// (`server::dependency`).
+pub(super) struct Dependency {
+    pub(super) key: Bytes,
+    pub(super) version: Version,
+    /// The term in which a provisional version was appended. A committed intent has none.
+    pub(super) term: Option<u64>,
 }
 
 /// An evaluation's work on spilled locks (`server::spilled`).
@@ -217,7 +222,12 @@ pub(super) struct Evaluation<'a> {
     pub(super) alive: &'a BTreeSet<Bytes>,
     /// Conflicting transactions known to be finished or pushed.
     pub(super) owners: &'a Owners,
-    pub(super) dependency: Dependency<'a>,
+    /// The one-phase commits whose latches the batch has passed (`server::provisional`).
+    pub(super) predecessors: &'a [Predecessor],
+    /// A locking read may pass a committed intent (`server::handoff`).
+    pub(super) takes_handoff: bool,
+    /// The versions that its writes follow.
+    pub(super) dependencies: Vec<Dependency>,
     /// The writes of its own one-phase commit, if that may be released early.
     pub(super) committed: Option<Vec<ProposedWrite>>,
     /// The range may have locks that the lock table lacks (`server::spilled`).
@@ -276,7 +286,9 @@ impl<'a> Evaluation<'a> {
             place,
             alive,
             owners,
-            dependency: Dependency::default(),
+            predecessors: &[],
+            takes_handoff: false,
+            dependencies: Vec::new(),
             committed: None,
             has_spilled: server.may_have_spilled(&eval.descriptor),
             spill: Spill::default(),

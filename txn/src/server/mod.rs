@@ -6,7 +6,7 @@
 //! A batch passes through these steps:
 //!
 //! 1. Validate it and declare its spans ([`plan`]).
-//! 2. Acquire latches and check that this replica may serve it (`begin`, [`view`]).
+//! 2. Acquire latches and check that this replica may serve it ([`evaluate`], [`view`]).
 //! 3. Evaluate it on a snapshot ([`batch`] runs each [`command`] on one [`evaluation`]). On a
 //!    conflict, release the latches, [`wait`] and retry.
 //! 4. Add its reads to the timestamp cache.
@@ -47,7 +47,9 @@ mod chunk_reader;
 mod column_cache;
 mod command;
 mod deferred;
+mod dependency;
 mod drain;
+mod evaluate;
 mod evaluation;
 mod fast_read;
 mod finished;
@@ -113,20 +115,19 @@ use prost::Message;
 use tokio::sync::oneshot;
 
 use self::column_cache::ColumnCache;
-use self::deferred::{Carried, Carrier, DeferredCleanup};
-use self::evaluation::{Evaluation, Stop, committed_answers};
+use self::deferred::DeferredCleanup;
+use self::evaluation::{Stop, committed_answers};
 use self::finished::FinishedTxns;
 use self::intents::Intents;
 use self::markers::{Creation, Markers};
 use self::newest::NewestVersions;
 use self::plan::Plan;
-use self::provisional::{Release, Succession};
 use self::quarantine::Quarantine;
 use self::read_lease::{Grants, HeldLeases};
 use self::receipts::Receipts;
 use self::recent_writes::RecentWrites;
 use self::replicated::UnloadedRanges;
-use self::wait::{MAX_WAIT, WaitError};
+use self::wait::MAX_WAIT;
 use crate::api::{
     BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, LocalServer, RequestKind,
     Response, TxnMeta,
@@ -201,9 +202,6 @@ struct ServerState {
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
 }
-
-/// Completes when a proposal has committed, failed or been declared unknown.
-type Proposed = BoxFuture<'static, Result<(), ProposeError>>;
 
 /// State that a batch keeps between evaluations.
 struct Attempt {
@@ -654,12 +652,7 @@ impl ServerState {
                 continue;
             }
             self.env.preemption().await;
-            let evaluated = match request.is_joint {
-                true => {
-                    Box::pin(self.evaluate_jointly((request, txn, plan), attempt, guards)).await
-                }
-                false => self.evaluate(range, part, its_plan, attempt, guards).await?,
-            };
+            let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await;
             // The latched part of the span did not fill the scan, so evaluate again with all of it
             // latched.
             if near.is_some() && !bounded_scan::suffices(&evaluated) {
@@ -667,12 +660,7 @@ impl ServerState {
                 continue;
             }
             let stop = match evaluated {
-                Ok((responses, proposal)) => {
-                    if let Some(proposal) = proposal {
-                        proposal.await.map_err(refused)?;
-                    }
-                    return Ok(Ok(responses));
-                }
+                Ok(responses) => return Ok(Ok(responses)),
                 Err(stop) => stop,
             };
             let (at, end) = attempt.stopped_at.take().unwrap_or_else(|| (range, plan.end.clone()));
@@ -680,8 +668,7 @@ impl ServerState {
                 Stop::Conflict(conflict) => {
                     match Box::pin(self.wait(at, (txn, &end), conflict, attempt)).await {
                         Ok(()) => continue,
-                        Err(WaitError::Stop(stop)) => stop,
-                        Err(WaitError::Refused(refusal)) => return Err(refusal),
+                        Err(stop) => stop,
                     }
                 }
                 stop => stop,
@@ -712,101 +699,12 @@ impl ServerState {
                     self.ranges.damaged(&error);
                     return Err(RangeError::from(&error));
                 }
-                Stop::Unsettled => passes = Passes::Nothing,
+                Stop::Refused(refusal) => return Err(*refusal),
+                Stop::Unsettled => (passes, attempt.takes_handoff) = (Passes::Nothing, false),
                 Stop::UnreadLocks => Box::pin(self.read_locks(at)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),
             }
         }
-    }
-
-    /// Evaluates once under latches. The outer error means that this replica may not serve. A
-    /// returned proposal owns the latches.
-    #[allow(clippy::type_complexity)]
-    async fn evaluate(
-        self: &Arc<Self>,
-        range: RangeId,
-        request: &BatchRequest,
-        plan: &Plan,
-        attempt: &mut Attempt,
-        mut guards: Vec<LatchGuard>,
-    ) -> Result<Result<(Vec<Response>, Option<Proposed>), Stop>, RangeError> {
-        let now = self.env.clock.now();
-        // A transaction from a node with a fast clock may have a `min_ts` above `now`.
-        let now_served = plan.acts.map(|at_least| now.max(at_least));
-        let serve_ts = match now_served {
-            Some(acts) if plan.reads => acts.max(attempt.read_ts),
-            Some(acts) => acts,
-            None => attempt.read_ts,
-        };
-        let access = Access {
-            span: (&plan.start, &plan.end),
-            ts: serve_ts,
-            // A refresh examines versions back to the original read, so the GC threshold must be
-            // below that.
-            oldest_read: plan.reads.then(|| plan.refreshes_from.unwrap_or(attempt.read_ts)),
-            min_write_ts: plan.writes.then_some(if plan.puts { attempt.write_ts } else { now }),
-            is_feed: watch::is_feed(request),
-        };
-        let predecessors = provisional::predecessors(&guards);
-        let eval = match self.env.tasks.preemption() {
-            None => self.ranges.begin(range, &access)?,
-            Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
-        };
-        self.env.preemption().await;
-        let Some(eval) = self.admit(eval) else { return Ok(Err(Stop::UnreadLocks)) };
-        let times = (now, attempt.read_ts, attempt.write_ts);
-        let place = attempt.place.as_ref();
-        let others = (&attempt.alive, &attempt.owners);
-        let mut evaluation = Evaluation::new(self, &eval, request, plan, place, others, times);
-        evaluation.dependency.takes_handoff = attempt.takes_handoff;
-        evaluation.dependency.predecessors = &predecessors;
-        let result = evaluation.run().await;
-        attempt.locked.append(&mut evaluation.locked);
-        let responses = match result {
-            Ok(responses) => responses,
-            Err(stop) => {
-                self.report_evaluation(&eval, request, (now, evaluation.read_ts), Err(&stop));
-                return Ok(Err(stop));
-            }
-        };
-        let release = Release::of(plan, std::slice::from_mut(&mut evaluation), 1);
-        let succession = Succession { required_term: evaluation.dependency.required_term, release };
-        let Evaluation { read_ts, write_ts, reads, batch, batch_ts, effects, .. } = evaluation;
-        let owner = request.txn.as_ref().map(|txn| &txn.id);
-        if batch.is_empty() && self.env.mutation(Mutant::LatchesOffBeforeReads) {
-            guards.clear();
-            self.env.tasks.give_way().await;
-        }
-        self.env.preemption().await;
-        // Record the reads while the latches are held, or a write could slip below them (SERVER-1).
-        for (start, end) in &reads {
-            self.reads.add(start, end, read_ts, owner);
-        }
-        self.report_evaluation(&eval, request, (now, read_ts), Ok(&responses));
-        self.env.preemption().await;
-        attempt.read_ts = read_ts;
-        attempt.write_ts = write_ts;
-        if batch.is_empty() {
-            self.apply(effects);
-            drop(guards);
-            return Ok(Ok((responses, None)));
-        }
-        if plan.puts {
-            self.deferred.note_write(range, self.env.clock.monotonic());
-        }
-        let mut carrier = Carrier { batch, batch_ts, effects, guards };
-        let carried = match self.deferred.is_empty() {
-            true => Carried::default(),
-            false => Box::pin(self.carry(&eval, &mut carrier)).await,
-        };
-        let Carrier { batch, batch_ts, effects, guards } = carrier;
-        // The commit horizon must cover this write before it can be acknowledged
-        // (HORIZON-1).
-        self.env.clock.note_write(write_ts.max(batch_ts));
-        let urgency = propose::urgency_of(request);
-        let callbacks = self.callbacks(&eval, &batch, (urgency, succession), effects, guards);
-        let proposal = self.ranges.propose(eval.into_eval(), batch, batch_ts, callbacks);
-        Ok(Ok((responses, Some(carried.answer_after(proposal)))))
     }
 
     async fn latch(&self, plan: &Plan, passes: Passes) -> Result<Vec<LatchGuard>, RangeError> {

@@ -31,18 +31,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
-use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::version::Gate;
 
 use super::ServerState;
-use super::evaluation::{Effect, Evaluation, Mode, Stop, is_next_writer};
+use super::evaluation::{Effect, Evaluation, Stop, is_next_writer};
 use super::plan::Plan;
-use crate::api::{
-    BatchRequest, LockStrength, Provisional, Request, RequestKind, Response, TxnMeta, WaitPolicy,
-};
+use crate::api::{BatchRequest, LockStrength, Request, RequestKind, WaitPolicy};
 use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit, ProposedWrite};
-use crate::mvcc::{self, Outcome, Version};
+use crate::mvcc;
 use crate::sync::Mutex;
 
 /// The most keys of a commit that is released or passes latches. The release runs on the
@@ -75,8 +72,9 @@ impl Release {
         parts: usize,
     ) -> Option<Arc<Release>> {
         // A successor's snapshot would still show an intent that this command resolves.
-        let is_plain =
-            |it: &Evaluation<'_>| it.committed.is_some() && it.dependency.handed_off.is_empty();
+        let is_plain = |it: &Evaluation<'_>| {
+            it.committed.is_some() && it.dependencies.iter().all(|on| on.term.is_some())
+        };
         if !is_small_commit(plan) || !evaluations.iter().all(is_plain) {
             return None;
         }
@@ -190,71 +188,6 @@ impl Evaluation<'_> {
         self.committed = (self.versions.len() <= MAX_KEYS).then(|| writes.collect());
     }
 
-    /// Returns the key's provisional version if it is newer than the `stored` one
-    /// (SERVER-PROVISIONAL-3), and makes the batch depend on it.
-    pub(super) fn provisional(
-        &mut self,
-        key: &[u8],
-        stored: Option<&Version>,
-    ) -> Result<Option<Version>, Stop> {
-        let commits = self.dependency.predecessors.iter().map(Predecessor::commit);
-        let writers = commits.filter_map(|commit| Some((commit, commit.write_of(key)?)));
-        let newest = writers.max_by_key(|(commit, _)| commit.ts);
-        // A predecessor keeps its latches for a moment after it is applied.
-        let Some((commit, write)) = newest.filter(|(it, _)| stored.is_none_or(|s| s.ts < it.ts))
-        else {
-            return Ok(None);
-        };
-        // After a split or merge, another log would not order this batch behind it
-        // (SERVER-PROVISIONAL-4).
-        let term = commit.term_in(write.range).filter(|_| write.range == self.eval.descriptor.id());
-        if term.is_none() || self.dependency.required_term.is_some_and(|known| Some(known) != term)
-        {
-            return Err(Stop::Unsettled);
-        }
-        self.dependency.required_term = term;
-        Ok(Some(Version::new(commit.ts, commit.written_by, write.value.clone())))
-    }
-
-    /// Like [`Self::provisional`], and looks up the stored version, which it returns too.
-    pub(super) fn provisional_and_stored(
-        &mut self,
-        key: &[u8],
-    ) -> Result<Option<(Version, Option<Version>)>, Stop> {
-        if self.dependency.predecessors.is_empty() {
-            return Ok(None);
-        }
-        let stored = mvcc::newest(&self.eval.snapshot, key)?;
-        Ok(self.provisional(key, stored.as_ref())?.map(|version| (version, stored)))
-    }
-
-    /// Locks and reads a key that the transaction may lock, if its newest version is provisional.
-    pub(super) fn lock_provisional(
-        &mut self,
-        key: &Bytes,
-        txn: &TxnMeta,
-        mode: Mode,
-    ) -> Result<Option<Response>, Stop> {
-        let Some((version, stored)) = self.provisional_and_stored(key)? else { return Ok(None) };
-        let erased_at = mvcc::erased_at(&self.eval.snapshot, key)?;
-        let durable = stored.filter(|stored| stored.ts > erased_at).and_then(|it| it.value);
-        // Any result would show whether the row exists, so wait for an insertion or a deletion.
-        let (Some(value), Some(durable)) = (version.value, durable) else {
-            return Err(Stop::Unsettled);
-        };
-        self.lock(key, txn, mode, version.ts.max(self.read_ts))?;
-        if version.ts > self.read_ts {
-            // The update that follows must lie above the version.
-            self.refresh_ts = self.refresh_ts.max(version.ts.next());
-            return Ok(Some(Response::default()));
-        }
-        self.reads.push((key.clone(), successor(key)));
-        let mut outcome = Outcome::default();
-        outcome.rows.push(key, &value);
-        let provisional = Some(Box::new(Provisional { ts: version.ts.raw(), durable }));
-        Ok(Some(Response { provisional, ..self.response(outcome) }))
-    }
-
     /// Returns the keys that predecessors write among those that SKIP LOCKED `reads`
     /// (SERVER-PROVISIONAL-6).
     pub(super) fn committing_keys(
@@ -262,7 +195,7 @@ impl Evaluation<'_> {
         reads: impl Fn(&Bytes) -> bool,
     ) -> Result<Vec<Bytes>, Stop> {
         let mut keys = Vec::new();
-        for commit in self.dependency.predecessors.iter().map(Predecessor::commit) {
+        for commit in self.predecessors.iter().map(Predecessor::commit) {
             for write in commit.writes.iter().filter(|write| reads(&write.key)) {
                 let is_gone = write.value.is_none() && commit.ts <= self.read_ts;
                 if !is_gone && self.server.ended.has(&commit.txn_id) {
@@ -280,8 +213,7 @@ impl Evaluation<'_> {
     pub(super) fn check_dependent(&self) -> Result<(), Stop> {
         // A part of a joint commit moves its versions into its batch later.
         let writes_nothing = self.batch.is_empty() && self.versions.is_empty();
-        let is_exposed =
-            self.one_phase && self.dependency.required_term.is_some() && writes_nothing;
+        let is_exposed = self.one_phase && self.required_term().is_some() && writes_nothing;
         match is_exposed {
             true => Err(Stop::Unsettled),
             false => Ok(()),
@@ -294,7 +226,7 @@ impl Evaluation<'_> {
             Some(written) => written.newest.as_ref().map(|version| version.ts),
             // Without a write of the key, the batch could commit although the version is lost
             // (SERVER-PROVISIONAL-4).
-            None if !self.dependency.predecessors.is_empty() => return Err(Stop::Unsettled),
+            None if !self.predecessors.is_empty() => return Err(Stop::Unsettled),
             None => mvcc::newest(&self.eval.snapshot, key)?.map(|version| version.ts),
         };
         let before = ts.prev().unwrap_or_default();

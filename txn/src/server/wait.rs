@@ -32,7 +32,6 @@ use futures::future::{self, Either};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::RangeError;
 use tokio::sync::oneshot;
 
 use super::evaluation::{Conflict, Mode, Stop, error, refresh_failed};
@@ -56,12 +55,6 @@ const REPORT: Duration = Duration::from_secs(1);
 /// Maximum transactions pushed per round.
 const PUSHES_MAX: usize = 32;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Why a wait failed.
-pub(super) enum WaitError {
-    Stop(Stop),
-    Refused(RangeError),
-}
 
 /// The conflict that a request waits on.
 struct AwaitedConflict<'a> {
@@ -97,7 +90,7 @@ impl ServerState {
         (txn, end): (&TxnMeta, &Bytes),
         conflict: Conflict,
         attempt: &mut Attempt,
-    ) -> Result<(), WaitError> {
+    ) -> Result<(), Stop> {
         match conflict {
             Conflict::Locked(key, mode) => {
                 let blocker = AwaitedConflict { key: &key, mode: Some(mode), end, until: None };
@@ -138,11 +131,11 @@ impl ServerState {
                 if attempt.learn(self, &intent.txn.id, pushed.map(|(record, _)| record)) {
                     return Ok(());
                 }
-                Err(WaitError::Stop(refresh_failed(
+                Err(refresh_failed(
                     self,
                     key,
                     "a concurrent transaction is changing data that was read",
-                )))
+                ))
             }
         }
     }
@@ -205,7 +198,7 @@ impl ServerState {
         txn: &TxnMeta,
         blocker: AwaitedConflict<'_>,
         attempt: &mut Attempt,
-    ) -> Result<(), WaitError> {
+    ) -> Result<(), Stop> {
         if let Some(mode) = blocker.mode
             && mode.policy != WaitPolicy::Block
         {
@@ -236,7 +229,7 @@ impl ServerState {
                 return Ok(());
             }
             if left.is_zero() {
-                return Err(WaitError::Stop(attempt.still_waiting(blocker.key, now)));
+                return Err(attempt.still_waiting(blocker.key, now));
             }
             let holders = blocked.holders.iter().map(|holder| holder.txn.clone());
             // A reader that will pass the writer is in no deadlock, so it adds no edges.
@@ -424,7 +417,7 @@ impl ServerState {
         blocker: AwaitedConflict<'_>,
         mode: Mode,
         attempt: &mut Attempt,
-    ) -> Result<(), WaitError> {
+    ) -> Result<(), Stop> {
         for holder in self.locks.conflicting_holders(blocker.key, &txn.id, mode.strength) {
             let id = &holder.txn.id;
             let mut pause = FIRST_ROUND;
@@ -452,12 +445,12 @@ impl ServerState {
             WaitPolicy::Skip => Ok(()),
             WaitPolicy::Error | WaitPolicy::Block => {
                 let ticket = Some(Ticket { key: blocker.key.clone(), number: 0 });
-                Err(WaitError::Stop(Stop::Error(BatchError {
+                Err(Stop::Error(BatchError {
                     kind: ErrorKind::Locked as i32,
                     message: "lock not available".into(),
                     ticket,
                     ..BatchError::default()
-                })))
+                }))
             }
         }
     }
@@ -521,14 +514,14 @@ impl ServerState {
         blocker: &AwaitedConflict<'_>,
         holder: &Holder,
         attempt: &Attempt,
-    ) -> Result<bool, WaitError> {
+    ) -> Result<bool, Stop> {
         let id = &holder.txn.id;
         let Some(finished) = attempt.owners.finished.get(id) else { return Ok(false) };
         // A plain reader can interpret the intents from the outcome, which saves it a round of
         // consensus.
         if blocker.mode.is_some() {
             let span = Span { start: blocker.key.clone(), end: blocker.end.clone() };
-            self.resolve_for(range, id, finished, span).await.map_err(WaitError::Refused)?;
+            self.resolve_for(range, id, finished, span).await?;
         }
         Ok(true)
     }
@@ -538,8 +531,8 @@ pub(super) fn alone(txn: Option<TxnMeta>, kind: RequestKind) -> BatchRequest {
     BatchRequest { txn, requests: vec![Request { kind: Some(kind) }], ..BatchRequest::default() }
 }
 
-fn victim_error(detail: String) -> WaitError {
-    WaitError::Stop(error(ErrorKind::Deadlock, Timestamp::ZERO, &detail))
+fn victim_error(detail: String) -> Stop {
+    error(ErrorKind::Deadlock, Timestamp::ZERO, &detail)
 }
 
 /// Waits for a wakeup or a deadlock verdict. The wakeup wins, since it means that the cycle is

@@ -55,17 +55,15 @@ impl Command for Get {
         {
             return Ok(skipped);
         }
-        if let Some(mode) = mode
-            && let Some(response) = evaluation.lock_provisional(&self.key, txn, mode)?
-        {
-            return Ok(response);
-        }
         let reader = evaluation.reader(txn, mode.map(|mode| mode.strength));
-        let outcome = match found {
+        let mut outcome = match found {
             Some((intent, newest)) => reader.get_prefetched(&self.key, intent, newest)?,
             None => reader.get(&self.key)?,
         };
-        let mut outcome = evaluation.read_handed_off(txn, outcome)?;
+        let provisional = match mode {
+            Some(_) => evaluation.read_dependency(&self.key, &mut outcome)?,
+            None => None,
+        };
         evaluation.no_conflicts(&mut outcome, mode.or(look))?;
         if !outcome.conflicts.is_empty() {
             return Ok(skipped);
@@ -80,6 +78,6 @@ impl Command for Get {
         }
         evaluation.answer_bytes += outcome.bytes;
         evaluation.reads.push((self.key.clone(), keys::successor(&self.key)));
-        Ok(evaluation.response(outcome))
+        Ok(Response { provisional, ..evaluation.response(outcome) })
     }
 }

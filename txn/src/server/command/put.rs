@@ -100,17 +100,7 @@ impl Command for Put {
                 (intent, mvcc::newest(snapshot, &self.key)?)
             }
         };
-        if let Some(version) = evaluation.provisional(&self.key, newest.as_ref())?
-            && !evaluation.server.env.mutation(Mutant::WriteIgnoresProvisional)
-        {
-            newest = Some(version);
-        }
-        if let Some(foreign) = stored.as_ref().filter(|intent| intent.txn.id != txn.id)
-            && let Some(version) =
-                evaluation.commit_handed_off((txn, self), foreign, newest.as_ref())
-        {
-            (stored, newest) = (None, Some(version));
-        }
+        evaluation.follow_dependency(self, &mut stored, &mut newest)?;
         // A rewritten intent replaces this one, so the range's size changes only by the difference.
         if let Some(stored) = &stored {
             evaluation.replaced_intents.insert(self.key.clone(), stored.stored_len());

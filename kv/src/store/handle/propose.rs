@@ -1,0 +1,241 @@
+//! Queues proposals for the consensus loop, and awaits their outcomes.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use prost::Message;
+
+use super::StoreHandle;
+use crate::api::{Eval, JointPart, ProposalCallbacks, ProposeError, Urgency, WriteBatch};
+use crate::clock::Timestamp;
+use crate::env::{Env, Event, WriteId};
+use crate::failure::{Failure, FailureKind};
+use crate::ids::RangeId;
+use crate::keys;
+use crate::mutant::Mutant;
+use crate::range::command::{Batch, Command, CommandKind, MAX_COMMAND_BYTES};
+use crate::range::rejection::Rejection;
+use crate::range::tracker::Slot;
+use crate::rpc::RangeErrorReason;
+use crate::store::backpressure::Reservation;
+use crate::store::core::Input;
+use crate::store::driver::{BACKGROUND_DELAY, CROWD};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
+use crate::version::Gate;
+
+/// A [`Proposal`] that can still be dropped without an unknown outcome.
+pub(super) struct Prepared {
+    pub(super) range: RangeId,
+    pub(super) command: Command,
+    pub(super) slot: Slot,
+    pub(super) callbacks: Option<Box<dyn ProposalCallbacks>>,
+    pub(super) queued: Option<Reservation>,
+}
+
+impl StoreHandle {
+    fn rejected(&self, range: RangeId, reason: RangeErrorReason) -> ProposeError {
+        ProposeError::Rejected(self.refuse(range, self.shared.published(range).as_deref(), reason))
+    }
+
+    /// Implements [`crate::api::Ranges::propose_jointly`].
+    pub(super) fn propose_batches(
+        &self,
+        parts: Vec<JointPart>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        let (mut prepared, mut writes) = (Vec::with_capacity(parts.len()), Vec::new());
+        for JointPart { eval, batch, write_ts, callbacks } in parts {
+            let (range, callbacks) = (eval.descriptor.id(), Some(callbacks));
+            let command = match batch_command(&self.env, &eval, batch, write_ts) {
+                Ok(command) => command,
+                Err(why) => return Box::pin(std::future::ready(Err(self.rejected(range, why)))),
+            };
+            writes.push(WriteId::of(range, &command));
+            prepared.push(Prepared { range, command, slot: eval.slot, callbacks, queued: None });
+        }
+        let handle = self.clone();
+        Box::pin(async move {
+            let report = |event: fn(WriteId) -> Event<'static>| {
+                writes.iter().for_each(|write| handle.env.observe(|| event(*write)));
+            };
+            report(Event::Proposed);
+            let result = handle.replicate(prepared).await;
+            match &result {
+                Ok(_) => report(Event::Acknowledged),
+                Err(ProposeError::Rejected(_)) => report(Event::Refused),
+                Err(ProposeError::Unknown) => {}
+            }
+            result.map(|_| ())
+        })
+    }
+
+    /// Replicates one command, or those of several ranges together (`core::joint`).
+    pub(super) async fn replicate(&self, mut parts: Vec<Prepared>) -> Result<u64, ProposeError> {
+        let Some(range) = parts.first().map(|first| first.range) else { return Ok(0) };
+        let rejected = |reason| self.rejected(range, reason);
+        for Prepared { command, queued, .. } in &mut parts {
+            let bytes = command.encoded_len();
+            if bytes > MAX_COMMAND_BYTES {
+                // Evaluation should prevent this. An oversized entry would block the log forever.
+                tracing::error!(%range, bytes, "command too large");
+                let published = self.shared.published(range);
+                let mut refusal =
+                    self.refuse(range, published.as_deref(), RangeErrorReason::Invalid);
+                refusal.message = format!("a command of {bytes} bytes for {range}");
+                return Err(ProposeError::Rejected(refusal));
+            }
+            *queued = self.shared.credits.proposed.take(bytes);
+            // Refuse while the command is certainly not in the log, so that the caller can retry. Once
+            // queued behind a stalled disk, its outcome could become unknown.
+            if queued.is_none() || self.shared.disk.is_suspected() {
+                return Err(rejected(RangeErrorReason::Unavailable));
+            }
+        }
+        let Ok(place) = self.inputs.try_reserve() else {
+            return Err(rejected(RangeErrorReason::Unavailable));
+        };
+        let urgency = parts[0].callbacks.as_ref().map_or(Urgency::Immediate, |it| it.urgency());
+        let (mut proposals, mut results) = (Vec::with_capacity(parts.len()), Vec::new());
+        for Prepared { range, command, slot, callbacks, queued } in parts {
+            let span = command.kind.as_ref().and_then(CommandKind::span);
+            let (waiter, result) = Waiter::new(callbacks);
+            proposals.push(Proposal { range, command, span, waiter, slot: Some(slot), queued });
+            results.push(result);
+        }
+        // Keep the span to report its new ranges if the command races with a split.
+        let (span, mut result) = (proposals[0].span.clone(), results.swap_remove(0));
+        place.send(match results.is_empty() {
+            true => Input::Propose(Box::new(proposals.remove(0))),
+            false => Input::ProposeJointly(proposals),
+        });
+        let _round = self.remote_round(range);
+        let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
+        let mut early = None;
+        // Background work waits briefly to share the turn and the sync of another proposal. The
+        // guard wakes the loop if none came, even if this future is dropped.
+        if proposers.is_none() {
+            let turn = WakeGuard(self);
+            early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
+            turn.take_inline();
+        } else if Arc::strong_count(&self.proposers) > CROWD + 1 {
+            // Yield so that other proposals can share the turn (STORE-DRIVER-6).
+            let _turn = WakeGuard(self);
+            self.env.tasks.give_way().await;
+        } else if urgency == Urgency::Grouped {
+            // The commit's first proposal to resume runs one turn for all (STORE-DRIVER-7).
+            let turn = WakeGuard(self);
+            self.env.tasks.give_way().await;
+            turn.take_inline();
+        } else {
+            self.take_turn();
+        }
+        let result = match early {
+            Some(result) => result,
+            None => result.await,
+        };
+        let is_applied = |result: &ProposalResult| matches!(result, ProposalResult::Applied(_));
+        for other in results {
+            if other.await.as_ref().map(is_applied).ok() != result.as_ref().map(is_applied).ok() {
+                return Err(ProposeError::Unknown);
+            }
+        }
+        match result {
+            Ok(ProposalResult::Applied(value)) => Ok(value),
+            // The range changed its bounds after the evaluation. Name the new ranges.
+            Ok(ProposalResult::Rejected(Rejection::Bounds)) => {
+                let published = self.shared.published(range);
+                let (start, last) = span.unwrap_or_default();
+                let span = (&start[..], &keys::successor(&last)[..]);
+                Err(ProposeError::Rejected(self.refuse_span(range, published.as_deref(), span)))
+            }
+            Ok(ProposalResult::Rejected(Rejection::Floor)) => {
+                Err(rejected(RangeErrorReason::Invalid))
+            }
+            Ok(ProposalResult::Rejected(Rejection::Closed)) => {
+                // This store violated its closed timestamp and cannot be trusted
+                // (MACHINE-6).
+                let what = format!("a write to {range} at a timestamp that was closed");
+                self.shared.fail(Failure::new(FailureKind::Bug, what));
+                Err(rejected(RangeErrorReason::Unavailable))
+            }
+            // The command can never apply, and the range may now be served elsewhere.
+            Ok(
+                ProposalResult::Rejected(Rejection::Lease | Rejection::Members)
+                | ProposalResult::Superseded,
+            ) => Err(rejected(RangeErrorReason::NotLeaseHolder)),
+            // The command can never apply, but a retry on this node may succeed.
+            Ok(
+                ProposalResult::Rejected(Rejection::LeaseIndex | Rejection::Merging)
+                | ProposalResult::Overloaded,
+            ) => Err(rejected(RangeErrorReason::Unavailable)),
+            Err(_) if self.env.mutation(Mutant::UnknownTakenForRefused) => {
+                Err(rejected(RangeErrorReason::NotLeaseHolder))
+            }
+            // The waiter was dropped without a result, and the entry may still commit. A refusal
+            // would let the caller apply the command twice.
+            Err(_) => Err(ProposeError::Unknown),
+        }
+    }
+}
+
+/// Builds the command for an evaluated batch, or the reason to refuse it.
+fn batch_command(
+    env: &Env,
+    eval: &Eval,
+    mut batch: WriteBatch,
+    write_ts: Timestamp,
+) -> Result<Command, RangeErrorReason> {
+    // A key that no engine takes would stop every replica: it must not get into the log.
+    let too_long = batch.ops.iter().any(|op| {
+        keys::engine_key_len_max(op.key.len(), op.suffix.len()) > crate::engine::MAX_KEY_LEN
+    });
+    // The next lease may have served reads from the expiration on, and followers may have
+    // served them below the minimum write timestamp. A write must invalidate neither.
+    let too_late = write_ts >= eval.lease.expiration_ts()
+        || env.clock.cover(write_ts.max(env.clock.latest_write())).is_err();
+    let too_early = write_ts < eval.min_write_ts();
+    // An evaluation that declared no write does not hold back the closed timestamp.
+    let is_read = eval.min_write_ts() == Timestamp::ZERO;
+    if env.version.is_active(Gate::WriteRuns) {
+        batch.pack();
+    }
+    let batch = match env.version.is_active(Gate::CopiedValues) {
+        true => Batch::copying(batch, eval.descriptor.replicas.len() > 1),
+        false => batch.into(),
+    };
+    let command = Command {
+        lease_sequence: eval.lease.sequence,
+        write_ts: write_ts.raw(),
+        kind: Some(CommandKind::Batch(batch)),
+        ..Command::default()
+    };
+    match (too_long || is_read, too_late, too_early) {
+        (true, ..) => Err(RangeErrorReason::Invalid),
+        (_, true, _) => Err(RangeErrorReason::NotLeaseHolder),
+        (.., true) => Err(RangeErrorReason::Unavailable),
+        _ => Ok(command),
+    }
+}
+
+/// Wakes the consensus loop on drop if inputs remain queued.
+struct WakeGuard<'h>(&'h StoreHandle);
+
+impl WakeGuard<'_> {
+    fn has_inputs(&self) -> bool {
+        self.0.inputs.capacity() < self.0.inputs.max_capacity()
+    }
+
+    /// Runs the turn on this thread if the driver allows it, which saves the loop's wakeup.
+    fn take_inline(self) {
+        if self.has_inputs() {
+            self.0.take_turn();
+        }
+    }
+}
+
+impl Drop for WakeGuard<'_> {
+    fn drop(&mut self) {
+        if self.has_inputs() {
+            self.0.shared.wake.notify_one();
+        }
+    }
+}
