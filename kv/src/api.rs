@@ -130,33 +130,29 @@ impl RangeSnapshot {
         keys::with_engine_key(space, key, suffix, |key| self.engine.get(key))
     }
 
-    /// Like [`EngineSnapshot::get_each`], with user keys, for a space without suffixes. Each key is
-    /// read from its own snapshot, but snapshots of the same engine state share their lookups.
+    /// Like [`EngineSnapshot::get_each`], with user keys, for a space without suffixes.
     ///
     /// # Panics
     /// As [`RangeSnapshot::get`].
     pub fn get_each(
+        &self,
         space: Space,
-        wanted: &[(&RangeSnapshot, &[u8])],
+        wanted: &[&[u8]],
         found: &mut FoundValue<'_>,
     ) -> Result<(), EngineError> {
-        let mut first = 0;
-        for group in wanted.chunk_by(|a, b| a.0.engine.identity() == b.0.engine.identity()) {
-            let key_bytes = keys::engine_key_len_max(group[0].1.len(), 0).min(64);
-            let mut one = Vec::with_capacity(key_bytes);
-            let mut all = Vec::with_capacity(group.len() * key_bytes);
-            let mut places = Vec::with_capacity(group.len());
-            for (snapshot, key) in group {
-                assert!(snapshot.covers(key), "read of an undeclared key");
-                keys::engine_key_into(space, key, &mut one);
-                places.push(all.len()..all.len() + one.len());
-                all.extend_from_slice(&one);
-            }
-            let encoded: Vec<&[u8]> = places.into_iter().map(|place| &all[place]).collect();
-            group[0].0.engine.get_each(&encoded, &mut |at, value| found(first + at, value))?;
-            first += group.len();
+        let Some(first) = wanted.first() else { return Ok(()) };
+        let key_bytes = keys::engine_key_len_max(first.len(), 0).min(64);
+        let mut one = Vec::with_capacity(key_bytes);
+        let mut all = Vec::with_capacity(wanted.len() * key_bytes);
+        let mut places = Vec::with_capacity(wanted.len());
+        for key in wanted {
+            assert!(self.covers(key), "read of an undeclared key");
+            keys::engine_key_into(space, key, &mut one);
+            places.push(all.len()..all.len() + one.len());
+            all.extend_from_slice(&one);
         }
-        Ok(())
+        let encoded: Vec<&[u8]> = places.into_iter().map(|place| &all[place]).collect();
+        self.engine.get_each(&encoded, found)
     }
 
     /// Entries of one key with suffixes at or after `from_suffix`, ascending by suffix. Lazy.

@@ -154,10 +154,6 @@ pub trait EngineSnapshot: Send + Sync {
         }
         Ok(())
     }
-    /// Two live snapshots that return the same number can serve each other's reads.
-    fn identity(&self) -> usize {
-        std::ptr::from_ref(self).addr()
-    }
     /// Entries with keys in `range`, ascending. Lazy: taking one entry reads about one entry.
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_>;
     /// Entries with keys in `range`, descending. Lazy.

@@ -96,13 +96,6 @@ impl EngineSnapshot for ReadableSnapshot {
         self.watch(self.snapshot.get_each(keys, found))
     }
 
-    fn identity(&self) -> usize {
-        match self.lost.entries.is_empty() {
-            true => self.snapshot.identity(),
-            false => std::ptr::from_ref(self).addr(),
-        }
-    }
-
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
         self.entries(range, false)
     }

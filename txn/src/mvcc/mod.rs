@@ -45,7 +45,7 @@ pub(crate) use merge::find_each;
 pub use range_tombstone::RangeTombstone;
 pub(crate) use range_tombstone::{RangeTombstones, entries as range_tombstones};
 pub use read::{Outcome, Reader, Uncertainty};
+pub(crate) use version::VERSION_HEADER_BYTES;
 pub use version::{Times, Version};
-pub(crate) use version::{VERSION_HEADER_BYTES, VersionRef};
 pub(crate) use write::refresh_unwritten;
 pub use write::{Refreshed, put_version, refresh, resolve};

@@ -300,8 +300,7 @@ impl Reader<'_> {
             }
         } else {
             let range_tombstones = RangeTombstones::over(self.snapshot, start, end)?;
-            let keys: Vec<_> = wanted.iter().map(|key| (self.snapshot, *key)).collect();
-            RangeSnapshot::get_each(Space::Data, &keys, &mut |at, stored| {
+            self.snapshot.get_each(Space::Data, wanted, &mut |at, stored| {
                 let newest = VersionRef::of(stored)?;
                 self.read_version(wanted[at], newest, &range_tombstones, &mut outcome)
             })?;

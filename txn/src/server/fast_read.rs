@@ -13,9 +13,9 @@
 //!   resolved and the range marked free in between.
 
 use bytes::Bytes;
-use kv::api::{Access, RangeSnapshot};
+use kv::api::Access;
 use kv::clock::Timestamp;
-use kv::keys::{self, Space};
+use kv::keys;
 use kv::mutant::Mutant;
 
 use super::ServerState;
@@ -23,7 +23,7 @@ use super::view::{Leased, View};
 use crate::api::{
     ContendedLock, FastRead, FastScan, LocalServer, LockMode, LockStrength, Scan, TxnMeta,
 };
-use crate::mvcc::{Reader, VersionRef};
+use crate::mvcc::Reader;
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 
@@ -39,11 +39,16 @@ impl LocalServer for ServerState {
         key: &Bytes,
         to_write: bool,
     ) -> Option<FastRead> {
-        let eval = enter(self, txn, std::slice::from_ref(key), to_write)?;
+        let end = keys::successor(key);
+        if to_write && !self.locks.has_nothing(key, &end) {
+            return None;
+        }
+        let eval = enter(self, txn, (key, &end), &[&key[..]], false)?;
         let lock = to_write.then_some(LockStrength::Update);
-        let value =
-            value(&Reader { lock, ..self.reader(View::Leased(&eval, observed), txn) }, key)?;
-        note_served(self, txn, key, &value);
+        let reader = Reader { lock, ..self.reader(View::Leased(&eval, observed), txn) };
+        // The fallback batch reports an engine error.
+        let (value, outcome) = reader.value(key).ok()?;
+        outcome.is_final().then(|| note_served(self, txn, key, value.as_deref()))?;
         Some(FastRead { value })
     }
 
@@ -53,19 +58,19 @@ impl LocalServer for ServerState {
         observed: Option<Timestamp>,
         keys: &[Bytes],
     ) -> Vec<Option<Bytes>> {
-        let (mut parts, mut rest) = (Vec::with_capacity(keys.len().min(8)), keys);
-        while let Some(first) = rest.first() {
-            let range = self.ranges.local_range(first);
-            let count = range.map(|range| rest.partition_point(|key| range.contains_key(key)));
-            let (here, later) = rest.split_at(count.unwrap_or(rest.len()));
-            let Some(eval) = enter(self, txn, here, false) else { break };
-            let end = keys::successor(&here[here.len() - 1]);
-            let is_plain = !eval.has_intents && eval.snapshot.spans(first, &end).next().is_none();
-            parts.push(Part { eval, keys: here, is_plain });
-            rest = later;
+        let mut values = Vec::with_capacity(keys.len());
+        while let rest @ [first, ..] = &keys[values.len()..]
+            && let Some(range) = self.ranges.local_range(first)
+        {
+            let count = rest.partition_point(|key| range.contains_key(key)).max(1);
+            let here: Vec<&[u8]> = rest[..count].iter().map(|key| &key[..]).collect();
+            let span = (first, &keys::successor(here[count - 1]));
+            let Some(rows) = read_rows(self, txn, observed, span, &here, false) else { break };
+            let mut found = rows.to_vec().into_iter().peekable();
+            for key in here {
+                values.push(found.next_if(|row| row.key == key).map(|row| row.value));
+            }
         }
-        let values = read_parts(self, txn, observed, &parts).unwrap_or_default();
-        keys.iter().zip(&values).for_each(|(key, value)| note_served(self, txn, key, value));
         values
     }
 
@@ -76,28 +81,7 @@ impl LocalServer for ServerState {
         span: (&Bytes, &Bytes),
         keys: &[&[u8]],
     ) -> Option<Rows> {
-        let read_ts = Timestamp::from_raw(txn.read_ts);
-        if keys.len() < MIN_KEYS_PER_SPAN {
-            keys.iter().for_each(|key| self.reads.add_key(key, read_ts, Some(&txn.id)));
-        } else {
-            self.reads.add(span.0, span.1, read_ts, Some(&txn.id));
-        }
-        if self.latches.written_within(span.0, span.1).is_some()
-            && keys.iter().any(|key| self.latches.is_written(key))
-        {
-            return None;
-        }
-        let eval = open(self, read_ts, span, keys.len())?;
-        let rows = self.reader(View::Leased(&eval, observed), txn).rows(span, keys).ok()??;
-        let mut found = rows.iter().peekable();
-        for key in keys {
-            observer::report(&self.env, || TxnEvent::Glanced {
-                txn: txn.clone(),
-                key: Bytes::copy_from_slice(key),
-                value: found.next_if(|row| row.0 == *key).map(|row| Bytes::copy_from_slice(row.1)),
-            });
-        }
-        Some(rows)
+        read_rows(self, txn, observed, span, keys, keys.len() >= MIN_KEYS_PER_SPAN)
     }
 
     fn fast_scan(
@@ -122,94 +106,66 @@ impl LocalServer for ServerState {
     }
 }
 
-/// Begins a read of one range's ascending keys (FAST-READ-1). Returns `None` if a batch is needed.
-fn enter(server: &ServerState, txn: &TxnMeta, wanted: &[Bytes], to_write: bool) -> Option<Leased> {
+/// Records a read of keys within one range's `span`, or of all of it, and takes a snapshot
+/// (FAST-READ-1 to FAST-READ-3). Returns `None` if a batch is needed.
+fn enter(
+    server: &ServerState,
+    txn: &TxnMeta,
+    (start, end): (&Bytes, &Bytes),
+    wanted: &[&[u8]],
+    records_span: bool,
+) -> Option<Leased> {
     // This mutant needs the batch path, where other tasks can interleave.
     if server.env.mutation(Mutant::LatchesOffBeforeReads) {
         return None;
     }
-    let read_ts = Timestamp::from_raw(txn.read_ts);
-    let (start, end) = (wanted.first()?, keys::successor(wanted.last()?));
-    if !server.env.mutation(Mutant::GlanceRememberedLate) {
-        wanted.iter().for_each(|key| server.reads.add_key(key, read_ts, Some(&txn.id)));
+    let ts = Timestamp::from_raw(txn.read_ts);
+    if records_span {
+        server.reads.add(start, end, ts, Some(&txn.id));
+    } else if !server.env.mutation(Mutant::GlanceRememberedLate) {
+        wanted.iter().for_each(|key| server.reads.add_key(key, ts, Some(&txn.id)));
     }
-    if wanted.iter().any(|key| server.latches.is_written(key))
-        || to_write && !server.locks.has_nothing(start, &end)
-    {
+    let is_free = records_span && server.latches.written_within(start, end).is_none();
+    if !is_free && wanted.iter().any(|key| server.latches.is_written(key)) {
         return None;
     }
-    open(server, read_ts, (start, &end), wanted.len())
+    let findings = server.env.tasks.is_running().then(|| server.intents.findings())?;
+    let mut eval = server.admit(server.ranges.begin_here(&Access::read((start, end), ts))?)?;
+    eval.has_intents |=
+        server.intents.findings() != findings && !server.env.mutation(Mutant::GlanceOverIntents);
+    if eval.has_intents && wanted.len() > 1 {
+        server.intents.count_reads(eval.descriptor.id(), wanted.len() - 1);
+    }
+    Some(eval)
 }
 
-/// The keys of one range.
-struct Part<'k> {
-    eval: Leased,
-    keys: &'k [Bytes],
-    /// They have neither intents nor range tombstones.
-    is_plain: bool,
-}
-
-/// Reads the keys of several ranges with one batch of lookups, whose memory stalls overlap. Stops
-/// before a key that needs a request.
-fn read_parts(
+/// Reads keys of one range with one batch of lookups, whose memory stalls overlap.
+fn read_rows(
     server: &ServerState,
     txn: &TxnMeta,
     observed: Option<Timestamp>,
-    parts: &[Part<'_>],
-) -> Option<Vec<Option<Bytes>>> {
-    let all = || parts.iter().flat_map(|part| part.keys.iter().map(move |key| (part, key)));
-    let count = parts.iter().map(|part| part.keys.len()).sum();
-    let mut plain = Vec::with_capacity(count);
-    let wanted = all().filter(|(part, _)| part.is_plain);
-    plain.extend(wanted.map(|(part, key)| (&part.eval.snapshot, &key[..])));
-    // A key's result, unless its newest version is above the read.
-    let mut known = vec![Some(None); plain.len()];
-    let read = RangeSnapshot::get_each(Space::Data, &plain, &mut |at, stored| {
-        let VersionRef { ts, value, .. } = VersionRef::of(stored)?;
-        known[at] = (ts.raw() <= txn.read_ts).then(|| value.map(Bytes::copy_from_slice));
-        Ok(())
-    });
-    // The fallback batch meets the same error and stops the store.
-    read.ok()?;
-    let (mut known, mut values) = (known.into_iter(), Vec::with_capacity(count));
-    values.extend(all().map_while(|(part, key)| {
-        let known = if part.is_plain { known.next()? } else { None };
-        known.or_else(|| value(&server.reader(View::Leased(&part.eval, observed), txn), key))
-    }));
-    Some(values)
+    span: (&Bytes, &Bytes),
+    keys: &[&[u8]],
+    records_span: bool,
+) -> Option<Rows> {
+    let eval = enter(server, txn, span, keys, records_span)?;
+    let rows = server.reader(View::Leased(&eval, observed), txn).rows(span, keys).ok()??;
+    let mut found = rows.iter().peekable();
+    if server.env.tasks.observer().is_some() || server.env.mutation(Mutant::GlanceRememberedLate) {
+        for key in keys {
+            note_served(server, txn, key, found.next_if(|row| row.0 == *key).map(|row| row.1));
+        }
+    }
+    Some(rows)
 }
 
-fn note_served(server: &ServerState, txn: &TxnMeta, key: &Bytes, value: &Option<Bytes>) {
+fn note_served(server: &ServerState, txn: &TxnMeta, key: &[u8], value: Option<&[u8]>) {
     if server.env.mutation(Mutant::GlanceRememberedLate) {
         server.reads.add_key(key, Timestamp::from_raw(txn.read_ts), Some(&txn.id));
     }
     observer::report(&server.env, || TxnEvent::Glanced {
         txn: txn.clone(),
-        key: key.clone(),
-        value: value.clone(),
+        key: Bytes::copy_from_slice(key),
+        value: value.map(Bytes::copy_from_slice),
     });
-}
-
-/// Takes a snapshot for `count` keys that have passed the check of FAST-READ-1 (FAST-READ-2,
-/// FAST-READ-3).
-fn open(
-    server: &ServerState,
-    ts: Timestamp,
-    span: (&Bytes, &Bytes),
-    count: usize,
-) -> Option<Leased> {
-    let findings = server.env.tasks.is_running().then(|| server.intents.findings())?;
-    let mut eval = server.admit(server.ranges.begin_here(&Access::read((span.0, span.1), ts))?)?;
-    eval.has_intents |=
-        server.intents.findings() != findings && !server.env.mutation(Mutant::GlanceOverIntents);
-    if eval.has_intents && count > 1 {
-        server.intents.count_reads(eval.descriptor.id(), count - 1);
-    }
-    Some(eval)
-}
-
-/// Reads a key. Returns `None` if a batch is needed, which also reports an engine error.
-fn value(reader: &Reader<'_>, key: &Bytes) -> Option<Option<Bytes>> {
-    let (value, outcome) = reader.value(key).ok()?;
-    outcome.is_final().then_some(value)
 }
