@@ -17,35 +17,31 @@ use tokio::sync::mpsc;
 
 use self::propose::Prepared;
 use crate::api::{
-    Access, DiskShortage, Eval, HeldRange, JointPart, ProposalCallbacks, ProposeError,
-    RangeSnapshot, Ranges, Urgency, WriteBatch,
+    Access, DiskShortage, Eval, HeldRange, JointPart, ProposeError, RangeSnapshot, Ranges,
 };
 use crate::apply_signal::ApplySignal;
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
-use crate::env::{Admission, Env, Event, WriteId};
-use crate::failure::{Failure, FailureKind};
+use crate::env::{Admission, Env, Event};
+use crate::failure::Failure;
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
 use crate::mutant::Mutant;
 use crate::placement::{ResolvedZoneConfig, Usage, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::META_RANGE;
-use crate::range::command::{Batch, Command, CommandKind, MAX_COMMAND_BYTES};
+use crate::range::command::{Command, CommandKind};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Holder, Lease};
 use crate::range::load::Traffic;
 use crate::range::nodes::{NodeDescriptor, Nodes};
-use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 use crate::range::tracker::Slot;
 use crate::rpc::{NodeReport, RaftMessage, RangeError, RangeErrorReason, RangeStatus};
 use crate::store::backpressure::QueuedBytes;
 use crate::store::core::Input;
-use crate::store::driver::{BACKGROUND_DELAY, CROWD, DriverLock};
-use crate::store::proposal::{Proposal, ProposalResult, Waiter};
+use crate::store::driver::DriverLock;
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
-use crate::version::Gate;
 
 /// Maximum descriptors in a refusal. Callers get more from the directory.
 const REFUSAL_DESCRIPTORS_MAX: usize = 16;
