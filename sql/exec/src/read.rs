@@ -1,5 +1,6 @@
 //! Point reads, and row lookups for secondary index entries.
 
+pub(crate) mod ahead;
 mod blind;
 mod entries;
 mod found;

@@ -67,10 +67,16 @@ impl Txn {
             return Ok(());
         }
         wanted.sort_unstable_by(|a, b| (&a.0, a.1.strength).cmp(&(&b.0, b.1.strength)));
+        // A join locks a row once for each match. Only a foreign key check skips repeated keys.
+        let is_repeated = |pair: &&[(Bytes, RowLock)]| {
+            pair[0].0 == pair[1].0 && pair[1].1.strength != LockStrength::KeyShare
+        };
+        let repeated =
+            wanted.windows(2).filter(is_repeated).map(|pair| pair[1].0.clone()).collect();
         wanted.dedup_by(|next, first| next.0 == first.0);
         let locks = self.begin_locks()?;
         self.begin_locking(&anchor, wanted.len());
-        let are_granted = self.request_early(wanted).await;
+        let are_granted = self.request_early(wanted, repeated).await;
         match self.settle(are_granted)? {
             true => self.keep_locks(locks).await,
             false => self.give_up_locks(locks, &[]).await,
@@ -107,7 +113,11 @@ impl Txn {
     }
 
     /// Returns whether all locks were granted.
-    async fn request_early(&mut self, wanted: Vec<(Bytes, RowLock)>) -> Result<bool, TxnError> {
+    async fn request_early(
+        &mut self,
+        wanted: Vec<(Bytes, RowLock)>,
+        repeated: Vec<Bytes>,
+    ) -> Result<bool, TxnError> {
         let mut gets = Vec::with_capacity(wanted.len());
         for (key, lock) in wanted {
             self.locks.add(key.clone(), lock.strength);
@@ -122,7 +132,12 @@ impl Txn {
         };
         let sent = self.sender.fan_out(gets, self.fan_out_deadline(), batch);
         let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
-        let mut early = EarlyReads { ts: self.read_ts(), ..EarlyReads::default() };
+        let ts = self.read_ts();
+        // The foreign key checks of an earlier WITH query are still to come.
+        let earlier =
+            self.locks.early.take().filter(|it| it.ts == ts && it.values.len() <= MAX_KEPT_ROWS);
+        let mut early =
+            EarlyReads { ts, values: earlier.map(|it| it.values).unwrap_or_default(), repeated };
         for (gets, answer) in answers {
             self.state.learn(&answer);
             // A batch that asks for a refresh has its locks. The read will meet any error again.

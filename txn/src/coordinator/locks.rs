@@ -14,6 +14,7 @@ use super::async_locks::AsyncLocks;
 use super::buffer::Savepoint;
 use super::cleanup::resolve_all;
 use super::config::Config;
+use super::read_ahead::ReadsAhead;
 use super::row_lock::Protection;
 use super::sender::Sender;
 use super::spans::SpanSet;
@@ -52,6 +53,8 @@ impl KeyNumbers {
 pub(super) struct EarlyReads {
     pub(super) ts: Timestamp,
     pub(super) values: BTreeMap<Bytes, (LockMode, Option<Bytes>)>,
+    /// A key occurs here once for each further read that its response serves.
+    pub(super) repeated: Vec<Bytes>,
 }
 
 /// A transaction's locks, other than its intents.
@@ -69,6 +72,8 @@ pub(super) struct HeldLocks {
     pub(super) exclusive: BTreeSet<Bytes>,
     pub(super) asynchronous: AsyncLocks,
     pub(super) early: Option<Box<EarlyReads>>,
+    /// The reads that precede locks. A rollback voids them too.
+    pub(super) reads_ahead: Option<Box<ReadsAhead>>,
     pub(super) protection: Protection,
     /// See [`super::Txn::set_synchronous_locks`].
     pub(super) are_synchronous: bool,
@@ -91,6 +96,7 @@ impl HeldLocks {
             exclusive: BTreeSet::new(),
             asynchronous: AsyncLocks::default(),
             early: None,
+            reads_ahead: None,
             protection: Protection::None,
             are_synchronous: false,
             are_optional: false,
@@ -135,7 +141,11 @@ impl HeldLocks {
         mode: LockMode,
         ts: Timestamp,
     ) -> Option<Option<Bytes>> {
-        let (granted, value) = self.early.as_mut().filter(|it| it.ts == ts)?.values.remove(key)?;
+        let early = self.early.as_mut().filter(|it| it.ts == ts)?;
+        let (granted, value) = match early.repeated.binary_search(key) {
+            Ok(at) => early.values.get(&early.repeated.remove(at))?.clone(),
+            Err(_) => early.values.remove(key)?,
+        };
         (granted.strength <= mode.strength && granted.is_async == mode.is_async).then_some(value)
     }
 
@@ -222,7 +232,7 @@ impl HeldLocks {
         sender: &Sender,
         meta: &TxnMeta,
     ) {
-        self.early = None;
+        (self.early, self.reads_ahead) = (None, None);
         let spans = self.numbers.take_spans(savepoint);
         let Some(numbers) = self.numbers.roll_back(savepoint) else { return };
         self.asynchronous.roll_back(numbers.first);

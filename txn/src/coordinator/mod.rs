@@ -76,6 +76,7 @@ mod phase;
 mod pipeline;
 mod provisional;
 mod read;
+mod read_ahead;
 mod read_log;
 mod receipt;
 mod refresh;
@@ -805,7 +806,7 @@ impl Txn {
         }
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
-        self.locks.early = None;
+        (self.locks.early, self.locks.reads_ahead) = (None, None);
         self.locks.asynchronous.stop();
         // Without heartbeats, nothing was locked or written (TXN-5), or cleanup has begun.
         if self.heartbeater.take().is_none() {

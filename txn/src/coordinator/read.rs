@@ -672,7 +672,14 @@ impl Txn {
                 }
             };
             let range = range.map_err(TxnError::from_send)?;
-            let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
+            let kinds = read_on(&range);
+            if let (None, Some(ahead)) = (lock, &self.locks.reads_ahead)
+                && self.has_its_intents()
+                && let Some(responses) = ahead.answer(&self.read_view(), &kinds)
+            {
+                return Ok((responses, range));
+            }
+            let mut requests: Vec<_> = kinds.into_iter().map(request).collect();
             // A transaction with replicated locks must itself survive lease changes, so write its
             // record with the first lock.
             let is_replicated = lock.is_some() && self.lock_replication() == Replication::Sync;

@@ -232,7 +232,19 @@ impl Run<'_> {
         batch: &Batch,
         first: usize,
     ) -> SqlResult<()> {
-        let Some(programs) = self.batched_subprograms() else { return Ok(()) };
+        // A single row keeps the results that were computed for its whole batch.
+        let programs = self.batched_subprograms().filter(|_| first + 1 < batch.len());
+        let Some(programs) = programs else { return Ok(()) };
+        // A volatile call must not run ahead, but its arguments may.
+        let (mut exprs, mut at) = (exprs.to_vec(), 0);
+        while let Some(&expr) = exprs.get(at) {
+            if let Expr::Call { args, .. } = expr
+                && expr.is_volatile()
+            {
+                exprs.extend(args);
+            }
+            at += 1;
+        }
         let mut reads = |part: &Expr| matches!(part, Expr::Subquery { plan, .. } if programs.reads_for_each_row(plan));
         let (mut runs, scratch) = (Vec::new(), self.shared.pool.scratch());
         for expr in exprs.iter().filter(|expr| expr.any(&mut reads) && !expr.is_volatile()) {

@@ -9,7 +9,7 @@ use super::Op;
 use super::input::Input;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::{AHEAD_ROWS, Run};
-use crate::direct;
+use crate::{direct, read};
 
 /// The outer rows of the first batch. The number doubles, so that a LIMIT above wastes little work.
 const FIRST_ROWS: usize = 8;
@@ -97,7 +97,13 @@ impl Apply {
         let singly = pace.reads_singly(input)
             || pace.reads_singly(inner)
             || pace.evaluates_singly(condition);
-        let enough = FIRST_ROWS.max(2 * self.outer_rows);
+        // In a cluster, each batch of a join that locks rows costs round trips.
+        let locks = |node: &Node| matches!(node, Node::Scan(scan) if scan.is_locking());
+        let is_whole = self.outer_rows == 0
+            && run.shared.likely_demand == u64::MAX
+            && inner.contains(&locks)
+            && read::ahead::pays(inner, run);
+        let enough = if is_whole { AHEAD_ROWS } else { FIRST_ROWS.max(2 * self.outer_rows) };
         while builder.wants_more(singly || self.current.is_none() && self.outer_rows >= enough) {
             let Some(current) = &mut self.current else {
                 let Some(row) = self.input.next(input, run).await? else {
@@ -112,6 +118,17 @@ impl Apply {
                     self.prefetched = self.outer_rows + outer.len();
                     let runs = outer.rows()?.into_iter().map(|row| (&**inner, row)).collect();
                     programs.run_ahead(runs, run).await?;
+                } else if self.outer_rows >= self.prefetched
+                    && !singly
+                    && matches!(kind, JoinKind::Inner | JoinKind::Left)
+                    && !run.txn.is_on_single_node()
+                    && let Some(outer) = self.input.upcoming(most.max(1))
+                {
+                    // This batch takes all these rows, so no lock is needless.
+                    self.prefetched = self.outer_rows + outer.len();
+                    if outer.len() > 1 && read::ahead::pays(inner, run) {
+                        Box::pin(read::ahead::request(inner, outer.rows()?, run)).await?;
+                    }
                 }
                 self.outer_rows += 1;
                 let rows = Vec::new().into_iter();

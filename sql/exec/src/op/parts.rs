@@ -50,6 +50,10 @@ impl Parts {
         let before = pool.scratch();
         if run.shared.pace.evaluates_singly(exprs.clone()) {
             self.rows = 1;
+            if done.is_multiple_of(AHEAD_ROWS) && run.shared.subprograms.is_some() {
+                let all: Vec<&Expr> = exprs.clone().collect();
+                Box::pin(run.run_ahead(&all, batch, done)).await?;
+            }
         }
         loop {
             let Some(mut rows) = batch.slice(done, self.rows) else { return Ok(None) };

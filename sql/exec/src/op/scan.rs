@@ -65,6 +65,8 @@ struct ScanState {
     merge: Option<Box<Merge>>,
     /// Keys that a [`Matcher`] has yet to examine, read before `keys`.
     candidates: Option<Candidates>,
+    /// All keys have become `candidates`.
+    has_short_spans: bool,
     /// Scan in descending key order.
     reverse: bool,
     page: usize,
@@ -173,6 +175,10 @@ impl Scan {
                 {
                     queue.insert(LookupQueue::new(true)).extend(0, std::mem::take(&mut keys));
                 }
+                let candidates = short_spans(node, index, &keys, run);
+                if candidates.is_some() {
+                    keys.clear();
+                }
                 // A merge cannot be pushed down. A limit, however, selects rows by their order.
                 if self.is_unordered && limit.is_none() && !node.is_locking() {
                     keys = without_merges(keys);
@@ -188,6 +194,8 @@ impl Scan {
                         .is_some_and(|rows| rows.saturating_sub(self.skip) <= run.shared.demand);
                 // Every row read is locked, so do not read past the limit.
                 let page = match how {
+                    _ if candidates.is_some() && read::has_small_rows(table) => FIRST_PAGE_OF_RANGE,
+                    _ if candidates.is_some() => 2 * FIRST_PAGE,
                     ReadMode::Locked(_) => {
                         usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
                     }
@@ -220,7 +228,8 @@ impl Scan {
                     ),
                     keys,
                     merge: None,
-                    candidates: None,
+                    has_short_spans: candidates.is_some(),
+                    candidates,
                     reverse: *reverse,
                     page,
                     fetch,
@@ -237,6 +246,7 @@ impl Scan {
             // A scan without a filter may turn to a matcher, but not within a page.
             let matcher = match started.candidates {
                 Some(_) => Matcher::resumed(node, run),
+                None if started.has_short_spans => Matcher::resumed(node, run),
                 None => Matcher::of(node, run).filter(|_| {
                     // The rest of a merge is examined as single keys, which only READ COMMITTED
                     // need not track.
@@ -315,6 +325,32 @@ fn prefetched_rows(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<Ro
     let [keys] = keys else { return None };
     let prefetched = run.shared.prefetched.get(&crate::lineage::address(scan))?;
     keys.span().and_then(|span| prefetched.rows.get(&(span.start, span.end)).cloned())
+}
+
+/// Returns the spans of a locking scan if their rows should be read first and then locked together, as
+/// when a cascade follows a prefix of the primary key. Otherwise each span takes a round trip.
+fn short_spans(
+    scan: &node::Scan,
+    index: &IndexDescriptor,
+    keys: &[Keys],
+    run: &Run<'_>,
+) -> Option<Candidates> {
+    let applies = Matcher::resumed(scan, run)?.lock.policy != sql_plan::WaitPolicy::Skip
+        && scan.table.holds_rows(index)
+        && !(scan.reverse || scan.limit.is_some() || run.shared.is_paused)
+        && run.shared.demand == u64::MAX
+        && keys.iter().all(|keys| matches!(keys, Keys::Span(..)));
+    applies.then_some(())?;
+    let spans: Vec<_> = keys.iter().filter_map(Keys::span).collect();
+    let pays = match &spans[..] {
+        [only] => run.txn.has_read_ahead(only),
+        [first, _, .., last] => {
+            spans.is_sorted_by(|a, b| a.end <= b.start)
+                && run.txn.may_be_remote(&(first.start.clone()..last.end.clone()))
+        }
+        _ => false,
+    };
+    pays.then_some(Candidates::Spans(spans))
 }
 
 /// True for a primary key range with both bounds, if the column types keep a long page small.

@@ -17,7 +17,7 @@ use txn::rows::{Row, Rows, RowsBuilder};
 
 use super::merge::Merge;
 use super::{ReadMode, points, recheck};
-use crate::context::Run;
+use crate::context::{AHEAD_ROWS, Run};
 use crate::{moves, store};
 
 /// Keys of a table's primary index.
@@ -26,6 +26,8 @@ pub(crate) enum Candidates {
     /// Individual keys, in scan order.
     Points(Vec<Bytes>),
     Span(Range<Bytes>, Order),
+    /// Ascending spans that are probably short, and so share their requests.
+    Spans(Vec<Range<Bytes>>),
     /// A span in each bucket of a hash-sharded index, and the offset of the columns in its keys.
     Buckets(Vec<Range<Bytes>>, usize, Order),
 }
@@ -43,6 +45,26 @@ impl Candidates {
                 let rows = rows.or_sql()?;
                 let has_more = rows.len() == page;
                 Ok((rows, has_more))
+            }
+            Candidates::Spans(spans) => {
+                let mut rows = RowsBuilder::default();
+                for group in spans.chunks(page.clamp(1, AHEAD_ROWS)) {
+                    run.step().await?;
+                    if group.len() > 1 {
+                        run.txn.read_ahead(group).await.or_sql()?;
+                    }
+                    for span in group {
+                        let (span, lock) =
+                            ((span.start.clone(), span.end.clone()), store::txn_lock(lock));
+                        let read = run.txn.look_at_rows(span, Order::Ascending, page, lock).await;
+                        let room = page - rows.len();
+                        rows.append(read.or_sql()?.take(room));
+                        if rows.len() == page {
+                            return Ok((rows.finish(), true));
+                        }
+                    }
+                }
+                Ok((rows.finish(), false))
             }
             Candidates::Buckets(spans, ..) if spans.is_empty() => Ok((Rows::default(), false)),
             Candidates::Buckets(spans, columns, order) => {
@@ -68,6 +90,15 @@ impl Candidates {
             Candidates::Span(span, Order::Descending) => {
                 let start = std::mem::replace(&mut span.start, last.clone());
                 Candidates::Span(start..last.clone(), Order::Descending)
+            }
+            Candidates::Spans(spans) => {
+                let mut rest = spans.split_off(spans.partition_point(|span| span.start <= *last));
+                if let Some(span) = spans.last_mut() {
+                    let end = std::mem::replace(&mut span.end, row::after(last));
+                    rest.insert(0, span.end.clone()..end);
+                }
+                rest.retain(|span| !span.is_empty());
+                Candidates::Spans(rest)
             }
             Candidates::Buckets(spans, columns, order) => {
                 let mut rest = Vec::with_capacity(spans.len());
@@ -99,7 +130,7 @@ impl Candidates {
                 keys.iter().for_each(|key| txn.track_read((key.clone(), row::after(key))));
             }
             Candidates::Span(span, _) => txn.track_read((span.start, span.end)),
-            Candidates::Buckets(spans, ..) => {
+            Candidates::Spans(spans) | Candidates::Buckets(spans, ..) => {
                 spans.into_iter().for_each(|span| txn.track_read((span.start, span.end)));
             }
         }

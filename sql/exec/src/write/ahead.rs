@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, trigger};
 use sql_plan::node;
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::SqlResult;
@@ -18,35 +18,80 @@ use crate::store;
 const MAX_ROWS: usize = 31;
 const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, ..WRITE };
 
-pub(super) async fn lock_ahead(
+/// When an INSERT requests its locks.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Timing {
+    /// Each check of the batch makes its own request.
+    Never,
+    /// Before the batch's first row.
+    Early,
+    /// After the triggers of the only row, in place of a prefetch.
+    AfterTriggers,
+    /// Once the only row has met no conflict, and has the locks of its global keys.
+    AfterConflicts,
+}
+
+/// Decides the timing for a batch, and requests the locks if it is early.
+pub(super) async fn begin(
     run: &mut Run<'_>,
     insert: &node::Insert,
     rows: &[Row],
-) -> SqlResult<()> {
-    let (table, rules) = (&*insert.table, &insert.rules);
-    // These may skip a row or change its keys, or must take other locks first.
-    let is_unpredictable = insert.on_conflict.is_some()
-        || insert.leaves.is_some()
-        || !rules.fires.is_empty()
-        || rules.global_keys.is_some()
-        || run.shared.has_ctes;
-    if is_unpredictable || rows.len() > MAX_ROWS || run.txn.mutation(txn::Mutant::UniqueKeyUnlocked)
-    {
-        return Ok(());
+) -> SqlResult<Timing> {
+    if rows.len() > MAX_ROWS || run.txn.mutation(txn::Mutant::UniqueKeyUnlocked) {
+        return Ok(Timing::Never);
+    }
+    let late = |timing| if rows.len() == 1 { timing } else { Timing::Never };
+    if insert.on_conflict.is_some() || insert.rules.global_keys.is_some() {
+        return Ok(late(Timing::AfterConflicts));
     }
     let mut wanted = Vec::new();
     for row in rows {
-        let key = |index: &IndexDescriptor| store::exclusive_key(table, index, row).ok().flatten();
-        wanted.extend(table.maintained().filter_map(key).map(|key| (key, WRITE)));
+        let placed = match insert.leaves.as_deref() {
+            Some(leaves) => Some(run.placed(&insert.table, leaves, row).await),
+            None => None,
+        };
+        let (table, rules, row) = match &placed {
+            Some(Ok((leaf, row))) => (&*leaf.table, &leaf.rules, row),
+            // The write reports the error.
+            Some(Err(_)) => return Ok(Timing::Never),
+            None => (&*insert.table, &insert.rules, row),
+        };
+        // Such a trigger may skip the row or change its keys.
+        if rules
+            .fires
+            .iter()
+            .filter_map(|it| table.triggers.get(it.at))
+            .any(|it| it.is_row && it.timing != trigger::Timing::After)
+        {
+            return Ok(late(Timing::AfterTriggers));
+        }
+        wanted.extend(locks_of(run, table, row));
     }
+    run.txn.lock_ahead(wanted).await.or_sql().map(|()| Timing::Early)
+}
+
+/// Requests the remaining locks of a row that is about to be written.
+pub(super) async fn lock_row(
+    run: &mut Run<'_>,
+    table: &TableDescriptor,
+    row: &[Datum],
+) -> SqlResult<()> {
+    let wanted = locks_of(run, table, row);
+    run.txn.lock_ahead(wanted).await.or_sql()
+}
+
+fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes, RowLock)> {
+    let key = |index: &IndexDescriptor| store::exclusive_key(table, index, row).ok().flatten();
+    let mut wanted: Vec<_> = table.maintained().filter_map(key).map(|key| (key, WRITE)).collect();
+    wanted.retain(|(key, _)| run.shared.pending.known(key).is_none());
     let changes = run.ctx.changes;
     for key in table.foreign_keys.iter().filter(|key| changes.enforces(table, key.oid)) {
-        if let Some((_, parent)) = changes.parents.iter().find(|(oid, _)| *oid == key.oid) {
-            let referenced = rows.iter().filter_map(|row| parent_key(table, row, key, parent));
-            wanted.extend(referenced.map(|key| (key, KEY_SHARE)));
+        let is_known = |oid: u32| oid == key.oid || Some(oid) == key.parent;
+        if let Some((_, parent)) = changes.parents.iter().find(|(oid, _)| is_known(*oid)) {
+            wanted.extend(parent_key(table, row, key, parent).map(|key| (key, KEY_SHARE)));
         }
     }
-    run.txn.lock_ahead(wanted).await.or_sql()
+    wanted
 }
 
 /// Returns the key of the row that `child` references, if that is known without a read.

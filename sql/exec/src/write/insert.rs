@@ -13,7 +13,7 @@ use super::policy::Policies;
 use super::prefetch::keys_of;
 use super::search_entries;
 use super::unique::{IfTaken, UniqueKey};
-use super::{shown, xmin};
+use super::{ahead, shown, xmin};
 use crate::context::Run;
 use crate::store;
 
@@ -94,6 +94,9 @@ impl Run<'_> {
             if Box::pin(search_entries::is_excluded(self, table, &row, arbiter)).await? {
                 return Ok(None);
             }
+        }
+        if std::mem::take(&mut self.shared.locks_row_ahead) {
+            Box::pin(ahead::lock_row(self, table, &row)).await?;
         }
         if let Some(arbiter) = arbiter
             && table.indexes.len() > 2

@@ -57,6 +57,7 @@ use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::eval::Evaluator;
 use crate::spill::Spool;
+use ahead::Timing;
 pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
 use insert::Conflict;
@@ -101,12 +102,17 @@ impl WriteResult {
             }
         }
         run.shared.locks_for_removal = lock::locks_for_removal(node);
-        if let Node::Insert(insert) = node
-            && run.txn.may_lock_ahead()
-        {
-            Box::pin(ahead::lock_ahead(run, insert, &rows)).await.map_err(|error| (0, error))?;
+        let timing = match node {
+            Node::Insert(insert) if run.txn.may_lock_ahead() => {
+                Box::pin(ahead::begin(run, insert, &rows)).await.map_err(|error| (0, error))?
+            }
+            _ => Timing::Never,
+        };
+        run.shared.locks_row_ahead =
+            matches!(timing, Timing::AfterTriggers | Timing::AfterConflicts);
+        if timing != Timing::AfterTriggers {
+            prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         }
-        prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
             self.write(node, row, run).await.map_err(|error| (number, error))?;

@@ -224,10 +224,8 @@ impl StatementContext<'_> {
         let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
         let is_replica = session.settings.is_replica();
         let mut changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
-        if let Node::Insert(insert) = &plan.root
-            && txn.may_lock_ahead()
-        {
-            changes.parents = super::parents::of(engine, outer.constraints, &insert.table);
+        if plan.writes && txn.may_lock_ahead() {
+            changes.parents = super::parents::of(engine, outer.constraints, plan);
         }
         let absent = BTreeSet::new();
         let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);

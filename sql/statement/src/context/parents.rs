@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::locality::TableLocality;
+use sql_plan::{Effects, Node, Plan};
 use txn::Mutant;
 
 use super::constraints::Constraints;
@@ -13,10 +14,19 @@ use crate::engine::SqlEngine;
 pub(super) fn of(
     engine: &SqlEngine,
     constraints: &Constraints,
-    table: &TableDescriptor,
+    plan: &Plan,
 ) -> Vec<(u32, Arc<TableDescriptor>)> {
     let mut parents = Vec::new();
-    for key in &table.foreign_keys {
+    let roots = || plan.ctes.iter().chain([&plan.root]);
+    // If the statement went on to lock a parent more strongly, two such statements would deadlock.
+    if !plan.ctes.is_empty() && roots().any(may_lock_rows) {
+        return parents;
+    }
+    let inserted = roots().filter_map(|root| match root {
+        Node::Insert(insert) => Some(&insert.table),
+        _ => None,
+    });
+    for key in inserted.flat_map(|table| &table.foreign_keys) {
         if !constraints.is_deferred(key.oid, key.deferral)
             && let Some(parent) = engine.leases.peek(engine.database.place(key.target))
             && let Some(parent) = parent.into_relation()
@@ -28,4 +38,13 @@ pub(super) fn of(
         }
     }
     parents
+}
+
+fn may_lock_rows(root: &Node) -> bool {
+    let locks = |node: &Node| match node {
+        Node::Scan(scan) => scan.is_locking(),
+        Node::Insert(insert) => insert.on_conflict.as_ref().is_some_and(|it| it.update.is_some()),
+        other => other.is_modification(),
+    };
+    root.effects() > Effects::Sequence || root.contains(&locks)
 }

@@ -10,12 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use kv::api::Leaseholders;
 use kv::keys::successor;
+use kv::mutant::Mutant;
 
 use super::{FAST_READS, SPANS_BYTES, SpanPage, rows_of};
 use crate::api::{BatchRequest, Get, RequestKind, Response, Scan, Span};
 use crate::coordinator::Txn;
 use crate::coordinator::error::TxnError;
+use crate::coordinator::read_ahead::ReadView;
 use crate::coordinator::sender::request;
 use crate::coordinator::wait::LockWait;
 use crate::mvcc::Order;
@@ -83,6 +86,8 @@ enum Goal {
     FirstRow,
     /// Like `FirstRow`, without the read set and the buffered writes.
     Hint,
+    /// Like `Hint` for all spans, and keeps the complete responses (`read_ahead`).
+    Ahead,
 }
 
 impl Txn {
@@ -103,6 +108,46 @@ impl Txn {
     #[kv::boxed]
     pub async fn locate_row(&mut self, spans: &[Range<Bytes>]) -> Result<Option<usize>, TxnError> {
         Ok(self.read_short_spans(spans, Goal::Hint).await?.iter().position(has_row))
+    }
+
+    /// Requests short spans together, for the reads that will follow (READ-AHEAD-1). Returns the stored
+    /// rows of those that it has read in full, as a hint.
+    #[kv::boxed]
+    pub async fn read_ahead(
+        &mut self,
+        spans: &[Range<Bytes>],
+    ) -> Result<Vec<Option<Rows>>, TxnError> {
+        if spans.is_empty() {
+            return Ok(Vec::new());
+        }
+        let pages = self.read_short_spans(spans, Goal::Ahead).await?;
+        Ok(pages.into_iter().map(|page| Some(page?.0)).collect())
+    }
+
+    /// Returns whether [`Txn::read_ahead`] probably has a span.
+    pub fn has_read_ahead(&self, span: &Range<Bytes>) -> bool {
+        self.locks.reads_ahead.as_ref().is_some_and(|ahead| ahead.has(span))
+    }
+
+    /// Returns false if this node appears to hold all leases of a span.
+    pub fn may_be_remote(&self, span: &Range<Bytes>) -> bool {
+        let own = Leaseholders::One(self.sender.env.node_id);
+        !self.is_on_single_node() && self.sender.routing().leaseholders(span) != own
+    }
+
+    pub(super) fn read_view(&self) -> ReadView {
+        if self.mutation(Mutant::ReadAheadOutlivesView) {
+            return ReadView::default();
+        }
+        let meta = &self.state.meta;
+        ReadView {
+            read_ts: meta.read_ts,
+            global_limit: meta.global_limit,
+            may_pass: self.may_pass(),
+            writes: self
+                .flushed
+                .then(|| (meta.sequence, self.buffer.sequence(), self.buffer.len())),
+        }
     }
 
     /// Makes independent reads, normally in one round trip. Returns the rows and the unread
@@ -193,6 +238,10 @@ impl Txn {
         if self.must_end_uncertainty() {
             Box::pin(self.reduce_uncertainty()).await?;
         }
+        if goal == Goal::Ahead {
+            let view = self.read_view();
+            self.locks.reads_ahead.get_or_insert_default().begin(view);
+        }
         let is_readable = |at: &usize| match &reads[*at] {
             PageRead::Key(key) if self.buffer.get(key).is_some() => false,
             // A scan that resumes at the empty key would look complete.
@@ -242,12 +291,22 @@ impl Txn {
             for (at, response) in places.into_iter().zip(answer.response.responses) {
                 let page = match goal {
                     Goal::Hint => Some((rows_of(response)?, None)),
+                    Goal::Ahead if !response.resume.is_empty() || end < spans[at].end => None,
+                    Goal::Ahead => {
+                        let rows = rows_of(response.clone())?;
+                        if let Some(ahead) = &mut self.locks.reads_ahead {
+                            ahead.keep(spans[at].clone(), response, rows.len());
+                        }
+                        Some((rows, None))
+                    }
                     _ => self.accept_page(&reads[at], &spans[at], &end, response)?,
                 };
                 bytes += page.as_ref().map_or(0, |(rows, _)| rows.bytes());
                 found[at] = page;
             }
-            if bytes >= SPANS_BYTES || goal != Goal::AllSpans && found.iter().any(has_row) {
+            if bytes >= SPANS_BYTES
+                || matches!(goal, Goal::FirstRow | Goal::Hint) && found.iter().any(has_row)
+            {
                 break;
             }
         }

@@ -8,12 +8,24 @@ use sql_values::types::{Datum, SqlType};
 use super::{BATCH_ROWS, Key, Link, arrays, encoded, own};
 use crate::context::{StatementContext, quote};
 
-/// The keys of one statement of ON UPDATE CASCADE, which compares each row with all of them.
+/// The keys of a statement that lists them, and may compare each row with all.
 const CASCADED_KEYS: usize = 32;
 
 /// Returns the last column of the keys as an array.
 fn last_values(keys: &[&Key]) -> Datum {
     Datum::Array(keys.iter().map(|key| key.last().cloned().unwrap_or(Datum::Null)).collect())
+}
+
+/// Returns the values of keys. The last repeats up to a power of two, so that few plans are needed.
+fn listed(keys: &[&Key]) -> Vec<Datum> {
+    let padded = keys.iter().chain(keys.last().into_iter().cycle());
+    padded.take(keys.len().next_power_of_two()).flat_map(|key| key.iter().cloned()).collect()
+}
+
+/// Returns a condition for each of the [`listed`] keys.
+fn tests(link: &Link, keys: &[&Key]) -> Vec<String> {
+    let width = link.referring.ids.len();
+    (0..keys.len().next_power_of_two()).map(|at| link.referring.equal(at * width + 1)).collect()
 }
 
 impl StatementContext<'_> {
@@ -58,18 +70,16 @@ impl StatementContext<'_> {
             let values = [new_values, old_values].concat();
             return self.ask_held(&text, &types, &values).await.map(drop);
         }
-        // A join would look up and lock the rows of one key after the other.
-        let only = link.referring.all().next().filter(|_| width == 1 && !meets && old.len() > 1);
-        if let Some((name, _)) = only
-            && let Some(array) = types[0].array_of()
-        {
-            let column = quote(name);
-            let case = |at| format!("when {column} = ($1)[{at}] then ($2)[{at}]");
-            let cases = (1..=CASCADED_KEYS).map(case).collect::<Vec<_>>().join(" ");
-            let among = link.referring.among();
-            let text = format!("update {table} set {column} = case {cases} end where {among}");
+        if !meets && old.len() > 1 {
             for (old, new) in old.chunks(CASCADED_KEYS).zip(new.chunks(CASCADED_KEYS)) {
-                self.ask_held(&text, &[array; 2], &[last_values(old), last_values(new)]).await?;
+                let (tests, values) = (tests(link, old), [listed(old), listed(new)].concat());
+                let set = link.referring.set(|column| {
+                    let number = |at: usize| (tests.len() + at) * width + column + 1;
+                    let case = |at: usize| format!("when {} then ${}", tests[at], number(at));
+                    format!("case {} end", (0..tests.len()).map(case).collect::<Vec<_>>().join(" "))
+                });
+                let text = format!("update {table} set {set} where {}", tests.join(" or "));
+                self.ask_held(&text, &types.repeat(2 * tests.len()), &values).await?;
             }
             return Ok(());
         }
@@ -94,6 +104,14 @@ impl StatementContext<'_> {
             let most = if array.is_some() { self.open.txn.page_rows(BATCH_ROWS) } else { 1 };
             let others = rest[1..].iter().take(most - 1);
             let count = 1 + others.take_while(|key| key[..last] == first[..last]).count();
+            let next = &rest[..rest.len().min(self.open.txn.page_rows(CASCADED_KEYS))];
+            if count < next.len() {
+                let tests = tests(link, next);
+                let text = format!("{what} where {}", tests.join(" or "));
+                self.ask_held(&text, &types.repeat(tests.len()), &listed(next)).await?;
+                rest = &rest[next.len()..];
+                continue;
+            }
             let (mut types, mut values) = (types.clone(), first.to_vec());
             let mut text = format!("{what} where {}", link.referring.equal(1));
             if let Some((array, at)) = array.zip(text.rfind('$')).filter(|_| count > 1) {
