@@ -64,6 +64,7 @@ mod large;
 mod moves;
 pub mod scalar;
 mod spans;
+mod system_rows;
 
 mod pushdown;
 mod read;

@@ -2,7 +2,8 @@
 
 mod publications;
 
-use std::sync::Arc;
+use std::cell::LazyCell;
+use std::sync::{Arc, LazyLock};
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
@@ -44,11 +45,10 @@ fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 
 /// Adds built-in, user-defined and table row types.
 fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
-        Datum::Oid(oid) if column == "oid" => Some(*oid),
-        _ => None,
-    });
-    let built_in = SqlType::all().filter(|ty| wanted.is_none_or(|oid| ty.oid() == oid));
+    static BUILT_IN: LazyLock<Vec<(u32, SqlType)>> =
+        LazyLock::new(|| SqlType::all().map(|ty| (ty.oid(), ty)).collect());
+    let wanted = rows.wanted_oid("oid");
+    let built_in = BUILT_IN.iter().filter(|it| wanted.is_none_or(|oid| it.0 == oid)).map(|it| it.1);
     let mut namespaces = Namespaces::default();
     for ty in built_in {
         let mut equalities = rows.wanted.equal.iter();
@@ -221,12 +221,15 @@ impl SystemTables<'_> {
             }
             "pg_views" => {
                 for table in all_tables(ctx)?.iter().filter(|table| is_view(table)) {
-                    rows.add(&[
-                        ("schemaname", text(table.schema.as_str())),
-                        ("viewname", text(table.name.as_str())),
-                        ("viewowner", rows.known.owner(&table.rights.own)),
-                        ("definition", relations::query_of(table, ctx)?),
-                    ]);
+                    add_row!(
+                        rows,
+                        [
+                            ("schemaname", text(table.schema.as_str())),
+                            ("viewname", text(table.name.as_str())),
+                            ("viewowner", rows.known.owner(&table.rights.own)),
+                            ("definition", relations::query_of(table, ctx)?),
+                        ]
+                    );
                 }
             }
             "pg_matviews" => {
@@ -256,19 +259,22 @@ impl SystemTables<'_> {
         let mut namespaces = Namespaces::default();
         for operator in registry().all_operators() {
             let Some(schema) = namespaces.of(ctx, operator.oid)? else { continue };
-            rows.add(&[
-                ("oid", Datum::Oid(operator.oid)),
-                ("oprname", text(operator.name)),
-                ("oprnamespace", Datum::Oid(schema)),
-                ("oprowner", Datum::Oid(oids::OWNER)),
-                ("oprkind", letter(if operator.left.is_some() { 'b' } else { 'l' })),
-                ("oprleft", Datum::Oid(operator.left.map_or(0, |ty| ty.oid()))),
-                ("oprright", Datum::Oid(operator.right.oid())),
-                ("oprresult", Datum::Oid(operator.result.oid())),
-                ("oprcom", Datum::Oid(operator.commutator)),
-                ("oprnegate", Datum::Oid(operator.negator)),
-                ("oprcode", Datum::Oid(operator.function)),
-            ]);
+            add_row!(
+                rows,
+                [
+                    ("oid", Datum::Oid(operator.oid)),
+                    ("oprname", text(operator.name)),
+                    ("oprnamespace", Datum::Oid(schema)),
+                    ("oprowner", Datum::Oid(oids::OWNER)),
+                    ("oprkind", letter(if operator.left.is_some() { 'b' } else { 'l' })),
+                    ("oprleft", Datum::Oid(operator.left.map_or(0, |ty| ty.oid()))),
+                    ("oprright", Datum::Oid(operator.right.oid())),
+                    ("oprresult", Datum::Oid(operator.result.oid())),
+                    ("oprcom", Datum::Oid(operator.commutator)),
+                    ("oprnegate", Datum::Oid(operator.negator)),
+                    ("oprcode", Datum::Oid(operator.function)),
+                ]
+            );
         }
         Ok(())
     }
@@ -344,18 +350,22 @@ fn collation(rows: &mut Builder<'_>, (def, owner): &(CollationDef, u32)) {
     };
     let locale = |of: char| if provider == of { text(def.locale.as_str()) } else { Datum::Null };
     let schema = rows.schemas.get(&def.schema).copied().unwrap_or_default();
-    rows.add(&[
-        ("oid", Datum::Oid(def.oid)),
-        ("collname", text(def.name.as_str())),
-        ("collnamespace", Datum::Oid(schema)),
-        ("collowner", Datum::Oid(*owner)),
-        ("collprovider", letter(provider)),
-        ("collisdeterministic", Datum::Bool(def.is_deterministic)),
-        ("collencoding", Datum::Int4(-1)),
-        ("collcollate", locale('c')),
-        ("collctype", locale('c')),
-        ("colliculocale", locale('i')),
-    ]);
+    add_row!(
+        rows,
+        [
+            ("oid", Datum::Oid(def.oid)),
+            ("collname", text(def.name.as_str())),
+            ("collnamespace", Datum::Oid(schema)),
+            ("collowner", Datum::Oid(*owner)),
+            ("collprovider", letter(provider)),
+            ("collisdeterministic", Datum::Bool(def.is_deterministic)),
+            ("collencoding", Datum::Int4(-1)),
+            ("collcollate", locale('c')),
+            ("collctype", locale('c')),
+            ("colliculocale", locale('i')),
+            ("colllocale", locale('i')),
+        ]
+    );
 }
 
 fn types(
@@ -389,49 +399,52 @@ fn types(
         let shown = default.and_then(|default| ctx.catalog.shown_expression(default).ok());
         let element = ty.element().map_or(0, SqlType::oid);
         let array = ty.array_oid();
-        let functions = io::of_type(ty);
+        let functions = LazyCell::new(|| io::of_type(ty));
         let def = ty.def();
         let collation = ty.collation_oid();
         let made =
             UserType::of(ty).and_then(|ty| ctx.catalog.descriptor_by_id(TableId(ty.oid())).ok()?);
         let acl = made.map_or(Datum::Null, |made| rows.known.grants(&made.rights.own));
-        rows.add(&[
-            ("typacl", acl),
-            ("oid", Datum::Oid(ty.oid())),
-            ("typname", text(ty.typname())),
-            ("typnamespace", Datum::Oid(schema)),
-            ("typowner", Datum::Oid(owner)),
-            ("typlen", Datum::Int2(ty.typlen())),
-            ("typbyval", Datum::Bool(ty.is_by_value())),
-            ("typtype", letter(kind)),
-            ("typrelid", Datum::Oid(if kind == 'c' { ty.oid() } else { 0 })),
-            ("typnotnull", Datum::Bool(domain.is_some_and(|domain| domain.not_null))),
-            ("typbasetype", Datum::Oid(domain.map_or(0, |domain| domain.over.oid()))),
-            ("typdefaultbin", default.map_or(Datum::Null, text)),
-            ("typdefault", shown.map_or(Datum::Null, text)),
-            // A pseudo-type such as `anyenum` has the category of its values only in the planner.
-            (
-                "typcategory",
-                letter(if kind == 'p' && ty != SqlType::Unknown { 'P' } else { ty.category() }),
-            ),
-            ("typispreferred", Datum::Bool(ty.preferred())),
-            ("typisdefined", Datum::Bool(true)),
-            ("typdelim", letter(ty.element().unwrap_or(ty).delimiter())),
-            ("typelem", Datum::Oid(element)),
-            ("typarray", Datum::Oid(array)),
-            ("typsubscript", Datum::Oid(functions.subscript)),
-            ("typinput", Datum::Oid(functions.input)),
-            ("typoutput", Datum::Oid(functions.output)),
-            ("typreceive", Datum::Oid(functions.receive)),
-            ("typsend", Datum::Oid(functions.send)),
-            ("typmodin", Datum::Oid(functions.modifier_in)),
-            ("typmodout", Datum::Oid(functions.modifier_out)),
-            ("typanalyze", Datum::Oid(functions.analyze)),
-            ("typalign", letter(def.align)),
-            ("typstorage", letter(relations::storage(ty))),
-            ("typtypmod", Datum::Int4(domain.map_or(-1, |domain| domain.over.typmod()))),
-            ("typcollation", Datum::Oid(collation)),
-        ]);
+        add_row!(
+            rows,
+            [
+                ("typacl", acl),
+                ("oid", Datum::Oid(ty.oid())),
+                ("typname", text(ty.typname())),
+                ("typnamespace", Datum::Oid(schema)),
+                ("typowner", Datum::Oid(owner)),
+                ("typlen", Datum::Int2(ty.typlen())),
+                ("typbyval", Datum::Bool(ty.is_by_value())),
+                ("typtype", letter(kind)),
+                ("typrelid", Datum::Oid(if kind == 'c' { ty.oid() } else { 0 })),
+                ("typnotnull", Datum::Bool(domain.is_some_and(|domain| domain.not_null))),
+                ("typbasetype", Datum::Oid(domain.map_or(0, |domain| domain.over.oid()))),
+                ("typdefaultbin", default.map_or(Datum::Null, text)),
+                ("typdefault", shown.map_or(Datum::Null, text)),
+                // A pseudo-type such as `anyenum` has the category of its values only in the planner.
+                (
+                    "typcategory",
+                    letter(if kind == 'p' && ty != SqlType::Unknown { 'P' } else { ty.category() }),
+                ),
+                ("typispreferred", Datum::Bool(ty.preferred())),
+                ("typisdefined", Datum::Bool(true)),
+                ("typdelim", letter(ty.element().unwrap_or(ty).delimiter())),
+                ("typelem", Datum::Oid(element)),
+                ("typarray", Datum::Oid(array)),
+                ("typsubscript", Datum::Oid(functions.subscript)),
+                ("typinput", Datum::Oid(functions.input)),
+                ("typoutput", Datum::Oid(functions.output)),
+                ("typreceive", Datum::Oid(functions.receive)),
+                ("typsend", Datum::Oid(functions.send)),
+                ("typmodin", Datum::Oid(functions.modifier_in)),
+                ("typmodout", Datum::Oid(functions.modifier_out)),
+                ("typanalyze", Datum::Oid(functions.analyze)),
+                ("typalign", letter(def.align)),
+                ("typstorage", letter(relations::storage(ty))),
+                ("typtypmod", Datum::Int4(domain.map_or(-1, |domain| domain.over.typmod()))),
+                ("typcollation", Datum::Oid(collation)),
+            ]
+        );
     }
 }
 
@@ -462,68 +475,67 @@ fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
     Ok(())
 }
 
-/// Returns the `pg_proc` columns that all built-in functions fill in the same way.
-fn built_in_columns(
-    oid: u32,
-    name: &str,
-    schema: u32,
-    args: Vec<Datum>,
-) -> Vec<(&'static str, Datum)> {
-    vec![
-        ("oid", Datum::Oid(oid)),
-        ("proname", text(name)),
-        ("pronamespace", Datum::Oid(schema)),
-        ("proowner", Datum::Oid(oids::OWNER)),
-        ("prolang", Datum::Oid(oids::INTERNAL)),
-        ("procost", Datum::Float4(1.0)),
-        ("proleakproof", Datum::Bool(false)),
-        ("proparallel", letter('s')),
-        ("pronargs", Datum::Int2(args.len() as i16)),
-        ("proargtypes", Datum::Array(args.into())),
-        ("prosrc", text(name)),
-    ]
-}
-
 fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
-    let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(ty.oid())).collect();
     let kind = match function.body {
         Body::Aggregate(_) | Body::UserAggregate(_) | Body::OrderedSet(_) => 'a',
         Body::Window(_) => 'w',
         Body::Scalar(_) | Body::Set(..) | Body::Request(_) | Body::UserFunction(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
-    let mut values = built_in_columns(function.oid, &function.name, schema, args);
-    values.extend([
-        ("provariadic", Datum::Oid(variadic.map_or(0, |ty| ty.oid()))),
-        ("prokind", letter(kind)),
-        ("proisstrict", Datum::Bool(function.strict)),
-        ("proretset", Datum::Bool(matches!(function.body, Body::Set(..)))),
-        ("provolatile", letter(volatility(function.volatility))),
-        ("prorettype", Datum::Oid(function.result.oid())),
-    ]);
-    rows.add(&values);
+    let name: &str = &function.name;
+    let args = function.args.iter();
+    add_row!(
+        rows,
+        [
+            ("oid", Datum::Oid(function.oid)),
+            ("proname", text(name)),
+            ("pronamespace", Datum::Oid(schema)),
+            ("proowner", Datum::Oid(oids::OWNER)),
+            ("prolang", Datum::Oid(oids::INTERNAL)),
+            ("procost", Datum::Float4(1.0)),
+            ("proparallel", letter('s')),
+            ("pronargs", Datum::Int2(function.args.len() as i16)),
+            ("proargtypes", Datum::Array(args.map(|ty| Datum::Oid(ty.oid())).collect())),
+            ("prosrc", text(name)),
+            ("provariadic", Datum::Oid(variadic.map_or(0, |ty| ty.oid()))),
+            ("prokind", letter(kind)),
+            ("proisstrict", Datum::Bool(function.strict)),
+            ("proretset", Datum::Bool(matches!(function.body, Body::Set(..)))),
+            ("provolatile", letter(volatility(function.volatility))),
+            ("prorettype", Datum::Oid(function.result.oid())),
+        ]
+    );
 }
 
 /// Adds a type's I/O function, which exists only by name.
 fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction, schema: u32) {
-    let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(*ty)).collect();
-    let mut values = built_in_columns(function.oid, function.name, schema, args);
-    values.extend([
-        ("provariadic", Datum::Oid(0)),
-        ("prokind", letter('f')),
-        ("proisstrict", Datum::Bool(true)),
-        ("proretset", Datum::Bool(false)),
-        ("provolatile", letter('i')),
-        ("prorettype", Datum::Oid(function.result)),
-    ]);
-    rows.add(&values);
+    add_row!(
+        rows,
+        [
+            ("oid", Datum::Oid(function.oid)),
+            ("proname", text(function.name)),
+            ("pronamespace", Datum::Oid(schema)),
+            ("proowner", Datum::Oid(oids::OWNER)),
+            ("prolang", Datum::Oid(oids::INTERNAL)),
+            ("procost", Datum::Float4(1.0)),
+            ("proparallel", letter('s')),
+            ("pronargs", Datum::Int2(function.args.len() as i16)),
+            ("proargtypes", Datum::Array(function.args.iter().map(|ty| Datum::Oid(*ty)).collect())),
+            ("prosrc", text(function.name)),
+            ("prokind", letter('f')),
+            ("proisstrict", Datum::Bool(true)),
+            ("provolatile", letter('i')),
+            ("prorettype", Datum::Oid(function.result)),
+        ]
+    );
 }
 
 /// Comments: those on databases, which are `shared`, or all others.
 fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
     const PUBLIC_OID: u32 = 2_200;
-    let mut comments = ctx.catalog.comments();
-    if rows.schemas.iter().any(|(_, oid)| *oid == PUBLIC_OID)
+    let mut comments = ctx.catalog.comments(rows.wanted_oid("objoid"));
+    if rows.may_have("objoid", PUBLIC_OID)
+        && rows.schemas.iter().any(|(_, oid)| *oid == PUBLIC_OID)
         && ctx.catalog.comment(PUBLIC_OID, 0).is_none()
     {
         comments.push((oids::PG_NAMESPACE, PUBLIC_OID, 0, "standard public schema".to_owned()));
@@ -534,20 +546,26 @@ fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
             let table = ctx.catalog.table_by_id(TableId(object)).ok().flatten();
             table.is_some_and(|table| table.columns.iter().any(|own| own.id.0 == column))
         };
-        if (class == PG_DATABASE) == shared && (column == 0 || has_column()) {
-            rows.add(&[
-                ("objoid", Datum::Oid(object)),
-                ("classoid", Datum::Oid(class)),
-                ("objsubid", Datum::Int4(column.into())),
-                ("description", text(comment)),
-            ]);
+        if (class == PG_DATABASE) == shared
+            && rows.may_have("classoid", class)
+            && (column == 0 || has_column())
+        {
+            add_row!(
+                rows,
+                [
+                    ("objoid", Datum::Oid(object)),
+                    ("classoid", Datum::Oid(class)),
+                    ("objsubid", Datum::Int4(column.into())),
+                    ("description", text(comment)),
+                ]
+            );
         }
     }
 }
 
 /// Shows zone configurations and the regions of databases as security labels, which `pg_dump` saves.
 fn zone_labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    for (class, object, column, label) in ctx.catalog.comments() {
+    for (class, object, column, label) in ctx.catalog.comments(None) {
         let provider = match column {
             ZONE_LABEL => sql_parse::ZONE_PROVIDER,
             REGIONS_LABEL => sql_parse::REGIONS_PROVIDER,

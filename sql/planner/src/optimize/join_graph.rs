@@ -68,7 +68,7 @@ pub(super) struct Predicate {
     pub(super) relations: Set,
     /// The dependent relation in whose join condition it is. `None` if it filters joined rows.
     pub(super) owner: Option<usize>,
-    is_hashable: bool,
+    pub(super) is_hashable: bool,
     /// For a hashable equality: the relations and values of each operand.
     operands: Option<[(Set, Column); 2]>,
     /// Identifies the class of equal columns that the operands belong to.
@@ -358,6 +358,17 @@ impl Graph {
     pub(super) fn dependent(&self, set: Set) -> Option<usize> {
         let at = set.trailing_zeros() as usize;
         (set.is_power_of_two() && self.relations[at].kind != JoinKind::Inner).then_some(at)
+    }
+
+    /// Returns the primary key of the set's only relation, over the graph's row, if it is a table.
+    pub(super) fn row_key(&self, set: Set) -> Option<Vec<Expr>> {
+        let relation = set.is_power_of_two().then(|| &self.relations[set.ilog2() as usize])?;
+        let Some(Node::Scan(scan)) = &relation.source else { return None };
+        let key = scan.table.primary()?.key.iter().map(|(id, _)| {
+            let slot = relation.slots.start + scan.columns.iter().position(|it| it == id)?;
+            Some(Expr::Slot(slot, self.types[slot]))
+        });
+        key.collect()
     }
 
     /// True if no predicate ties the set to another relation.

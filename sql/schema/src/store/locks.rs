@@ -15,11 +15,11 @@ use txn::version::Gate;
 
 use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
 use crate::deadlock::{Detector, Waiter};
+use crate::keys;
 use crate::lease::Leases;
 use crate::lease_state::Lease;
 use crate::level::{Level, generation};
 use crate::schema_lock::{SchemaLockGuard, WaitOptions, lock_timeout};
-use crate::{codec, keys};
 
 /// How long the first attempt of [`TxnCatalog::lock_when_unused`] makes new users queue. Idle nodes
 /// need about half of it.
@@ -385,7 +385,7 @@ impl TxnCatalog {
     pub async fn read_current(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Descriptor>> {
         let key = keys::descriptor(self.database, id);
         let bytes = self.beside(txn).as_mut().unwrap_or(txn).get(key).await.or_sql()?;
-        bytes.map(|bytes| codec::read_table(&bytes, txn.version())).transpose()
+        self.decode(id, bytes)
     }
 
     /// Releases any lease on a table. If writes used it, the commit checks the descriptor

@@ -10,29 +10,36 @@ use sql_catalog::{CatalogPreload, system};
 use sql_exec::{Authorized, ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
+use sql_rows::Row;
 use sql_schema::store::{Missing, QualifiedName, concurrent_change};
 use sql_system::view::PolicyDecisions;
 use sql_values::error::SqlResult;
+use sql_values::memory::row_bytes;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
 
 use super::transaction::OpenTxn;
 use super::warm_up::{self, Planner};
-use super::{RunMode, StatementContext, row_security};
+use super::{RunMode, RunResult, StatementContext, row_security};
 use crate::sinks::append_names;
 
 /// Limit on rounds of binding that request nothing new, which concurrent renames can cause.
 const MAX_REPEATED_ROUNDS: usize = 16;
 /// A query that needs more dry runs than this reads the whole catalog.
-const MAX_DRY_RUNS: usize = 6;
-/// A query with more rows than this reads the whole catalog.
+const MAX_DRY_RUNS: usize = 8;
+/// A query with more rows or bytes than this reads the whole catalog.
 const MAX_DRY_RUN_ROWS: usize = 2_000;
+const MAX_DRY_RUN_BYTES: usize = 1 << 20;
+/// So does a query that follows the links of more tables than this.
+const MAX_LINKED: usize = 16;
 /// System tables that look descriptors up by key, given a suitable equality.
 const KEYED: &str = "pg_class pg_type pg_attribute pg_attrdef pg_index pg_constraint pg_trigger \
-    pg_inherits pg_tables pg_indexes pg_enum tables columns views";
+    pg_inherits pg_tables pg_indexes pg_enum pg_collation pg_sequence pg_depend \
+    tables columns views table_constraints key_column_usage";
 /// System tables that need no descriptors, and have the same rows when they are read twice.
-const INDEPENDENT: &str = "pg_namespace pg_am pg_roles pg_description pg_settings pg_tablespace";
+const INDEPENDENT: &str =
+    "pg_namespace pg_am pg_roles pg_description pg_opclass pg_settings pg_tablespace";
 
 fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|known| known == name)
@@ -130,7 +137,7 @@ async fn bind_rounds<T>(
                     catalog.glance(txn, *id).await?.is_some()
                 }
                 Missing::Id(id) => catalog.descriptor_by_id(txn, *id).await?.is_some(),
-                Missing::Owner(_) => {
+                Missing::Owner(_) | Missing::Comments(_) | Missing::Linked(_) => {
                     catalog.browse_keys(txn, &BTreeSet::from([what.clone()])).await?
                 }
                 Missing::Whole => catalog.browse(txn).await.map(|()| true)?,
@@ -171,68 +178,78 @@ fn is_keyed(node: &Node) -> bool {
     keyed
 }
 
-/// Loads all that the plan will ask of the catalog when it runs with these parameters.
+/// Loads all that the plan will ask of the catalog when it runs with these parameters. Returns
+/// its rows, with names appended, if the last dry run has already produced them.
 pub(crate) async fn load(
     cx: &mut StatementContext<'_>,
     plan: &Plan,
     params: &[Datum],
-) -> SqlResult<()> {
+) -> SqlResult<Option<Vec<Row>>> {
     let by_key = plan.looks_up == CatalogPreload::Objects
         && cx.open.catalog.prefers_keys()
         && allows_dry_run(plan);
-    if by_key && load_by_key(cx, plan, params).await? {
-        return Ok(());
+    if by_key && let Some(rows) = load_by_key(cx, plan, params).await? {
+        return Ok(Some(rows));
     }
-    cx.open.catalog.load(&mut cx.open.txn, plan.looks_up).await
+    cx.open.catalog.load(&mut cx.open.txn, plan.looks_up).await.map(|()| None)
 }
 
-/// Returns false if the plan needs the whole catalog after all.
+/// Returns the rows of the first dry run that lacks nothing, or `None` if the plan needs the whole
+/// catalog after all.
 async fn load_by_key(
     cx: &mut StatementContext<'_>,
     plan: &Plan,
     params: &[Datum],
-) -> SqlResult<bool> {
+) -> SqlResult<Option<Vec<Row>>> {
     let read_ts = cx.open.txn.read_ts();
     cx.open.catalog.browse_context(&mut cx.open.txn).await?;
     for _ in 0..MAX_DRY_RUNS {
         let mut missing = BTreeSet::new();
-        Box::pin(cx.execute_plan(params, plan, RunMode::Dry(&mut missing))).await?;
+        let done = Box::pin(cx.execute_plan(params, plan, RunMode::Dry(&mut missing))).await?;
+        if missing.iter().filter(|it| matches!(it, Missing::Linked(_))).count() > MAX_LINKED {
+            break;
+        }
         // A search of the whole catalog may be only the fallback for a descriptor not yet loaded.
         if !cx.open.catalog.browse_keys(&mut cx.open.txn, &missing).await? {
-            return Ok(!missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts);
+            let RunResult::Rows(rows) = done else { break };
+            let suffices = !missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts;
+            return Ok(suffices.then_some(rows));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
-/// Runs a plan and discards its rows. Returns false if it gave up before the end.
+/// Runs a plan and holds back its rows. Returns `None` if it gave up before the end.
 pub(crate) async fn dry_run(
     plan: Authorized<'_>,
     txn: &mut Txn,
     context: &ExecContext<'_>,
-) -> SqlResult<bool> {
-    match discard_rows(plan, txn, context).await {
+) -> SqlResult<Option<Vec<Row>>> {
+    match collect_rows(plan, txn, context).await {
         // Cancellation.
         Err(error) if error.state.as_str().starts_with("57") => Err(error),
         // A missing descriptor may be the cause. If not, the real run reports the error.
-        result => Ok(result.unwrap_or(false)),
+        result => Ok(result.unwrap_or_default()),
     }
 }
 
-async fn discard_rows(
+async fn collect_rows(
     plan: Authorized<'_>,
     txn: &mut Txn,
     context: &ExecContext<'_>,
-) -> SqlResult<bool> {
+) -> SqlResult<Option<Vec<Row>>> {
     let mut execution = Execution::new(&plan, context.eval.memory);
-    let mut count = 0;
-    while count < MAX_DRY_RUN_ROWS {
-        let mut rows = execution.next_chunk(plan, txn, context, MAX_DRY_RUN_ROWS).await?;
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    while all.len() < MAX_DRY_RUN_ROWS && bytes < MAX_DRY_RUN_BYTES {
+        let rows = execution.next_chunk(plan, txn, context, MAX_DRY_RUN_ROWS).await?;
         if rows.is_empty() {
-            return Ok(true);
+            return Ok(Some(all));
         }
-        count += rows.len();
-        rows.iter_mut().try_for_each(|row| append_names(row, &plan.columns, &context.eval))?;
+        for mut row in rows {
+            append_names(&mut row, &plan.columns, &context.eval)?;
+            bytes += row_bytes(&row);
+            all.push(row);
+        }
     }
-    Ok(false)
+    Ok(None)
 }

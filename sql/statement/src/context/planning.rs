@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{Descriptor, Header, TableDescriptor};
+use sql_catalog::descriptor::{Descriptor, Header, TableDescriptor, TableId};
 use sql_parse::{self as parse, Query};
 use sql_plan::{Expr, Plan, PlanOptions};
 use sql_planner::Output;
@@ -62,13 +62,7 @@ impl StatementContext<'_> {
             return Ok((plan, !shows_names));
         }
         if names_objects {
-            let OpenTxn { txn, catalog, .. } = &mut *self.open;
-            let what = if catalog.prefers_keys() {
-                CatalogPreload::Schemas
-            } else {
-                CatalogPreload::Objects
-            };
-            Box::pin(catalog.load(txn, what)).await?;
+            self.prepare_for_names().await?;
         }
         let options = plan_cache::options(self, text);
         let (mut plan, is_cacheable) =
@@ -86,6 +80,14 @@ impl StatementContext<'_> {
         Ok((plan, may_keep && !shows_names))
     }
 
+    /// Lets the binder look up the objects that literals name without acquiring them.
+    pub(super) async fn prepare_for_names(&mut self) -> SqlResult<()> {
+        let OpenTxn { txn, catalog, .. } = &mut *self.open;
+        let what =
+            if catalog.prefers_keys() { CatalogPreload::Schemas } else { CatalogPreload::Objects };
+        catalog.load(txn, what).await
+    }
+
     /// Loads the catalog if `text` mentions an OID alias type, and returns whether it does.
     pub(super) async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
         let has_names = has_names(text);
@@ -97,6 +99,14 @@ impl StatementContext<'_> {
 
     /// Loads the catalog if the plan may display OIDs as names, and returns whether it may.
     pub(super) async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
+        // A query of system tables alone loads what it needs whenever it runs.
+        let is_system = |(id, _): &(TableId, u64)| id.0 < FIRST_USER_OID;
+        if plan.looks_up >= CatalogPreload::Objects
+            && !plan.tables.is_empty()
+            && plan.tables.iter().all(is_system)
+        {
+            return Ok(false);
+        }
         let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
         // Partitions have the columns of their parents.
         let tables = plan.variants.common_tables.as_ref().unwrap_or(&plan.tables);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use txn_testing::LocalCluster;
 
-use crate::{engine, first, new_session, ok, session};
+use crate::{engine, first, new_session, ok, session, state};
 
 const TABLES: usize = 100;
 
@@ -28,7 +28,8 @@ async fn lookups_by_name_or_oid_read_single_descriptors() {
     let setup = "create type mood as enum ('ok'); create type pair as (x int, m mood);
         create schema s; create table s.item (n int) inherits (t1);
         create table item (id serial primary key, m mood[], up int references item check (up > 0));
-        comment on table item is 'things'; create role clerk; grant select on item to clerk";
+        comment on table item is 'things'; comment on column item.up is 'parent';
+        create role clerk; grant select on item to clerk";
     ok(&mut whole, setup).await;
     let before = whole_reads(&cluster);
     ok(&mut whole, "begin; select count(*) from pg_class").await;
@@ -49,6 +50,16 @@ async fn lookups_by_name_or_oid_read_single_descriptors() {
         "select pg_get_constraintdef(oid) from pg_constraint where conrelid = 'item'::regclass order by 1",
         "select typelem::regtype from pg_type where typname = '_item' order by oid",
         "select typname from pg_type where oid = 1007",
+        "select attname, description, collname from pg_attribute left join pg_collation c on c.oid = attcollation
+         left join pg_description on objoid = attrelid and objsubid = attnum where attrelid = 'item'::regclass order by 1",
+        "select seqmax from pg_sequence where seqrelid = pg_get_serial_sequence('item', 'id')::regclass",
+        "select s.relname from pg_class s join pg_depend on objid = s.oid and classid = 'pg_class'::regclass
+         join pg_class t on t.oid = refobjid where t.relname = 'item' and s.relkind = 'S'",
+        "select objid::regclass from pg_depend where classid = 'pg_class'::regclass and refobjid = 't1'::regclass",
+        "select k, n from (select * from pg_index, unnest(indkey) with ordinality u (k, n)) i
+         join pg_class c on c.oid = indrelid where relname = 'item'",
+        "select constraint_name, position_in_unique_constraint from information_schema.key_column_usage
+         where table_name = 'item' order by 1",
         "select enumlabel from pg_enum where enumtypid = 'mood'::regtype",
         "select column_name, column_default from information_schema.columns where table_name = 'item' order by 1",
     ] {
@@ -92,4 +103,50 @@ async fn correlated_catalog_subqueries() {
         join pg_class c on attrelid = c.oid where reltype = t.oid) field from pg_type t) x
         join (values (23::oid), (25)) v (o) on x.oid = o";
     assert_eq!(ok(&mut one, fields).await[0], "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_catalog_plan_follows_names_comments_and_roles() {
+    let cluster = many_tables().await;
+    let engine = engine(&cluster);
+    let (mut one, mut other) = (session(&engine), session(&engine));
+    let describe = |name: &str| {
+        format!(
+            "select concat(attname, col_description(attrelid, attnum)) from pg_attribute
+             where attrelid = '{name}'::regclass and attnum = 1"
+        )
+    };
+    ok(&mut other, "comment on column t3.a is '!'; create role clerk").await;
+    ok(&mut other, "create schema hidden; create table hidden.t (secret int)").await;
+    for (name, shown) in
+        [("t0", "a"), ("t1", "a"), ("t2", "a"), ("t3", "a!"), ("hidden.t", "secret")]
+    {
+        assert_eq!(first(&mut one, &describe(name)).await, shown);
+    }
+    ok(&mut other, "begin; drop table t3; create table t3 (b int)").await;
+    assert_eq!(first(&mut other, &describe("t3")).await, "b");
+    ok(&mut other, "comment on column t3.b is '?'").await;
+    assert_eq!(first(&mut other, &describe("t3")).await, "b?");
+    assert_eq!(first(&mut one, &describe("t3")).await, "a!");
+    ok(&mut other, "commit").await;
+    assert_eq!(first(&mut one, &describe("t3")).await, "b?");
+    assert_eq!(state(&mut one, &describe("absent")).await, "42P01");
+    ok(&mut one, "set role clerk").await;
+    assert_eq!(state(&mut one, &describe("hidden.t")).await, "42501");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dump_takes_no_leases() {
+    let cluster = many_tables().await;
+    let mut dump = session(&engine(&cluster));
+    ok(&mut dump, "begin isolation level repeatable read, read only").await;
+    ok(&mut dump, "select count(*) from pg_class").await;
+    let before = cluster.sent().len();
+    for number in 0..TABLES {
+        ok(&mut dump, &format!("lock table t{number} in access share mode")).await;
+    }
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    let sent = cluster.sent();
+    let writes = sent[before..].iter().filter(|batch| format!("{batch:?}").contains("Put")).count();
+    assert!(writes < TABLES / 10, "{writes} writes");
 }
