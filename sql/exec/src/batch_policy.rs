@@ -34,6 +34,11 @@ impl BatchPolicy {
         self.0 > Effects::None
     }
 
+    /// True if a call of the statement may wait for another transaction.
+    pub(crate) fn may_wait(self) -> bool {
+        self.0 > Effects::Sequence
+    }
+
     /// True if the expressions must be evaluated for one row at a time.
     pub(crate) fn evaluates_singly<'e>(self, exprs: impl IntoIterator<Item = &'e Expr>) -> bool {
         self.has_effects() && exprs.into_iter().any(Expr::has_effects)

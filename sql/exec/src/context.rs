@@ -400,6 +400,8 @@ pub(crate) struct Shared {
     pub(crate) rekeyed: Vec<bytes::Bytes>,
     /// The input of the running write locks its rows FOR UPDATE.
     pub(crate) locks_for_removal: bool,
+    /// The next inserted row requests its locks together, once its keys are final (`write::ahead`).
+    pub(crate) locks_row_ahead: bool,
     /// The savepoint before the first lock of a statement that may change keys, and may restart.
     pub(crate) start: Option<txn::db::Savepoint>,
     /// During a recheck: the addresses of nodes, each with the only row that it yields.
@@ -455,6 +457,7 @@ impl Shared {
             strongly_locked: Vec::new(),
             rekeyed: Vec::new(),
             locks_for_removal: false,
+            locks_row_ahead: false,
             start: None,
             kept_rows: Vec::new(),
             replaced: Vec::new(),
@@ -519,7 +522,10 @@ impl Run<'_> {
 
     /// Returns the programs if they should run for many outer rows at once, to save round trips.
     pub(crate) fn batched_subprograms(&self) -> Option<Arc<dyn Subprograms>> {
-        let pays = || !self.txn.is_on_single_node() && !self.shared.pace.has_effects();
+        // Without a statement's snapshot, a call that waits for a lock advances the read timestamp, and
+        // an earlier read could then fail its refresh.
+        let is_safe = || !self.shared.pace.may_wait() || self.txn.has_snapshot();
+        let pays = || !self.txn.is_on_single_node() && is_safe();
         self.subprograms().filter(|_| pays()).cloned()
     }
 

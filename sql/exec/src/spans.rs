@@ -199,9 +199,14 @@ pub(crate) async fn inputs(node: &node::Append, run: &mut Run<'_>) -> SqlResult<
         return Ok(all.collect());
     };
     let ranges = ranges(&choice.spans, &choice.key_types(), run).await?;
+    Ok(inputs_within(choice, ranges))
+}
+
+/// Returns the inputs whose partitions may have keys in the ranges.
+pub(crate) fn inputs_within(choice: &node::Choice, ranges: Vec<KeyRange>) -> Vec<usize> {
     let asked: Vec<KeyRestriction> = ranges.into_iter().map(KeyRestriction::from).collect();
     let family = &choice.table.family;
     let may_have =
         |input: &usize| asked.iter().any(|asked| family.may_have(choice.places[*input], asked));
-    Ok(all.filter(may_have).collect())
+    (0..choice.places.len()).filter(may_have).collect()
 }

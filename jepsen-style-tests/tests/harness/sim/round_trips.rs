@@ -3,6 +3,8 @@
 //! Only the links take simulated time, so a request's duration gives its count. The nodes' own count
 //! in `pg_stat_statements` must agree with it.
 
+mod spread;
+
 use std::time::Duration;
 
 use jepsen_style_tests::sim::cluster::Cluster;

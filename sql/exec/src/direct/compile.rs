@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use sql_catalog::descriptor::locality::TableLocality;
 use sql_catalog::function::{Body, SlotFunction, TABLE_RANGES, Volatility};
 use sql_catalog::system::{LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES};
 use sql_plan::node::{self, JoinMethod, SortMethod};
@@ -17,7 +18,7 @@ use crate::result_cache::address;
 
 /// The most nodes and expressions in one query.
 const MAX_PARTS: usize = 1_024;
-/// The most scans in one query.
+/// The most scans in one query, unless it reads partitions.
 pub(super) const MAX_SCANS: usize = 16;
 /// The most nodes of a plan that is known to have one row.
 const MAX_STEPS: usize = 8;
@@ -127,12 +128,26 @@ fn supports(node: &Node) -> bool {
         }
         Node::Limit(limit) => limit.ties.is_empty(),
         Node::Sort(sort) => {
-            matches!(sort.method, SortMethod::Whole | SortMethod::Incremental(_))
-                && can_sort(&sort.keys)
+            let is_known = match (sort.method, &*sort.input) {
+                (SortMethod::Whole | SortMethod::Incremental(_), _) => true,
+                (SortMethod::Merge, Node::Append(append)) => append.choice.is_some(),
+                (SortMethod::Concatenate, Node::Append(append)) => append.is_single(),
+                _ => false,
+            };
+            is_known && can_sort(&sort.keys)
         }
         Node::Distinct(distinct) if distinct.on.is_empty() => can_dedup(),
         Node::Distinct(distinct) => can_group(&distinct.on),
-        Node::Append(append) => append.choice.is_none(),
+        Node::Append(append) => {
+            // Only the operator begins with the partitions of its own region.
+            let has_home = |node: &Node| {
+                let Node::Scan(scan) = node else { return false };
+                let locality = scan.table.locality();
+                locality == TableLocality::Global || locality.region().is_some()
+            };
+            append.choice.is_none()
+                || node.is_correlated() && (append.is_single() || !node.contains(&has_home))
+        }
         Node::RecursiveUnion(union) => !union.distinct || can_dedup(),
         Node::Apply(apply) => apply.kind != JoinKind::Full,
         Node::Aggregate(node::Aggregate { keys, sets, aggregates, .. }) => {
@@ -198,7 +213,11 @@ impl Compiler<'_> {
             Node::Filter(filter) if node::Filter::is_one_time(&filter.predicate) => {
                 self.note(node, Note::OneTime);
             }
-            Node::VirtualScan(_) | Node::TableFunction(_) => self.query.needs_statement = true,
+            Node::VirtualScan(_)
+            | Node::TableFunction(_)
+            | Node::Append(node::Append { choice: Some(_), .. }) => {
+                self.query.needs_statement = true
+            }
             Node::Aggregate(_) => self.query.calls_functions = true,
             Node::RecursiveUnion(union) => self.work_tables.push(union.number),
             _ => {}
@@ -236,7 +255,8 @@ impl Compiler<'_> {
 
     fn scan(&mut self, node: &Node, scan: &node::Scan, resolved: Option<ResolvedScan>) -> bool {
         let number = self.query.accesses.len();
-        let Some(resolved) = resolved.filter(|_| number < MAX_SCANS) else { return false };
+        let has_room = number < MAX_SCANS || self.query.needs_statement;
+        let Some(resolved) = resolved.filter(|_| has_room) else { return false };
         self.query.accesses.push(AccessKey::of(scan));
         self.query.calls_functions |= resolved.needs_zone;
         self.note(node, Note::Scan(Box::new(resolved), number));

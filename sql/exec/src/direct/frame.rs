@@ -125,7 +125,9 @@ pub(super) struct Frame<'a> {
     pub(super) answers: BTreeMap<usize, SubqueryResult>,
     pub(super) kept: BTreeMap<usize, RowList>,
     /// For each scan, how often it has started and how many rows it has read.
-    pub(super) counts: [(u32, u32); MAX_SCANS],
+    counts: [(u32, u32); MAX_SCANS],
+    /// The same for the further scans of partitions.
+    more_counts: Vec<(u32, u32)>,
     /// For EXPLAIN ANALYZE, the address and the row count of each run of a node.
     pub(super) trace: Option<Vec<(usize, usize)>>,
     /// The statement's hashed system tables, if the query is a part of one.
@@ -156,6 +158,7 @@ impl<'a> Frame<'a> {
             answers: BTreeMap::new(),
             kept: BTreeMap::new(),
             counts: Default::default(),
+            more_counts: vec![(0, 0); query.accesses.len().saturating_sub(MAX_SCANS)],
             trace: None,
             row_indexes: None,
             // Batches would not help a query on one row, so that row may have any size.
@@ -179,13 +182,23 @@ impl<'a> Frame<'a> {
         if matches!(rows, Ok(_) | Err(Stop::Many)) {
             self.query.note_outcome(rows.is_err());
         }
-        for (key, (scans, read)) in self.query.accesses.iter().zip(&self.counts) {
+        for (key, (scans, read)) in
+            self.query.accesses.iter().zip(self.counts.iter().chain(&self.more_counts))
+        {
             if rows.is_ok() && *scans > 0 {
                 let (scans, rows_read) = (u64::from(*scans), u64::from(*read));
                 count(*key, Access { scans, rows_read, ..Access::default() });
             }
         }
         rows
+    }
+
+    /// Returns how often a scan has started, and how many rows it has read.
+    pub(super) fn counts_of(&mut self, scan: usize) -> &mut (u32, u32) {
+        match scan.checked_sub(MAX_SCANS) {
+            Some(further) => &mut self.more_counts[further],
+            None => &mut self.counts[scan],
+        }
     }
 
     pub(super) fn note(&self, node: &Node) -> Option<&'a Note> {

@@ -34,7 +34,7 @@ pub(super) struct IndexRead<'p> {
     scan: &'p node::Scan,
     index: &'p IndexDescriptor,
     resolved: &'p ResolvedScan,
-    /// Its place in [`Frame::counts`].
+    /// Its number for [`Frame::counts_of`].
     number: usize,
 }
 
@@ -186,7 +186,7 @@ impl<'p> IndexRead<'p> {
         let width = self.resolved.width;
         frame.charge(key.len() + value.len() + width * size_of::<Datum>())?;
         frame.spend(1)?;
-        frame.counts[self.number].1 += 1;
+        frame.counts_of(self.number).1 += 1;
         let out = rows.begin_row();
         let decoded = match &self.resolved.entries {
             None => self.resolved.decoder.append(value, out),
@@ -217,7 +217,7 @@ impl<'p> IndexRead<'p> {
         value: Option<Bytes>,
         frame: &mut Frame<'_>,
     ) -> Step<RowList> {
-        frame.counts[self.number].0 += 1;
+        frame.counts_of(self.number).0 += 1;
         let Some(mut value) = value else { return Ok(RowList::default()) };
         if self.resolved.has_pointers {
             let (table, index) = (&self.scan.table, self.index);
@@ -299,7 +299,7 @@ impl<'p> IndexRead<'p> {
             let value = self.get(&key, frame)?;
             return sink(self.row(&key, value, frame)?, frame);
         }
-        frame.counts[self.number].0 += 1;
+        frame.counts_of(self.number).0 += 1;
         let mut keys = self.keys(frame)?;
         if !self.scan.reverse {
             keys.reverse();

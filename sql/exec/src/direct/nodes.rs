@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use sql_plan::node::SortMethod;
 use sql_plan::{Expr, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
@@ -12,6 +13,7 @@ use super::reduce::Keys;
 use super::rows::RowList;
 use crate::eval::{result_of_rows, unconditional_subqueries};
 use crate::result_cache::{SubqueryResult, address};
+use crate::spans;
 
 /// Returns the rows that decide the value of a subquery.
 pub(super) fn demand_of(kind: &SubqueryKind) -> Demand {
@@ -77,7 +79,7 @@ impl Frame<'_> {
             }
             Node::Append(append) => {
                 let (mut waits, mut more) = (Waits::reading(demand == Demand::All), true);
-                for input in &append.inputs {
+                for input in self.inputs_of(append)? {
                     more = more && waits.pass(self.rows(input, demand, sink))? != Some(false);
                 }
                 return waits.end(more);
@@ -109,8 +111,16 @@ impl Frame<'_> {
                 return self.rows(&sort.input, demand, sink);
             }
             Node::Sort(sort) => {
-                let limit = self.bound(sort.limit.as_ref())?.unwrap_or(usize::MAX);
-                let rows = self.sort_input(sort, limit)?;
+                let mut limit = self.bound(sort.limit.as_ref())?.unwrap_or(usize::MAX);
+                let rows = match (sort.method, &*sort.input) {
+                    (SortMethod::Merge | SortMethod::Concatenate, Node::Append(append)) => {
+                        if let Demand::First(rows) = demand {
+                            limit = limit.min(rows);
+                        }
+                        self.first_of_each(append, limit)?
+                    }
+                    _ => self.sort_input(sort, limit)?,
+                };
                 let keys = self.project(sort.keys.iter().map(|key| &key.expr), &rows)?;
                 let mut positions: Vec<usize> = (0..rows.len()).collect();
                 Keys::ordering(&sort.keys).sort(&mut positions, &keys, self)?;
@@ -133,6 +143,35 @@ impl Frame<'_> {
             _ => return Err(Stop::Unevaluated),
         };
         sink(rows, self)
+    }
+
+    /// Returns the inputs of an Append, without the partitions that the outer rows rule out.
+    fn inputs_of<'n>(&mut self, append: &'n node::Append) -> Step<Vec<&'n Node>> {
+        let Some(choice) = append.choice.as_ref().filter(|choice| !choice.spans.is_empty()) else {
+            return Ok(append.inputs.iter().collect());
+        };
+        let (context, types, mut ranges) = (self.context()?, choice.key_types(), Vec::new());
+        for span in &choice.spans {
+            let values = span.exprs().into_iter().map(|expr| self.value(expr, &[]));
+            let values = values.collect::<Step<Vec<_>>>()?;
+            ranges.extend(span.ranges(values, &types, &|| context.eval.zone()));
+            self.spend(ranges.len())?;
+        }
+        Ok(spans::inputs_within(choice, ranges).into_iter().map(|at| &append.inputs[at]).collect())
+    }
+
+    /// Returns the first rows of each ordered input. They include the first rows of the merge.
+    fn first_of_each(&mut self, append: &node::Append, rows: usize) -> Step<RowList> {
+        let (inputs, mut all) = (self.inputs_of(append)?, RowList::default());
+        let demand = if rows == usize::MAX { Demand::All } else { Demand::First(rows) };
+        self.each(inputs.len(), |at, frame| {
+            let rows = frame.collect(inputs[at], demand)?;
+            if !rows.is_empty() {
+                all.append(rows);
+            }
+            Ok(())
+        })?;
+        Ok(all)
     }
 
     fn limit(&mut self, node: &node::Limit, demand: Demand, sink: Sink<'_>) -> Step<bool> {

@@ -132,3 +132,21 @@ async fn a_refused_commit_whose_duplicate_succeeds_is_not_reported_as_failed() {
         assert_eq!(get(&db, "c").await, 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn reads_ahead_answer_only_at_their_timestamp() {
+    for mutant in [None, Some(Mutant::ReadAheadOutlivesView)] {
+        let (cluster, db) = start(mutant).await;
+        let mut txn = db.begin(TxnOptions::default());
+        txn.read_ahead(&["a".into().."c".into(), "n".into().."n\0".into()]).await.unwrap();
+        assert!(!txn.has_read());
+        txn.put("b".into(), bytes(5)).unwrap();
+        let before = cluster.sent().len();
+        assert_eq!(txn.scan("a".into(), "c".into(), 9).await.unwrap().len(), 2);
+        assert_eq!(txn.peek("n".into()).await, Ok(Some(bytes(1))));
+        assert!(txn.has_read() && cluster.sent().len() == before);
+        set(&db, "n", Some(2)).await;
+        txn.catch_up().await.unwrap();
+        assert_eq!(txn.peek("n".into()).await == Ok(Some(bytes(2))), mutant.is_none());
+    }
+}
