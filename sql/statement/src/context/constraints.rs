@@ -43,6 +43,7 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::Isolation;
 
+use self::actions::{LISTED_KEYS, conditions, listed};
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
@@ -628,7 +629,16 @@ impl StatementContext<'_> {
             false => " for key share",
         };
         let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
-        for keys in distinct.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
+        let most = if types.len() == 1 { BATCH_ROWS } else { LISTED_KEYS };
+        for keys in distinct.chunks(self.open.txn.page_rows(most)) {
+            if keys.len() > 1 && types.len() > 1 {
+                let tests = conditions(&link.referred, keys);
+                let text = format!("select 1 from {referred} where {}{lock}", tests.join(" or "));
+                let (types, values) = (types.repeat(tests.len()), listed(keys));
+                if self.count_referred(&text, &types, &values, validates).await? == keys.len() {
+                    continue;
+                }
+            }
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)

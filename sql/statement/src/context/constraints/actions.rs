@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::{BATCH_ROWS, Key, Link, arrays, encoded, own};
+use super::{BATCH_ROWS, Columns, Key, Link, arrays, encoded, own};
 use crate::context::{StatementContext, quote};
 
 /// The keys of a statement that lists them, and may compare each row with all.
-const CASCADED_KEYS: usize = 32;
+pub(super) const LISTED_KEYS: usize = 32;
 
 /// Returns the last column of the keys as an array.
 fn last_values(keys: &[&Key]) -> Datum {
@@ -17,15 +17,15 @@ fn last_values(keys: &[&Key]) -> Datum {
 }
 
 /// Returns the values of keys. The last repeats up to a power of two, so that few plans are needed.
-fn listed(keys: &[&Key]) -> Vec<Datum> {
+pub(super) fn listed(keys: &[&Key]) -> Vec<Datum> {
     let padded = keys.iter().chain(keys.last().into_iter().cycle());
     padded.take(keys.len().next_power_of_two()).flat_map(|key| key.iter().cloned()).collect()
 }
 
 /// Returns a condition for each of the [`listed`] keys.
-fn tests(link: &Link, keys: &[&Key]) -> Vec<String> {
-    let width = link.referring.ids.len();
-    (0..keys.len().next_power_of_two()).map(|at| link.referring.equal(at * width + 1)).collect()
+pub(super) fn conditions(columns: &Columns, keys: &[&Key]) -> Vec<String> {
+    let width = columns.ids.len();
+    (0..keys.len().next_power_of_two()).map(|at| columns.equal(at * width + 1)).collect()
 }
 
 impl StatementContext<'_> {
@@ -71,8 +71,9 @@ impl StatementContext<'_> {
             return self.ask_held(&text, &types, &values).await.map(drop);
         }
         if !meets && old.len() > 1 {
-            for (old, new) in old.chunks(CASCADED_KEYS).zip(new.chunks(CASCADED_KEYS)) {
-                let (tests, values) = (tests(link, old), [listed(old), listed(new)].concat());
+            for (old, new) in old.chunks(LISTED_KEYS).zip(new.chunks(LISTED_KEYS)) {
+                let (tests, values) =
+                    (conditions(&link.referring, old), [listed(old), listed(new)].concat());
                 let set = link.referring.set(|column| {
                     let number = |at: usize| (tests.len() + at) * width + column + 1;
                     let case = |at: usize| format!("when {} then ${}", tests[at], number(at));
@@ -104,9 +105,9 @@ impl StatementContext<'_> {
             let most = if array.is_some() { self.open.txn.page_rows(BATCH_ROWS) } else { 1 };
             let others = rest[1..].iter().take(most - 1);
             let count = 1 + others.take_while(|key| key[..last] == first[..last]).count();
-            let next = &rest[..rest.len().min(self.open.txn.page_rows(CASCADED_KEYS))];
+            let next = &rest[..rest.len().min(self.open.txn.page_rows(LISTED_KEYS))];
             if count < next.len() {
-                let tests = tests(link, next);
+                let tests = conditions(&link.referring, next);
                 let text = format!("{what} where {}", tests.join(" or "));
                 self.ask_held(&text, &types.repeat(tests.len()), &listed(next)).await?;
                 rest = &rest[next.len()..];
