@@ -19,6 +19,9 @@ pub(super) const KEYS_AT_ONCE: usize = 500;
 /// How much COPY data is sent at once.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
+/// A longer value is sent as a parameter, because the text of a statement is limited.
+const LITERAL_BYTES: usize = 4 << 10;
+
 #[derive(Debug, PartialEq)]
 struct NewRow {
     cells: Tuple,
@@ -113,7 +116,9 @@ impl Batch {
             surplus.map(|(row, (_, count))| (row, count.unsigned_abs())).collect();
         for rows in surplus.chunks(10 * KEYS_AT_ONCE) {
             let expected = rows.iter().map(|(_, count)| count).sum();
-            ensure_found(target.count(&delete_by_value(table, rows)).await?, expected)?;
+            let mut long = Vec::new();
+            let sql = delete_by_value(table, rows, &mut long);
+            ensure_found(target.count_with(&sql, &long).await?, expected)?;
         }
         let copies = copies.iter().flat_map(|(row, (_, count))| (0..*count).map(move |_| row));
         let mut rows = self.added.values().map(|row| &row.cells).chain(copies).peekable();
@@ -183,10 +188,18 @@ fn key_of(table: &Table, row: &Tuple) -> anyhow::Result<Key> {
 }
 
 /// Deletes a number of copies of each row, in one scan. It compares the target's text forms, since
-/// some types have no equality, and others call different values equal.
-fn delete_by_value(table: &Table, rows: &[(&Tuple, u64)]) -> String {
-    let image = |(row, count): &(&Tuple, u64)| {
+/// some types have no equality, and others call different values equal. `long` gets the parameters.
+fn delete_by_value<'r>(
+    table: &Table,
+    rows: &[(&'r Tuple, u64)],
+    long: &mut Vec<&'r str>,
+) -> String {
+    let image = |(row, count): &(&'r Tuple, u64)| {
         let values = table.columns.iter().zip(*row).map(|(column, cell)| match cell {
+            Cell::Text(value) if value.len() > LITERAL_BYTES => {
+                long.push(value);
+                format!("${}::{}", long.len(), column.type_name)
+            }
             Cell::Text(value) => column.constant(value),
             Cell::Null | Cell::Unchanged => "NULL::text".to_owned(),
         });

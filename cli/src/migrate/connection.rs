@@ -176,6 +176,21 @@ impl Connection {
         Ok(self.query(sql).await?.1)
     }
 
+    /// Like [`Connection::count`], for one statement with parameters.
+    pub(super) async fn count_with(&mut self, sql: &str, values: &[&str]) -> anyhow::Result<u64> {
+        let values: Vec<_> = values.iter().map(|it| it as &(dyn fmt::Display + Sync)).collect();
+        let mut count = 0;
+        let on_event = |event| {
+            if let Event::Complete(tag) = event {
+                count += count_in(&tag);
+            }
+            Ok(())
+        };
+        self.client.prepare("", sql).await.map_err(|failure| convert(self.name, failure))?;
+        let outcome = self.client.execute("", &values, on_event).await;
+        outcome.map(|()| count).map_err(|failure| convert(self.name, failure))
+    }
+
     pub(super) async fn nullable_rows(&mut self, sql: &str) -> anyhow::Result<Vec<Row>> {
         Ok(self.query(sql).await?.0)
     }

@@ -151,7 +151,7 @@ impl Encoder<'_> {
                 out.push('\t');
             }
             let fits = out.len() - start <= MAX_RECORD_BYTES;
-            ensure!(fits, "{} is longer than the limit of 16 MiB", self.source.place(row.line));
+            ensure!(fits, "{} is longer than the limit of 576 MiB", self.source.place(row.line));
             out.pop();
             out.push('\n');
             self.count += 1;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// The server's limit for a COPY line.
-pub(super) const MAX_RECORD_BYTES: usize = 16 << 20;
+pub(super) const MAX_RECORD_BYTES: usize = 576 << 20;
 
 /// A row. Readers reuse its buffers.
 #[derive(Clone, Default)]

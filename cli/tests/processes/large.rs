@@ -102,8 +102,9 @@ async fn large_things(cluster: &Cluster) {
     all_answer(cluster).await;
     assert_eq!(client.execute("DELETE FROM t", &[]).await.unwrap(), 41);
 
-    let lines = (0..2_000).map(|k| format!("{k}\t{}\n", "c".repeat(40_000)));
-    assert_eq!(copy(&client, lines).await.unwrap(), 2_000);
+    // One message that exceeds the input buffer.
+    let lines = Vec::from_iter((0..2_000).map(|k| format!("{k}\t{}\n", "c".repeat(40_000))));
+    assert_eq!(copy(&client, std::iter::once(lines.concat())).await.unwrap(), 2_000);
     let lines = (5_000..5_001).map(|k| format!("{k}\t{}\n", "c".repeat(17_000_000)));
     assert_eq!(copy(&client, lines).await.unwrap(), 1);
     assert_eq!(count(&client, "count(*) FROM t").await, 2_001);

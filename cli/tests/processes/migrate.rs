@@ -151,6 +151,24 @@ fn the_code_of_a_plain_role_gains_no_rights_in_either_server() {
 }
 
 #[test]
+fn large_values_arrive_by_copy_and_by_stream_with_or_without_a_key() {
+    let servers = Servers::start();
+    // As a literal, the quotes would exceed the limit for a statement's text.
+    servers.in_source(
+        "CREATE TABLE keyed (id int PRIMARY KEY, n int, body text); \
+         INSERT INTO keyed VALUES (1, 0, repeat('a', 600000)); \
+         CREATE TABLE bare AS SELECT 0 n, repeat(chr(39), 8500000) body",
+    );
+    let changes = "UPDATE keyed SET n = 1; INSERT INTO keyed SELECT 2, n, body || 'b' FROM keyed; \
+        UPDATE bare SET body = left(body, 20000)";
+    let changes = vec![(servers.source.url.clone(), changes)];
+    servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(changes));
+    servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(0);
+    assert_eq!(psql(&servers.target, "SELECT length(body) FROM bare"), "20000");
+    servers.assert_equal();
+}
+
+#[test]
 fn a_database_under_writes_arrives_whole_despite_a_fault_in_each_phase() {
     let servers = Servers::start();
     servers.in_source(SCHEMA);

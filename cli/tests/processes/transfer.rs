@@ -168,3 +168,11 @@ fn export_then_import_keeps_every_value() {
     let escaped = fixture.run("export --escape-formulas --query", &[query]).unwrap();
     assert_eq!(escaped, "'@a,b,c\n'=1+1,-1,' -x\n");
 }
+
+#[test]
+fn import_takes_a_large_value() {
+    let fixture = Fixture::new();
+    fixture.node.sql("CREATE TABLE t (id int, body text)");
+    fixture.import("t", format!("id,body\n1,{}\n", "x".repeat(17_000_000)).as_bytes(), "").unwrap();
+    assert_eq!(fixture.node.sql("SELECT octet_length(body) FROM t"), "17000000\n");
+}

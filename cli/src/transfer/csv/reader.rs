@@ -172,7 +172,7 @@ impl Reader {
             self.record_bytes += length;
             ensure!(
                 self.record_bytes <= MAX_RECORD_BYTES,
-                "the row on line {} is longer than 16 MiB, or has an unclosed quote",
+                "the row on line {} is longer than 576 MiB, or has an unclosed quote",
                 self.record_line
             );
             if found.is_some() {

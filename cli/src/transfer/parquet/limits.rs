@@ -7,8 +7,7 @@ use anyhow::{Context, bail, ensure};
 use parquet::basic::Encoding;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
-use super::{BATCH_BYTES, BATCH_ROWS};
-use crate::transfer::record::MAX_RECORD_BYTES;
+use super::{BATCH_BYTES, BATCH_ROWS, MAX_NESTED_BYTES};
 
 /// The deepest nesting of a schema. A list or a map takes two levels.
 const MAX_DEPTH: usize = 100;
@@ -157,8 +156,8 @@ pub(super) fn batch_rows(metadata: &ParquetMetaData) -> anyhow::Result<usize> {
         let decoded = chunks.iter().map(decoded_bytes).fold(0, u64::saturating_add) / rows;
         // Each item of a list takes at least two bytes of text.
         ensure!(
-            decoded <= VALUE_BYTES / 2 * MAX_RECORD_BYTES as u64,
-            "the file's rows are longer than the limit of 16 MiB"
+            decoded <= VALUE_BYTES / 2 * MAX_NESTED_BYTES as u64,
+            "the file's lists are longer than the limit of 16 MiB"
         );
         let rebuilt = chunks
             .iter()

@@ -14,4 +14,6 @@ const TYPE_KEY: &str = "meridian.type";
 const BATCH_ROWS: usize = 4_096;
 /// The approximate size at which a batch of wide rows ends.
 const BATCH_BYTES: usize = 8 << 20;
+/// The limit for the text of a list, map or structure, which a small file can make very long.
+const MAX_NESTED_BYTES: usize = 16 << 20;
 const DAMAGED: &str = "the Parquet file is damaged, incomplete or uses an unsupported feature";

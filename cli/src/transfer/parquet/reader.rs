@@ -172,7 +172,7 @@ impl Rows for ParquetRows<'_> {
                 self.cut.entry(index).or_default().add(row);
             }
             bytes += text.as_ref().map_or(0, String::len);
-            ensure!(bytes <= MAX_RECORD_BYTES, "row {row} is longer than the limit of 16 MiB");
+            ensure!(bytes <= MAX_RECORD_BYTES, "row {row} is longer than the limit of 576 MiB");
             record.push(text.as_deref().unwrap_or_default(), text.is_some());
         }
         self.at += 1;

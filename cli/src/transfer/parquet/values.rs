@@ -10,7 +10,7 @@ use arrow_array::{Array, ArrayRef, downcast_integer_array};
 use arrow_schema::{DataType, TimeUnit};
 
 use super::schema::Meaning;
-use super::{pandas, temporal};
+use super::{MAX_NESTED_BYTES, pandas, temporal};
 use crate::transfer::number::is_special;
 use crate::transfer::record::MAX_RECORD_BYTES;
 use crate::transfer::target::{Base, Target};
@@ -51,7 +51,7 @@ impl<'a> Value<'a> {
 }
 
 fn check_length(bytes: usize) -> anyhow::Result<()> {
-    ensure!(bytes <= MAX_RECORD_BYTES, "the value is longer than the limit of 16 MiB");
+    ensure!(bytes <= MAX_RECORD_BYTES, "the value is longer than the limit of 576 MiB");
     Ok(())
 }
 
@@ -63,7 +63,10 @@ fn joined(
     let mut text = open.to_owned();
     for (at, part) in parts.enumerate() {
         text.extend([if at == 0 { "" } else { "," }, &part?]);
-        check_length(text.len())?;
+        ensure!(
+            text.len() <= MAX_NESTED_BYTES,
+            "the nested value is longer than the limit of 16 MiB"
+        );
     }
     Ok(text + close)
 }
