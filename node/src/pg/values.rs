@@ -1,6 +1,6 @@
 //! Encodes values in text or binary format.
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use sql::encoding::Encoding;
 use sql::error::SqlResult;
 use sql::recode;
@@ -13,6 +13,8 @@ use super::codec::frontend::Format;
 /// The setting that affects timestamp output.
 const TIME_ZONE: &str = "TimeZone";
 pub(super) const CLIENT_ENCODING: &str = "client_encoding";
+/// A larger scratch buffer is not kept.
+const SCRATCH_BYTES_KEPT: usize = 1 << 20;
 
 /// Text output settings and a scratch buffer.
 pub(super) struct ValueFormat {
@@ -74,12 +76,24 @@ impl ValueFormat {
             (_, Format::Text) => {
                 self.scratch.clear();
                 datum.write_text(ty, &self.text, &mut self.scratch);
+                if self.scratch.len() > SCRATCH_BYTES_KEPT.max(out.len())
+                    && self.encoding.is_native()
+                {
+                    // The text's own buffer becomes the output, which saves a copy of it.
+                    let mut whole = std::mem::take(&mut self.scratch).into_bytes();
+                    whole.splice(..0, out.iter().copied());
+                    *out = Bytes::from(whole).into();
+                    return Ok(());
+                }
                 &self.scratch
             }
         };
         match self.encoding.is_native() {
             true => out.put_slice(text.as_bytes()),
             false => out.put_slice(&self.encoding.encode(text)?),
+        }
+        if self.scratch.len() > SCRATCH_BYTES_KEPT {
+            self.scratch = String::new();
         }
         Ok(())
     }

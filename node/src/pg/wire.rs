@@ -126,6 +126,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         loop {
             if let Some(excess) = &mut self.excess {
                 let count = excess.left.min(self.input.len());
+                // The boundaries of COPY data have no meaning, so it needs no buffer here.
+                if excess.tag == b'd' && excess.kept.is_some() && count > 0 {
+                    excess.left -= count;
+                    self.excess.take_if(|excess| excess.left == 0);
+                    let body = self.input.split_to(count).freeze();
+                    return Ok(Some(Frame { tag: b'd', body, thrown_away: None }));
+                }
                 excess.kept.take_if(|(_, held)| held.grow(count).is_err());
                 if let Some((body, _)) = &mut excess.kept {
                     body.extend_from_slice(&self.input[..count]);
@@ -268,6 +275,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
     /// Sends all output, or drops it if the client is unreachable. Cancel-safe.
     pub(super) async fn flush(&mut self) {
+        // Sending lowers the capacity, but keeps the allocation.
+        let is_large = self.out.capacity() > BUFFER_BYTES_KEPT;
         if !self.lost
             && let Err(error) = self.send().await
         {
@@ -277,7 +286,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
         if self.lost {
             self.drop_output();
         }
-        if self.out.capacity() > BUFFER_BYTES_KEPT {
+        if is_large {
             self.out = BytesMut::new();
         }
     }

@@ -14,6 +14,8 @@ use super::{Body, Cast, CastContext, CastMethod, EvalContext, Function, ParamTyp
 
 /// Bytes of text output per work unit.
 const FORMATTED_BYTES: usize = 512;
+/// Longer JSON text is measured, because assuming the worst would refuse most of it.
+const MEASURED_JSON_BYTES: usize = 1 << 20;
 
 /// Executes an `Expr::Cast` by function, binary coercion or text I/O, then applies the target's
 /// modifier. Arrays are cast element by element. NULL stays NULL.
@@ -172,6 +174,9 @@ pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum>
 
 /// Returns an upper bound on the size of the value parsed from `text`.
 pub fn parsed_bytes(ty: SqlType, text: &str) -> usize {
+    if ty == SqlType::Jsonb && text.len() > MEASURED_JSON_BYTES {
+        return sql_values::types::json::Document::parsed_bytes(text);
+    }
     if ty == SqlType::Jsonb {
         // A one-digit number takes a tag, a length and eight bytes. Construction can need twice
         // that.

@@ -216,7 +216,8 @@ fn unescape(raw: &str) -> SqlResult<String> {
             other => other,
         });
     }
-    checked_text(&value).map(str::to_owned)
+    checked_text(&value)?;
+    String::from_utf8(value).map_err(|error| SqlError::internal(error.to_string()))
 }
 
 /// Appends up to two more digits to `value`. Octal values above 255 wrap.

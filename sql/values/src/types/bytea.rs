@@ -1,7 +1,5 @@
 //! `bytea`.
 
-use std::fmt::Write;
-
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::definition::{Codec, Form, TypeDef};
@@ -83,9 +81,11 @@ fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
         return write_escape(bytes, out);
     }
     out.push_str("\\x");
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(out, "{byte:02x}");
+    out.reserve(2 * bytes.len());
+    for &byte in bytes {
+        out.extend(
+            [byte >> 4, byte & 15].map(|it| char::from(b"0123456789abcdef"[usize::from(it)])),
+        );
     }
 }
 

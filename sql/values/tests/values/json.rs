@@ -89,3 +89,14 @@ fn deep_paths_are_refused_and_long_ones_round_trip() {
     let shown = Path::parse(&long).unwrap().to_string();
     assert_eq!(Path::parse(&shown).unwrap().to_string(), shown);
 }
+
+#[test]
+fn the_measured_size_of_a_document_is_a_close_bound() {
+    let long = format!("\"{}\"", "x".repeat(200));
+    for item in ["1", "-1.5e300", "12345.67891", "[]", r#"{"b":null,"a":"\u00e9"}"#, long.as_str()]
+    {
+        let text = format!("[{}]", [item; 50].join(","));
+        let size = Document::parse(&text).unwrap().into_bytes().len();
+        assert!((size..2 * size).contains(&Document::parsed_bytes(&text)), "{item}");
+    }
+}

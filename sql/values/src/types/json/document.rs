@@ -55,6 +55,36 @@ impl Document {
         writer.finish()
     }
 
+    /// Returns an upper bound on the size of the document for `text`, with the lists that sort its
+    /// members. It counts invalid text up to the error.
+    pub fn parsed_bytes(text: &str) -> usize {
+        const MEMBER_BYTES: usize = 40;
+        let sized = |length: usize| length + if length < 0x80 { 2 } else { 6 };
+        let (mut reader, mut outer) = (Reader::checking(text), Vec::new());
+        let (mut bytes, mut members, mut most) = (0, 0_usize, 0_usize);
+        while let Ok(Some(event)) = reader.next() {
+            bytes += match event {
+                Event::Array | Event::Object => {
+                    outer.push(members);
+                    HEAD
+                }
+                Event::End => {
+                    members = outer.pop().unwrap_or(0);
+                    0
+                }
+                Event::Key(key) => {
+                    members += 1;
+                    most = most.max(members);
+                    sized(key.len())
+                }
+                Event::Null | Event::Bool(_) => 1,
+                Event::Number(digits) => sized(10 + digits.len() / 2),
+                Event::String(text) => sized(text.len()),
+            };
+        }
+        bytes + most * MEMBER_BYTES
+    }
+
     /// Borrows the root value.
     pub fn json(&self) -> Json<'_> {
         Json(&self.0)
