@@ -23,6 +23,7 @@ use crate::batch::Batch;
 use crate::batch_policy::BatchPolicy;
 use crate::bulk::Load;
 use crate::changes::{ChangeLog, TriggerCall};
+use crate::column_uses::ColumnUses;
 use crate::lineage::{self, Selection};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
@@ -318,6 +319,16 @@ pub(crate) struct Prefetched {
     pub(crate) _held: Reservation,
 }
 
+/// The state of a query that has met a large value (`deferred`).
+pub(crate) struct Placeholders {
+    /// The start of each placeholder.
+    pub(crate) marker: String,
+    /// Result rows that still have theirs.
+    pub(crate) waiting: Option<Batch>,
+    /// The memory of the values that were loaded last.
+    pub(crate) held: Reservation,
+}
+
 /// Execution state that a portal keeps between fetches.
 pub(crate) struct Shared {
     /// The statement's memory.
@@ -392,6 +403,9 @@ pub(crate) struct Shared {
     pub(crate) rereads_ctid: bool,
     /// See [`sql_plan::Plan::unread`].
     pub(crate) unread: Option<Arc<[sql_plan::UnreadColumn]>>,
+    /// Set if the scans may defer large values.
+    pub(crate) column_uses: Option<Arc<ColumnUses>>,
+    pub(crate) placeholders: Option<Box<Placeholders>>,
     /// The large values of all row versions that a write has read, by the start of their keys.
     pub(crate) large_values: BTreeMap<Vec<u8>, sql_rows::row::Reference>,
     /// The tables whose updated rows are locked FOR UPDATE from the start (LOCK-3).
@@ -453,6 +467,8 @@ impl Shared {
             hides_rows: false,
             rereads_ctid: false,
             unread: None,
+            column_uses: None,
+            placeholders: None,
             large_values: BTreeMap::new(),
             strongly_locked: Vec::new(),
             rekeyed: Vec::new(),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_plan::{Expr, UnreadColumn};
-use sql_rows::large::{self, Loader};
+use sql_rows::large::{self, Chunks, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -129,17 +129,22 @@ impl Run<'_> {
             held.grow(loader.bytes(stored)?)?;
             keys.extend(loader.keys(stored)?);
         }
-        let mut chunks = self.shared.pending.take_known(&mut keys);
         self.ctx.eval.interrupt.spend_bytes(held.bytes())?;
+        let chunks = self.fetch_chunks(keys).await?;
+        for stored in rows.iter_mut().filter(|stored| row::is_partial(stored)) {
+            *stored = loader.assemble(stored, &chunks)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn fetch_chunks(&mut self, mut keys: Vec<Bytes>) -> SqlResult<Chunks> {
+        let mut chunks = self.shared.pending.take_known(&mut keys);
         // The read timestamp may have passed a change of a row that is not in the read set.
         if !large::fetch(self.txn, keys, &mut chunks).await?
             && self.txn.failed_attempts() < MAX_ATTEMPTS
         {
             return Err(store::restart_error().detail("A large value of a row was not found."));
         }
-        for stored in rows.iter_mut().filter(|stored| row::is_partial(stored)) {
-            *stored = loader.assemble(stored, &chunks)?;
-        }
-        Ok(())
+        Ok(chunks)
     }
 }

@@ -58,9 +58,12 @@ pub mod profile;
 pub mod access;
 mod authorized;
 pub mod changes;
+mod column_uses;
 mod context;
 mod eval;
 mod large;
+
+mod deferred;
 mod moves;
 pub mod scalar;
 mod spans;
@@ -521,7 +524,12 @@ impl Execution {
         ctx: &'f ExecContext<'_>,
     ) -> GrowStack<'f, SqlResult<Output>> {
         GrowStack::new(async move {
-            let rows = self.make_rows(plan, txn, ctx).await;
+            let mut rows = self.make_rows(plan, txn, ctx).await;
+            if !self.shared.large_values.is_empty()
+                && let Err(error) = Program::of(plan).column_uses(plan).check_unread(plan)
+            {
+                (self.state, rows) = (State::Ended, Err(error));
+            }
             if matches!(self.state, State::Ended) {
                 self.view = None;
             }
@@ -573,18 +581,28 @@ impl Execution {
             State::Operators(mut op) => {
                 if !self.started {
                     run.trace_locks(&plan.root);
+                    if !run.shared.writes {
+                        run.shared.column_uses = Some(program.column_uses(plan).clone());
+                    }
                     run_ctes(plan, &mut run).await?;
                     self.started = true;
                 }
                 run.shared.demand = self.demand;
+                if run.shared.placeholders.as_ref().is_some_and(|it| it.waiting.is_some()) {
+                    let rows = Box::pin(run.load_deferred(&plan.root)).await?;
+                    self.state = State::Operators(op);
+                    return Ok(Output::Rows(rows));
+                }
                 if self.wanted != Some(0)
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
                     moves::check_watched(&mut run).await?;
                     run.shared.has_output = true;
-                    self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(batch.len()));
+                    let wanted = self.wanted;
+                    self.wanted = wanted.map(|wanted| wanted.saturating_sub(batch.len()));
                     self.state = State::Operators(op);
-                    return Ok(Output::Batch(batch));
+                    let batch = run.keep_deferred(batch, wanted);
+                    return Ok(batch.map_or(Output::Rows(Vec::new()), Output::Batch));
                 }
                 op::finish_writes(&mut run).await?;
                 self.written = op.affected().or(self.written);

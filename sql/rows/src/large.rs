@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
 use txn::db::{RowLock, Txn};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::errors::OrSql;
-use crate::row::{self, IN_ROW, Reference, Replacement, Row};
+use crate::row::{self, Encoded, IN_ROW, Reference, Replacement, Row};
 
 /// The bytes after which no further row is loaded together with others.
 const GROUP_BYTES: usize = 1 << 20;
@@ -93,12 +94,7 @@ impl Loader {
             } else if !self.wanted.contains(&reference.column) {
                 return Ok(Replacement::Null);
             }
-            let keys = reference.keys(&self.side);
-            let found: Option<Vec<Bytes>> =
-                keys.iter().map(|key| chunks.get(key).cloned()).collect();
-            found.map(Replacement::Chunks).ok_or_else(|| {
-                SqlError::new(SqlState::DATA_CORRUPTED, "a part of a large value is missing")
-            })
+            chunks_of(reference, &self.side, chunks).map(Replacement::Chunks)
         })
     }
 
@@ -124,6 +120,35 @@ impl Loader {
         self.load(txn, &mut rows).await?;
         Ok(keys.into_iter().zip(rows).collect())
     }
+}
+
+fn chunks_of(reference: &Reference, side: &[u8], chunks: &Chunks) -> SqlResult<Vec<Bytes>> {
+    let found: Option<_> =
+        reference.keys(side).iter().map(|key| chunks.get(key).cloned()).collect();
+    found.ok_or_else(|| {
+        SqlError::new(SqlState::DATA_CORRUPTED, "a part of a large value is missing")
+    })
+}
+
+/// Decodes a value whose locator includes the prefix of its side span.
+pub fn value_of(reference: &Reference, chunks: &Chunks) -> SqlResult<Datum> {
+    let encoded: Vec<u8> = chunks_of(reference, &[], chunks)?.concat();
+    let encoded = Bytes::from(encoded);
+    match Encoded(&encoded).bytea() {
+        Some(bytes) => Ok(Datum::Bytea(encoded.slice_ref(bytes))),
+        None => row::decode_datum(&encoded),
+    }
+}
+
+/// Replaces each of a row's references for which `other` returns a value.
+pub fn substitute(
+    stored: &[u8],
+    other: &mut dyn FnMut(&Reference) -> Option<Datum>,
+) -> SqlResult<Bytes> {
+    row::with_replacements(stored, &mut |reference| match other(reference) {
+        Some(value) => row::encode_datum(&value).map(Replacement::Other),
+        None => Ok(Replacement::Unchanged),
+    })
 }
 
 /// Loads and decodes all columns of rows that `txn` has read.

@@ -103,6 +103,11 @@ async fn a_statement_touches_only_the_large_values_that_it_uses() {
         ("update t set n = 0 where xmin <> 0 returning xmin", (0, 0)),
         ("select body from t where id = 1", (1, 0)),
         ("select body from t where id + n = 1", (1, 0)),
+        ("select * from t order by -id limit 1", (1, 0)),
+        ("select body, count(*) over () from p offset 3", (1, 0)),
+        ("select t.body, p.body from t join p on t.id + p.id = 2", (2, 0)),
+        ("select count(*) from t where body is not null", (0, 0)),
+        ("select id, body is null from t order by n", (0, 0)),
         ("update t set n = n + 1 where id = 1 returning n", (0, 0)),
         ("update t set name = name || 'x'", (0, 0)),
         ("update p set n = n + 1", (0, 0)),
@@ -202,6 +207,21 @@ async fn a_restore_has_values_and_copies() {
     let tables = format!("{TABLE}; create table audit as select 't'::regclass r, * from t");
     ok(&mut session_in(&engine, "shop").await, &tables).await;
     ok(&mut root, "backup database shop into '/shop'").await;
+    for change in [
+        "update t set body = repeat('x', 600000) where id = 1; delete from t where id = 2",
+        "update t set n = 1; update t set body = repeat('1', 20000) where id = 1;
+        insert into t select id, name, n, body from audit where id = 2",
+    ] {
+        ok(&mut session_in(&engine, "shop").await, change).await;
+        ok(&mut root, "backup database shop into latest in '/shop'").await;
+        if change.contains("delete") {
+            ok(&mut root, "restore from '/shop' with new_db_name = earlier").await;
+            assert_eq!(
+                first(&mut session_in(&engine, "earlier").await, BODIES).await,
+                "x34,640000"
+            );
+        }
+    }
     ok(&mut root, "restore from '/shop' with new_db_name = store").await;
     let mut restored = session_in(&engine, "store").await;
     assert_eq!(first(&mut restored, BODIES).await, "1234,80000");
@@ -236,4 +256,32 @@ async fn a_change_of_an_included_column_fails_only_its_readers() {
         let end = run(&mut reader, "insert into log values (1); commit").await;
         assert_eq!(end.is_ok(), commits, "{column}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_values_reach_the_client_whole() {
+    let (_engine, mut client) = start().await;
+    let typed = "create table v as select id, body::bytea b, to_json(body) j, to_jsonb(body) jb,
+        body::varchar(30000) c, array[body] a from t";
+    ok(&mut client, typed).await;
+    for query in [
+        "select * from v order by -id limit 2",
+        "select t.body, v.jb from t left join v on v.id = t.id + 3 order by t.id",
+        "select body, (select length(o.body) from t o where o.id = t.id) from t order by id",
+        "select body from t, lateral (select length(t.body) n offset 0) l where l.n = 20000",
+        "select body, body from t where id > 2 union all select 'a', c from v where id < 2",
+        "select lag(body) over (order by id), row(c) from t join v using (id) order by id",
+        "select distinct on (n) body from t order by n, id",
+    ] {
+        // A WITH query loads its values at once.
+        let expected = ok(&mut client, &format!("with w as materialized ({query}) table w")).await;
+        assert!(
+            expected.concat().len() > BODY && ok(&mut client, query).await == expected,
+            "{query}"
+        );
+    }
+    let cursor =
+        "begin; declare c cursor for select body from t order by -id; fetch c; delete from t";
+    ok(&mut client, cursor).await;
+    assert!(first(&mut client, "fetch c").await == "3".repeat(BODY));
 }

@@ -52,6 +52,7 @@ use self::subprograms::Parts;
 use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
 use crate::batch_policy::BatchPolicy;
+use crate::column_uses::ColumnUses;
 use crate::context::Subprograms;
 use crate::read::ResolvedScan;
 use crate::write::input_of;
@@ -73,6 +74,7 @@ pub(crate) struct Program {
     query: Option<Query>,
     /// Copies of the WITH queries, which a running statement can keep between its fetches.
     pub(crate) ctes: Vec<Arc<Node>>,
+    column_uses: OnceLock<Arc<ColumnUses>>,
     parts: OnceLock<Option<Arc<dyn Subprograms>>>,
 }
 
@@ -103,9 +105,14 @@ impl Program {
                 reference_tables: ReferenceTables::of(plan),
                 query,
                 ctes,
+                column_uses: OnceLock::new(),
                 parts: OnceLock::new(),
             }
         })
+    }
+
+    pub(crate) fn column_uses(&self, plan: &Plan) -> &Arc<ColumnUses> {
+        self.column_uses.get_or_init(|| Arc::new(ColumnUses::of(plan)))
     }
 
     /// Returns the compiled parts of the program's plan (DIRECT-6).

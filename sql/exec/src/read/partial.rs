@@ -31,7 +31,8 @@ pub(super) async fn take(
     let (mut taken, mut bytes) = (Vec::new(), 0);
     for (_, stored) in rows.iter().take(most) {
         run.step().await?;
-        let mut stored = run.stored_row(table, Bytes::copy_from_slice(stored)).await?;
+        let stored = run.stored_row(table, Bytes::copy_from_slice(stored)).await?;
+        let mut stored = run.defer(table, columns, stored)?;
         if let Some((filter, tested)) = &filter
             && loader.bytes(&stored)? > 0
             && tested.bytes(&stored)? == 0

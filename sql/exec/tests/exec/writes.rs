@@ -294,3 +294,21 @@ async fn a_load_of_new_keys_locks_none_of_them_if_it_may_be_run_again() {
 async fn write_delete(txn: &mut Txn, id: i32) {
     assert_eq!(write(txn, delete(point(id))).await.unwrap().1, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_fails_if_it_uses_a_large_value_that_its_plan_calls_unread() {
+    let mut table = (*table()).clone();
+    table.indexes.truncate(1);
+    let (table, mut txn) = (std::sync::Arc::new(table), begin());
+    let Node::Insert(insert) = insert(&[(1, None, Some(&*"x".repeat(20_000).leak()))]) else {
+        unreachable!()
+    };
+    write(&mut txn, Node::Insert(node::Insert { table: table.clone(), ..insert })).await.unwrap();
+    let returning = Some(vec![Expr::Slot(2, SqlType::Text)]);
+    let mut plan = plan(delete_from(table.clone(), all(), returning));
+    let column = table.columns[2].id;
+    plan.unread =
+        Some([sql_plan::UnreadColumn { table: table.id, column, is_assigned: false }].into());
+    let error = Session::default().run(&mut txn, &plan).await.unwrap_err();
+    assert!(error.message.contains("does not read"), "{error:?}");
+}

@@ -149,6 +149,8 @@ pub fn with_values_of(new: &[u8], old: &[u8], kept: &[ColumnId]) -> SqlResult<By
 pub(crate) enum Replacement {
     Unchanged,
     Null,
+    /// Another encoded value.
+    Other(Bytes),
     Chunks(Vec<Bytes>),
 }
 
@@ -171,6 +173,7 @@ pub(crate) fn with_replacements(
                 out.put_slice(value);
             }
             Replacement::Null => out.put_u8(NULL),
+            Replacement::Other(other) => out.put_slice(&other),
             Replacement::Chunks(chunks) => {
                 if chunks.iter().map(Bytes::len).sum::<usize>() != reference.bytes {
                     return Err(corrupted("a large value has an invalid length"));
