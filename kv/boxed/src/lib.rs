@@ -36,7 +36,11 @@ pub fn boxed(_: TokenStream, item: TokenStream) -> TokenStream {
     };
     let body = &function.block;
     // The original braces keep the positions in error messages.
-    function.block.stmts = parse_quote!(Box::pin(async move #body));
+    function.block.stmts = parse_quote! {
+        // Allocating first lets the compiler build the future in place, instead of copying it.
+        let future = Box::write(Box::new_uninit(), async move #body);
+        Box::into_pin(future)
+    };
     function.into_token_stream().into()
 }
 

@@ -91,7 +91,7 @@ fn written(
     ctx: &EvalContext<'_>,
     write: impl FnOnce(&mut Writer) -> SqlResult<()>,
 ) -> SqlResult<Datum> {
-    let mut writer = Writer::default();
+    let mut writer = Writer::with_capacity(256);
     write(&mut writer)?;
     ctx.reserve(writer.len())?;
     Ok(writer.finish()?.into())

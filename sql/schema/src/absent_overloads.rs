@@ -60,16 +60,16 @@ impl AbsentOverloads {
         names.insert(key, (started, false));
     }
 
-    /// Returns whether the name may be taken as absent (ABSENT-OVERLOADS-1).
-    pub(crate) fn contains(&self, key: &Key, now: Duration) -> bool {
-        self.absent_until(key).is_some_and(|until| now < until)
-    }
-
-    /// Returns true once, when half of a read's lifetime has passed.
-    pub(crate) fn claim_renewal(&self, key: &Key, now: Duration) -> bool {
+    /// Returns whether the name may be taken as absent (ABSENT-OVERLOADS-1), and whether the caller
+    /// is the first since half of that read's lifetime has passed.
+    pub(crate) fn look_up(&self, key: &Key, now: Duration) -> (bool, bool) {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = names.get_mut(key).filter(|(started, _)| now >= *started + LIFETIME / 2);
-        due.is_some_and(|(_, is_claimed)| !std::mem::replace(is_claimed, true))
+        match names.get_mut(key) {
+            Some((started, is_claimed)) if now < *started + LIFETIME => {
+                (true, now >= *started + LIFETIME / 2 && !std::mem::replace(is_claimed, true))
+            }
+            _ => (false, false),
+        }
     }
 
     /// Returns the monotonic time until which the name may be taken as absent.

@@ -81,6 +81,13 @@ impl<T> Drop for Tree<T> {
     }
 }
 
+/// Like `Box::pin(make())`, which copies the future's whole, mostly uninitialised state. Allocating
+/// first lets the compiler build it in place.
+#[inline]
+pub fn pin_in_place<F>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), make()))
+}
+
 /// A recursive future that grows the stack before it is polled or dropped.
 pub struct GrowStack<'f, T>(Option<BoxFuture<'f, T>>);
 
@@ -88,6 +95,13 @@ impl<'f, T> GrowStack<'f, T> {
     /// Wraps a future.
     pub fn new(future: impl Future<Output = T> + Send + 'f) -> Self {
         GrowStack(Some(Box::pin(future)))
+    }
+
+    /// Wraps a large future without copying it ([`pin_in_place`]).
+    #[inline]
+    pub fn with<F: Future<Output = T> + Send + 'f>(make: impl FnOnce() -> F) -> Self {
+        let future = pin_in_place(make);
+        GrowStack(Some(future))
     }
 }
 

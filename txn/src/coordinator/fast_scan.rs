@@ -1,5 +1,7 @@
 //! Reads a page of a span directly from a leaseholder on this node (`server::latched_read`).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::FutureExt;
 
@@ -22,12 +24,20 @@ impl Txn {
         if limit > FAST_ROWS || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
         }
-        let (server, deadline) = (self.sender.here()?, self.op_deadline());
-        let range = match order {
-            Order::Ascending => self.sender.lookup(start, deadline).now_or_never(),
-            Order::Descending => self.sender.lookup_before(end, start, deadline).now_or_never(),
+        let server = self.sender.here()?;
+        let range = match server.local_range(start) {
+            Some(range) if order == Order::Ascending || *end <= range.end => range,
+            _ => {
+                let deadline = self.op_deadline();
+                let range = match order {
+                    Order::Ascending => self.sender.lookup(start, deadline).now_or_never(),
+                    Order::Descending => {
+                        self.sender.lookup_before(end, start, deadline).now_or_never()
+                    }
+                };
+                Arc::new(range?.ok()?)
+            }
         };
-        let range = range?.ok()?;
         let span =
             Span { start: start.max(&range.start).clone(), end: end.min(&range.end).clone() };
         let reverse = order == Order::Descending;

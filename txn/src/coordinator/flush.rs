@@ -147,7 +147,10 @@ impl Txn {
 
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
-        self.state.reads = outer.0;
+        // Validated reads enter the read set too, so an unchanged one has them all.
+        if std::mem::replace(&mut self.state.reads, outer.0).has_spans_of(&self.state.reads) {
+            return;
+        }
         for span in self.validated_reads.iter() {
             self.state.reads.insert(span.start, span.end);
         }

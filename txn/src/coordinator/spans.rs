@@ -41,6 +41,11 @@ impl SpanSet {
         self.spans.len()
     }
 
+    /// True if both sets have the same spans, apart from unsorted keys.
+    pub(crate) fn has_spans_of(&self, other: &SpanSet) -> bool {
+        self.spans == other.spans
+    }
+
     /// Ascending. [`Self::sort_keys`] must have followed any [`Self::insert_keys`].
     pub(crate) fn iter(&self) -> impl Iterator<Item = Span> + '_ {
         assert!(self.unsorted.is_empty(), "the set has unsorted keys");

@@ -20,6 +20,9 @@ impl Txn {
     /// response wastes them. Returns `None` if the key has an intent, another label or no value.
     #[kv::boxed]
     pub async fn draw(&mut self, draw: Draw) -> Result<Option<Drawn>, TxnError> {
+        if let Some(drawn) = self.sender.here().and_then(|here| here.fast_draw(&draw)) {
+            return Ok(Some(drawn));
+        }
         let (key, batch) = (draw.key.clone(), Arc::new(batch_of(std::iter::once(draw))));
         let sent = self.sender.send_to_key(&key, batch, true, self.op_deadline()).await;
         let mut response = sent.map_err(TxnError::from_send)?.response;

@@ -12,17 +12,22 @@
 //!   before the snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be
 //!   resolved and the range marked free in between.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kv::api::{Access, RangeSnapshot};
 use kv::clock::Timestamp;
 use kv::keys::{self, Space};
 use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
 
 use super::ServerState;
 use super::view::{Leased, View};
 use crate::api::{
-    ContendedLock, FastRead, FastScan, LocalServer, LockMode, LockStrength, Scan, TxnMeta,
+    ContendedLock, Draw, Drawn, FastRead, FastScan, LocalServer, LockMode, LockStrength, Scan,
+    TxnMeta,
 };
+use crate::concurrency::LatchSpan;
 use crate::mvcc::{Reader, VersionRef};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
@@ -111,6 +116,24 @@ impl LocalServer for ServerState {
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead> {
         self.try_lock(txn, key, mode)
+    }
+
+    fn fast_draw(&self, draw: &Draw) -> Option<Drawn> {
+        let span =
+            LatchSpan { start: draw.key.clone(), end: keys::successor(&draw.key), write: false };
+        // A refill's latch excludes draws until its version has replaced the old one.
+        let (_latch, wait) = self.latches.enter(std::slice::from_ref(&span));
+        if wait.is_some() || !self.env.tasks.is_running() {
+            return None;
+        }
+        let access = Access::read((&span.start, &span.end), self.env.clock.now());
+        let eval = self.admit(self.ranges.begin_here(&access)?)?;
+        // The fallback batch meets the same error and stops the store.
+        self.stocks.serve(draw, &eval.snapshot, eval.has_intents).ok()?
+    }
+
+    fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
+        self.ranges.local_range(key)
     }
 
     fn contended_locks(&self) -> Vec<ContendedLock> {

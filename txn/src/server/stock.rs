@@ -10,8 +10,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv::api::RangeSnapshot;
 use kv::clock::Timestamp;
+use kv::engine::EngineError;
 
+use crate::api::{Draw, Drawn};
+use crate::mvcc::{self, intent};
 use crate::sync::{Mutex, MutexGuard};
 
 /// A node with more stocks drops the oldest.
@@ -51,6 +55,25 @@ impl Stocks {
         {
             all.remove(&oldest);
         }
+    }
+
+    /// Answers a draw. The caller holds a latch on its key, and an evaluation under the lease.
+    pub(super) fn serve(
+        &self,
+        draw: &Draw,
+        snapshot: &RangeSnapshot,
+        has_intents: bool,
+    ) -> Result<Option<Drawn>, EngineError> {
+        // The intent may be committed already, which voids the stock (STOCK-1).
+        if has_intents && intent::get(snapshot, &draw.key)?.is_some() {
+            return Ok(None);
+        }
+        let erased_at = mvcc::erased_at(snapshot, &draw.key)?;
+        let newest = mvcc::newest(snapshot, &draw.key)?.filter(|it| it.ts > erased_at);
+        Ok(newest.and_then(|version| {
+            let value = version.value?;
+            Some(Drawn { value, stock: self.draw(&draw.key, version.ts, draw.label, draw.count)? })
+        }))
     }
 
     /// Takes up to `count` units of a version, and returns how many it had. Returns `None`, without

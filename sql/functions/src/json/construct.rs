@@ -1,9 +1,11 @@
 //! Converts SQL values to `json` or `jsonb`. Types other than numbers, booleans, arrays and records
 //! become strings.
 
+use std::borrow::Cow;
+
 use sql_values::error::SqlResult;
 use sql_values::types::json::{Writer, is_number, write_string};
-use sql_values::types::{Datum, Numeric, TextStyle};
+use sql_values::types::{Datum, Numeric, TextStyle, push_decimal};
 
 use super::*;
 
@@ -14,11 +16,14 @@ fn is_time(value: &Datum) -> bool {
 /// Formats a date or timestamp as ISO 8601, regardless of `DateStyle`.
 pub(crate) fn time(ctx: &EvalContext<'_>, value: &Datum) -> String {
     let format = ctx.text_format().with_style(TextStyle::DEFAULT);
-    let mut text = value.to_text(value.natural_type(), &format);
+    let mut text = String::with_capacity(40);
+    value.write_text(value.natural_type(), &format, &mut text);
     let Some(at) = text.find(' ').filter(|_| !matches!(value, Datum::Date(_))) else { return text };
     text.replace_range(at..=at, "T");
     // The regular output omits the minutes of a whole-hour offset.
-    if let Some(sign) = text[at..].find(['+', '-']).map(|sign| at + sign) {
+    if let Some(sign) =
+        text.as_bytes()[at..].iter().rposition(|it| matches!(it, b'+' | b'-')).map(|sign| at + sign)
+    {
         let end = text[sign..].find(' ').map_or(text.len(), |blank| sign + blank);
         if !text[sign..end].contains(':') {
             text.insert_str(end, ":00");
@@ -95,6 +100,12 @@ pub(super) fn write_json(
             ctx.reserve_piece(6 * text.len())?;
             write_string(text, out);
         }
+        Datum::Int4(_) | Datum::Int8(_) => {
+            let (number, start) = (value.as_i64().unwrap_or_default(), out.len());
+            out.push_str(if number < 0 { "-" } else { "" });
+            push_decimal(out, number.unsigned_abs());
+            ctx.reserve_piece(out.len() - start)?;
+        }
         value => {
             let (text, is_bare) = scalar_text(ctx, value)?;
             ctx.reserve_piece(if is_bare { text.len() } else { 6 * text.len() })?;
@@ -153,7 +164,7 @@ pub(super) fn write_jsonb(
         }
         Datum::Int4(_) | Datum::Int8(_) => {
             ctx.reserve_piece(32)?;
-            writer.number(&Numeric::from_i128(value.as_i64().unwrap_or_default().into()));
+            writer.integer(value.as_i64().unwrap_or_default());
         }
         value => {
             let (text, is_number) = scalar_text(ctx, value)?;
@@ -171,7 +182,7 @@ fn json(
     ctx: &EvalContext<'_>,
     write: impl FnOnce(&mut String) -> SqlResult<()>,
 ) -> SqlResult<Datum> {
-    let mut out = String::new();
+    let mut out = String::with_capacity(128);
     write(&mut out)?;
     ctx.reserve(out.len())?;
     Ok(Datum::json(&out))
@@ -190,13 +201,13 @@ fn to_jsonb(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Converts a value to an object key.
-pub(super) fn key(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
+pub(super) fn key<'v>(ctx: &EvalContext<'_>, value: &'v Datum) -> SqlResult<Cow<'v, str>> {
     match value {
         Datum::Array(_) | Datum::Record(_) | Datum::Packed(TypeId::Json | TypeId::Jsonb, _) => {
             Err(invalid("key value must be scalar, not array, composite, or json"))
         }
-        Datum::Text(text) => ctx.reserve(text.len()).map(|()| String::from(&**text)),
-        value => Ok(scalar_text(ctx, value)?.0),
+        Datum::Text(text) => ctx.reserve(text.len()).map(|()| Cow::Borrowed(&**text)),
+        value => Ok(Cow::Owned(scalar_text(ctx, value)?.0)),
     }
 }
 

@@ -44,7 +44,7 @@ impl Members {
             return if flags & IS_JSONB == 0 { Err(error) } else { Ok(true) };
         }
         if flags & IS_UNIQUE != 0 {
-            let name = key(ctx, &pair[0])?;
+            let name = key(ctx, &pair[0])?.into_owned();
             if self.keys.contains(&name) {
                 return Err(duplicate_key((flags & IS_JSONB == 0).then_some(name.as_str())));
             }

@@ -22,23 +22,15 @@ impl TxnCatalog {
     /// (ABSENT-OVERLOADS-1). The node's knowledge says nothing about the past or about the
     /// transaction's own changes, and DDL must conflict with a concurrent creation.
     pub fn lacks_overloads(&self, schema: &str, name: &str) -> bool {
-        if !self.overloads_built_in(name)
-            || self.is_past
-            || self.has_written_names
-            || self.statement.changes_schema
-        {
+        if self.is_past || self.has_written_names || self.statement.changes_schema {
             return false;
         }
         let key = (self.database, schema.to_owned(), name.to_owned());
         let (known, now) = (&self.leases.absent_overloads, self.leases.env().clock.monotonic());
-        let is_absent = known.contains(&key, now);
+        let (is_absent, is_due) = known.look_up(&key, now);
         // In a cluster, the statement that finds the read expired would wait for another node. Regions
         // read the catalog from a nearby replica instead.
-        if is_absent
-            && known.claim_renewal(&key, now)
-            && self.leases.db().has_peers()
-            && !self.leases.env().regions.are_several()
-        {
+        if is_due && self.leases.db().has_peers() && !self.leases.env().regions.are_several() {
             let leases = self.leases.clone();
             let renew = async move {
                 let mut txn = leases.db().begin(TxnOptions::default());

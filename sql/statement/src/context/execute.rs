@@ -34,7 +34,6 @@ use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted, short,
     system_tables,
 };
-use crate::boxed::pin_in_place;
 use crate::sinks::{Named, append_current_names};
 
 impl StatementContext<'_> {
@@ -309,17 +308,8 @@ impl StatementContext<'_> {
     }
 
     /// Runs a plan to its end. Returns how many rows were written or sent.
-    pub fn run<'f>(
-        &'f mut self,
-        plan: &'f Plan,
-        params: &'f [Datum],
-        sink: &'f mut dyn ResultSink,
-    ) -> BoxFuture<'f, SqlResult<u64>> {
-        // `txn::boxed` would copy this future of several kilobytes for every statement.
-        pin_in_place(move || self.run_to_end(plan, params, sink))
-    }
-
-    async fn run_to_end(
+    #[txn::boxed]
+    pub async fn run(
         &mut self,
         plan: &Plan,
         params: &[Datum],

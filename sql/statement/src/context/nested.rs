@@ -232,10 +232,9 @@ fn has(plan: &Plan, condition: fn(&Node) -> bool) -> bool {
 
 /// True for a statement on one row that needs neither the catalog nor a large object.
 fn uses_only_its_row(plan: &Plan) -> bool {
-    sql_exec::is_single_row(plan)
+    sql_exec::single_row_effects(plan).is_some_and(|effects| effects <= Effects::Sequence)
         && plan.ctes.is_empty()
         && plan.looks_up == sql_catalog::CatalogPreload::Nothing
-        && plan.root.effects() <= Effects::Sequence
 }
 
 /// Like [`run_plan`], for a query that the function's volatility allows and that has no

@@ -266,7 +266,7 @@ impl Routines for StatementRoutines<'_> {
         call: UserFunctionCall,
         unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
-        Box::pin(GrowStack::new(self.run(txn, CallTarget::Written(call), unwritten)))
+        Box::pin(GrowStack::with(move || self.run(txn, CallTarget::Written(call), unwritten)))
     }
 
     fn next_of_set<'f>(
@@ -329,7 +329,7 @@ impl Routines for StatementRoutines<'_> {
         firing: TriggerCall<'f>,
         unwritten: &'f mut BufferedWrites,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
-        Box::pin(GrowStack::new(async move {
+        Box::pin(GrowStack::with(move || async move {
             let given = self.run(txn, CallTarget::Trigger(firing), Some(unwritten)).await?.pop();
             Ok(match given {
                 Some(Datum::Record(values)) => Some(values.to_vec()),
@@ -346,7 +346,7 @@ pub(crate) fn call_within<'f>(
     call: UserFunctionCall,
     view: (Option<Suspended>, SnapshotSource),
 ) -> GrowStack<'f, SqlResult<Datum>> {
-    GrowStack::new(async move {
+    GrowStack::with(move || async move {
         let mut cx = cx.as_role(None);
         cx.calls = Depth { pin: view.0, snapshot: view.1, ..cx.calls.deeper(false)? };
         Ok(cx.run_written(call, None).await?.into_iter().next().unwrap_or(Datum::Null))

@@ -15,7 +15,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::Volatility;
@@ -24,7 +23,7 @@ use sql_plan::Plan;
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Reservation, row_bytes};
-use sql_values::stack::GrowStack;
+use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Suspended, WriteView};
 
@@ -160,8 +159,8 @@ impl StatementContext<'_> {
     }
 
     /// Fires or defers a queued trigger.
-    pub(crate) fn fire_queued(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
-        Box::pin(GrowStack::new(async move {
+    pub(crate) fn fire_queued(&mut self, pending: Pending) -> GrowStack<'_, SqlResult<()>> {
+        GrowStack::with(move || async move {
             let fired = pending.fired.clone();
             let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;
             let triggers = table.iter().flat_map(|table| &table.triggers);
@@ -197,7 +196,7 @@ impl StatementContext<'_> {
             Box::pin(self.as_role(Some(restriction.role())).call_trigger(&firing)).await?;
             restriction.end(self);
             Ok(())
-        }))
+        })
     }
 
     /// Fires statement triggers for an operation that has no plan.
@@ -311,7 +310,7 @@ impl StatementContext<'_> {
             let role = restriction.as_ref().map(|restriction| restriction.role());
             let mut cx = self.as_role(role.or(definer.as_ref()));
             let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-            Box::pin(cx.run_for_trigger(routine, name, firing)).await?
+            pin_in_place(|| cx.run_for_trigger(routine, name, firing)).await?
         };
         restriction.into_iter().for_each(|restriction| restriction.end(self));
         Ok(row)

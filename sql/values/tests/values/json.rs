@@ -89,3 +89,23 @@ fn deep_paths_are_refused_and_long_ones_round_trip() {
     let shown = Path::parse(&long).unwrap().to_string();
     assert_eq!(Path::parse(&shown).unwrap().to_string(), shown);
 }
+
+#[test]
+fn integers_are_written_as_their_text_parses() {
+    for value in [0, 1, -1, 9_999, 10_000, -10_001, 100_000_000, 100_000_007, i64::MIN, i64::MAX] {
+        let mut writer = Writer::default();
+        writer.integer(value);
+        assert_eq!(writer.finish().unwrap(), Document::parse(&value.to_string()).unwrap());
+    }
+}
+
+#[test]
+fn numbers_sort_by_value() {
+    let all = ["-2", "-1", "0", "0.0", "0.00001", "0.5", "1", "1.00", "1.5", "256", "1e4", "10001"];
+    let read = |text: &str| (Document::parse(text).unwrap(), text.parse::<f64>().unwrap());
+    for (a, x) in all.map(read) {
+        for (b, y) in all.map(read) {
+            assert_eq!(a.json().compare(b.json()), x.total_cmp(&y), "{x} and {y}");
+        }
+    }
+}

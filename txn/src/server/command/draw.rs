@@ -4,8 +4,7 @@ use kv::clock::Timestamp;
 use kv::version::Gate;
 
 use super::{BatchContext, Command};
-use crate::api::{Draw, Drawn, ErrorKind, Response, Restock};
-use crate::mvcc::{self, intent};
+use crate::api::{Draw, ErrorKind, Response, Restock};
 use crate::server::evaluation::{Effect, Evaluation, Stop, error};
 use crate::server::plan::Plan;
 use crate::server::stock::Stock;
@@ -17,19 +16,10 @@ impl Command for Draw {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        let (server, snapshot) = (evaluation.server, &evaluation.eval.snapshot);
+        let (server, eval) = (evaluation.server, &evaluation.eval);
         let readable = server.env.version.check_readable(Gate::OneRoundCommits);
         readable.map_err(|why| error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()))?;
-        // The intent may be committed already, which voids the stock (STOCK-1).
-        if evaluation.eval.has_intents && intent::get(snapshot, &self.key)?.is_some() {
-            return Ok(Response::default());
-        }
-        let erased_at = mvcc::erased_at(snapshot, &self.key)?;
-        let newest = mvcc::newest(snapshot, &self.key)?.filter(|it| it.ts > erased_at);
-        let drawn = newest.and_then(|version| {
-            let stock = server.stocks.draw(&self.key, version.ts, self.label, self.count)?;
-            Some(Box::new(Drawn { value: version.value?, stock }))
-        });
+        let drawn = server.stocks.serve(self, &eval.snapshot, eval.has_intents)?.map(Box::new);
         Ok(Response { drawn, ..Response::default() })
     }
 }

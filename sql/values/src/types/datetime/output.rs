@@ -62,7 +62,10 @@ fn write_seconds(out: &mut String, micros: i64, width: usize) {
     }
     let fraction = micros % SECOND;
     if fraction != 0 {
-        put!(out, ".{fraction:06}");
+        out.push('.');
+        for pair in [fraction / 10_000, fraction / 100 % 100, fraction % 100] {
+            write_pair(out, pair);
+        }
         out.truncate(out.trim_end_matches('0').len());
     }
 }

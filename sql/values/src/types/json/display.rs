@@ -11,7 +11,7 @@ const INDENT: usize = 4;
 pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
     let mut rest = text;
-    while let Some(at) = rest.find(|c: char| c < ' ' || matches!(c, '"' | '\\')) {
+    while let Some(at) = rest.bytes().position(|c| c < b' ' || matches!(c, b'"' | b'\\')) {
         let (plain, special) = rest.split_at(at);
         out.push_str(plain);
         match special.as_bytes().first() {

@@ -169,6 +169,16 @@ impl<'a> Json<'a> {
         Numeric::from_wire(digits, weight, sign, scale).unwrap_or(Numeric::ZERO)
     }
 
+    /// For a positive number, returns its weight and digits, which sort as the numbers do.
+    pub(super) fn magnitude(self) -> Option<(i16, &'a [u8])> {
+        match sized(&mut self.0.strip_prefix(&[NUMBER])?) {
+            [0, 0, high, low, _, _, digits @ ..] if !digits.is_empty() => {
+                Some((i16::from_be_bytes([*high, *low]), digits))
+            }
+            _ => None,
+        }
+    }
+
     /// The text of a string.
     pub fn as_str(self) -> Option<&'a str> {
         match self.node() {
@@ -361,6 +371,11 @@ fn put_varint(out: &mut Vec<u8>, mut value: usize) {
 }
 
 impl Writer {
+    /// Creates a writer with room for `bytes`.
+    pub fn with_capacity(bytes: usize) -> Self {
+        Writer { out: Vec::with_capacity(bytes), ..Writer::default() }
+    }
+
     fn value(&mut self) {
         if let Some(Open { count, members: None, .. }) = self.open.last_mut() {
             *count += 1;
@@ -370,7 +385,7 @@ impl Writer {
     fn begin(&mut self, tag: u8) {
         self.value();
         self.is_too_deep |= self.open.len() == MAX_DEPTH;
-        let members = (tag == OBJECT).then(Vec::new);
+        let members = (tag == OBJECT).then(|| Vec::with_capacity(8));
         self.open.push(Open { start: self.out.len(), count: 0, members });
         self.out.extend([tag, 0, 0, 0, 0, 0, 0, 0, 0]);
     }
@@ -408,19 +423,22 @@ impl Writer {
 
     /// Sorts and deduplicates the current object's members. Returns their count.
     fn in_order(&mut self, members: Vec<usize>) -> usize {
-        let key = |at: usize| text(sized(&mut &self.out[at..]));
-        let ascending = |pair: &[usize]| order::key_order(key(pair[0]), key(pair[1])).is_lt();
-        if members.windows(2).all(ascending) {
+        // As `order::key_order`, without validating the text again.
+        let key = |at: usize| {
+            let bytes = sized(&mut &self.out[at..]);
+            (bytes.len(), bytes)
+        };
+        if members.iter().map(|at| key(*at)).is_sorted_by(|a, b| a < b) {
             return members.len();
         }
         let ends = members.iter().skip(1).copied().chain([self.out.len()]);
-        let mut sorted: Vec<(usize, usize)> = members.iter().copied().zip(ends).collect();
-        sorted.sort_by(|a, b| order::key_order(key(a.0), key(b.0)));
+        let mut sorted: Vec<_> =
+            members.iter().zip(ends).map(|(at, end)| (key(*at), *at, end)).collect();
+        sorted.sort_unstable();
         let mut ordered = Vec::with_capacity(self.out.len() - members[0]);
         let mut count = 0;
-        for (at, (start, end)) in sorted.iter().enumerate() {
-            let next = sorted.get(at + 1);
-            if next.is_none_or(|(next, _)| key(*next) != key(*start)) {
+        for (at, (name, start, end)) in sorted.iter().enumerate() {
+            if sorted.get(at + 1).is_none_or(|next| next.0 != *name) {
                 ordered.extend_from_slice(&self.out[*start..*end]);
                 count += 1;
             }
@@ -444,13 +462,33 @@ impl Writer {
 
     /// A number, which is finite.
     pub fn number(&mut self, number: &Numeric) {
+        self.digits(
+            [number.wire_sign(), number.weight.cast_unsigned(), number.scale],
+            &number.digits,
+        );
+    }
+
+    /// Like [`Writer::number`], without an allocation.
+    pub fn integer(&mut self, value: i64) {
+        const NEGATIVE: u16 = 0x4000;
+        let (mut digits, mut first, mut rest) = ([0_u16; 5], 5, value.unsigned_abs());
+        while rest > 0 {
+            first -= 1;
+            (digits[first], rest) = ((rest % 10_000) as u16, rest / 10_000);
+        }
+        let Some(last) = digits.iter().rposition(|digit| *digit != 0) else {
+            return self.number(&Numeric::ZERO);
+        };
+        let sign = if value < 0 { NEGATIVE } else { 0 };
+        self.digits([sign, (digits.len() - 1 - first) as u16, 0], &digits[first..=last]);
+    }
+
+    /// Writes a number's sign, weight and scale, and its digits.
+    fn digits(&mut self, head: [u16; 3], digits: &[u16]) {
         self.value();
         self.out.push(NUMBER);
-        put_varint(&mut self.out, 6 + 2 * number.digits.len());
-        self.out.extend(number.wire_sign().to_be_bytes());
-        self.out.extend(number.weight.to_be_bytes());
-        self.out.extend(number.scale.to_be_bytes());
-        self.out.extend(number.digits.iter().flat_map(|digit| digit.to_be_bytes()));
+        put_varint(&mut self.out, 2 * (head.len() + digits.len()));
+        head.iter().chain(digits).for_each(|part| self.out.extend_from_slice(&part.to_be_bytes()));
     }
 
     /// A string.

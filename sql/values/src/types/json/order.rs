@@ -71,6 +71,12 @@ impl Json<'_> {
 }
 
 fn compare_scalars(a: Json<'_>, b: Json<'_>) -> Ordering {
+    if a.bytes() == b.bytes() {
+        return Ordering::Equal;
+    }
+    if let (Some(a), Some(b)) = (a.magnitude(), b.magnitude()) {
+        return a.cmp(&b);
+    }
     match (a.node(), b.node()) {
         (Node::String(a), Node::String(b)) => a.cmp(b),
         (Node::Number, Node::Number) => a.number().compare(&b.number()),
