@@ -177,6 +177,8 @@ mutants! {
     RollbackDropsLocks "rollback-drops-locks" Nowhere 0;
     /// A lost lock passes although a rival has held it (breaks LOCK-TABLE-HISTORY-1).
     SecondHolderIgnored "second-holder-ignored" Nowhere 0;
+    /// An aborted transaction keeps the locks that a second node has lost (breaks ASYNC-LOCKS-8).
+    SecondFailureIgnored "second-failure-ignored" Nowhere 0;
     /// A lease transfer does not carry the latest grants (breaks LOCK-TABLE-HISTORY-3).
     GrantsStayBehind "grants-stay-behind" Nowhere 0;
     /// SKIP LOCKED returns a row whose commit is in the log (breaks SERVER-PROVISIONAL-6). txn's
@@ -278,9 +280,6 @@ mutants! {
     HandoffDropsWrite "handoff-drops-write" Keys 10;
     /// A locking read takes a committed intent for aborted (breaks HANDOFF-2).
     HandoffReadsStale "handoff-reads-stale" Keys 10;
-    /// A write resolves a handed-off intent before its record is committed (breaks
-    /// HANDOFF-4).
-    HandoffResolvesStaged "handoff-resolves-staged" Keys 10;
     /// A commit is released although an earlier entry may make it fail (breaks
     /// CERTAIN-1).
     ReleasedWhenUncertain "released-when-uncertain" HotRows 4;
@@ -308,6 +307,9 @@ mutants! {
     /// A lease that returns to a node finds its earlier stocks (breaks STOCK-2). Seeds seldom move
     /// a lease back so soon: see `sql/tests/sessions/sequences.rs`.
     StockSurvivesLease "stock-survives-lease" Nowhere 0;
+    /// A response from a read ahead answers a read at a later timestamp (breaks READ-AHEAD-1). Seeds
+    /// run no such joins: see `txn/tests/integration/coordinator/one_round.rs`.
+    ReadAheadOutlivesView "read-ahead-outlives-view" Nowhere 0;
     /// A reader without an anchor stays out of the wait-for graph (breaks TXN-WAIT-3). Seeds seldom
     /// form such a cycle: see `sql/tests/sessions/wait_cycles.rs`.
     ReaderOutsideWaitGraph "reader-outside-wait-graph" Nowhere 0;

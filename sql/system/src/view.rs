@@ -232,8 +232,11 @@ impl<'a> StatementCatalog<'a> {
     }
 
     fn miss(&self, what: Missing) {
-        let is_loaded =
-            matches!(what, Missing::Whole | Missing::Owner(_)) && self.catalog.is_whole();
+        let is_loaded = match what {
+            Missing::Whole | Missing::Owner(_) | Missing::Linked(_) => self.catalog.is_whole(),
+            Missing::Comments(only) => self.catalog.has_comments(only),
+            Missing::Name(_) | Missing::Id(_) => false,
+        };
         if !is_loaded && !self.absent.contains(&what) {
             self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
         }
@@ -486,8 +489,18 @@ impl CatalogView for StatementCatalog<'_> {
             return Ok(tables.into_iter().map(Descriptor::from).collect());
         }
         self.miss(Missing::Whole);
-        let tables = self.by_name().values().filter(|table| table.schema == schema);
-        Ok(tables.map(|table| Descriptor::clone(table)).collect())
+        let all: &ByName<'_> = self.by_name();
+        let tables = all.range((schema, "")..).take_while(|(name, _)| name.0 == schema);
+        Ok(tables.map(|(_, table)| Descriptor::clone(table)).collect())
+    }
+
+    fn linked(
+        &self,
+        table: TableId,
+        is_wanted: &dyn Fn(&Descriptor) -> bool,
+    ) -> SqlResult<Vec<Descriptor>> {
+        self.miss(Missing::Linked(table));
+        Ok(self.catalog.known().filter(|it| is_wanted(it)).cloned().collect())
     }
 
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Descriptor>> {
@@ -578,16 +591,19 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn comment(&self, oid: u32, column: u16) -> Option<String> {
+        self.miss(Missing::Comments(Some(oid)));
         self.catalog.comment((oid, column)).map(|comment| comment.text.clone())
     }
 
     fn comment_in(&self, class: u32, oid: u32, column: u16) -> Option<String> {
+        self.miss(Missing::Comments(Some(oid)));
         let comment = self.catalog.comment((oid, column)).filter(|comment| comment.class == class);
         comment.map(|comment| comment.text.clone())
     }
 
-    fn comments(&self) -> Vec<(u32, u32, u16, String)> {
-        let all = self.catalog.known_comments();
+    fn comments(&self, only: Option<u32>) -> Vec<(u32, u32, u16, String)> {
+        self.miss(Missing::Comments(only));
+        let all = self.catalog.known_comments(only);
         let row = |((oid, column), comment): ((u32, u16), &Comment)| {
             let is_whole = matches!(column, system::KEY_COMMENT | system::LARGE_OBJECT_COMMENT);
             let column = if is_whole { 0 } else { column };

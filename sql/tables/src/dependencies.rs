@@ -27,15 +27,21 @@ const PG_COLLATION: u32 = 3_456;
 type ObjectAddress = (u32, u32, i32);
 
 fn depends(rows: &mut Builder<'_>, what: ObjectAddress, on: ObjectAddress, kind: char) {
-    rows.add(&[
-        ("classid", Datum::Oid(what.0)),
-        ("objid", Datum::Oid(what.1)),
-        ("objsubid", Datum::Int4(what.2)),
-        ("refclassid", Datum::Oid(on.0)),
-        ("refobjid", Datum::Oid(on.1)),
-        ("refobjsubid", Datum::Int4(on.2)),
-        ("deptype", letter(kind)),
-    ]);
+    if !rows.may_have("classid", what.0) || !rows.may_have("refclassid", on.0) {
+        return;
+    }
+    add_row!(
+        rows,
+        [
+            ("classid", Datum::Oid(what.0)),
+            ("objid", Datum::Oid(what.1)),
+            ("objsubid", Datum::Int4(what.2)),
+            ("refclassid", Datum::Oid(on.0)),
+            ("refobjid", Datum::Oid(on.1)),
+            ("refobjsubid", Datum::Int4(on.2)),
+            ("deptype", letter(kind)),
+        ]
+    );
 }
 
 /// Adds dependencies on user-defined types.
@@ -107,6 +113,9 @@ pub(super) fn dependencies(
     }
     for (site, text) in descriptor.definitions() {
         let Some(own) = owner_of(descriptor, site) else { continue };
+        if !rows.may_have("classid", own.0) || !rows.may_have("objid", own.1) {
+            continue;
+        }
         for object in references(text) {
             let Some(found) = ctx.catalog.descriptor_by_id(object.descriptor)? else { continue };
             let on = match (object.routine, found.definition()) {

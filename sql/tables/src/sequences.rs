@@ -10,7 +10,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use super::dependencies::dependencies;
-use super::{Builder, SystemTables, all_tables, text, user_objects};
+use super::{Builder, SystemTables, all_tables, text};
 
 /// Every sequence.
 fn sequences(ctx: &EvalContext<'_>) -> SqlResult<Vec<(Arc<TableDescriptor>, SequenceDescriptor)>> {
@@ -136,10 +136,9 @@ impl SystemTables<'_> {
                 }
             }
             "pg_depend" => {
-                for cast in ctx.catalog.descriptors(sql_catalog::descriptor::unscoped::NO_SCHEMA)? {
-                    dependencies(rows, &cast, ctx)?;
+                for object in super::lookup::dependents(rows, ctx)? {
+                    dependencies(rows, &object, ctx)?;
                 }
-                user_objects(ctx)?.iter().try_for_each(|object| dependencies(rows, object, ctx))?;
             }
             _ => return Ok(false),
         }

@@ -8,6 +8,7 @@ use kv::api::{DiskShortage, MAX_BATCH_BYTES, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::mutant::Mutant;
+use kv::rpc::RangeError;
 use kv::version::Gate;
 
 use super::ServerState;
@@ -17,8 +18,8 @@ use super::prefetch::Window;
 use super::stock::Stock;
 use super::view::Leased;
 use crate::api::{
-    BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Request, RequestKind,
-    Response, Span, TxnMeta, WaitPolicy,
+    BatchError, BatchRequest, ErrorKind, KeyLocks, LockMode, LockNumbers, LockStrength, Request,
+    RequestKind, Response, Span, TxnMeta, WaitPolicy,
 };
 use crate::concurrency::{Predecessor, ProposedWrite, QueueGuard};
 use crate::mvcc::{Finished, Intent, Owners, Version};
@@ -96,12 +97,20 @@ pub(super) enum Stop {
     Forward(Timestamp),
     /// The range's replicated locks must be loaded first.
     UnreadLocks,
-    /// Evaluate again once the commits whose latches the batch has passed are applied or lost.
+    /// Evaluate again without a [`Dependency`], once the last writers' versions are stored or lost.
     Unsettled,
     /// Respond with this error.
     Error(BatchError),
+    /// This replica may not serve the batch, or its proposal has not succeeded.
+    Refused(Box<RangeError>),
     /// The engine failed.
     Engine(EngineError),
+}
+
+impl From<RangeError> for Stop {
+    fn from(error: RangeError) -> Self {
+        Stop::Refused(Box::new(error))
+    }
 }
 
 impl From<EngineError> for Stop {
@@ -178,17 +187,28 @@ pub(super) struct NewVersion {
     pub(super) newest: Option<Version>,
 }
 
-/// What a batch takes from the previous writers of hot rows, before their versions are stored.
+/// A version that a batch takes from a row's last writer before it is stored
+/// (`server::dependency`).
+pub(super) struct Dependency {
+    pub(super) key: Bytes,
+    pub(super) version: Version,
+    /// The term in which a provisional version was appended. A committed intent has none.
+    pub(super) term: Option<u64>,
+}
+
+/// An evaluation's work on spilled locks (`server::spilled`).
 #[derive(Default)]
-pub(super) struct Dependency<'a> {
-    /// The one-phase commits whose latches the batch has passed (`server::provisional`).
-    pub(super) predecessors: &'a [Predecessor],
-    /// The term of those whose versions it has used.
-    pub(super) required_term: Option<u64>,
-    /// A locking read may pass a committed intent (`server::handoff`).
-    pub(super) takes_handoff: bool,
-    /// The versions that writes of this batch have made of such intents.
-    pub(super) handed_off: Vec<(Bytes, Version)>,
+pub(super) struct Spill {
+    /// A span whose stored locks are all in `stored`.
+    pub(super) known: std::ops::Range<Bytes>,
+    /// Ascending by key.
+    pub(super) stored: Vec<(Bytes, KeyLocks)>,
+    /// Prefetched state for the next locking gets.
+    pub(super) rows: Window,
+    /// Replicated locks of one number and strength, which the end of the evaluation grants.
+    pub(super) admitted: Vec<(Bytes, Mode, Timestamp)>,
+    /// The first and the last key whose locks the batch spills.
+    pub(super) extent: Option<(Bytes, Bytes)>,
 }
 
 /// One evaluation of a batch.
@@ -202,15 +222,17 @@ pub(super) struct Evaluation<'a> {
     pub(super) alive: &'a BTreeSet<Bytes>,
     /// Conflicting transactions known to be finished or pushed.
     pub(super) owners: &'a Owners,
-    pub(super) dependency: Dependency<'a>,
+    /// The one-phase commits whose latches the batch has passed (`server::provisional`).
+    pub(super) predecessors: &'a [Predecessor],
+    /// A locking read may pass a committed intent (`server::handoff`).
+    pub(super) takes_handoff: bool,
+    /// The versions that its writes follow.
+    pub(super) dependencies: Vec<Dependency>,
     /// The writes of its own one-phase commit, if that may be released early.
     pub(super) committed: Option<Vec<ProposedWrite>>,
     /// The range may have locks that the lock table lacks (`server::spilled`).
     pub(super) has_spilled: bool,
-    /// A span in which the snapshot has no stored locks.
-    pub(super) unspilled: std::ops::Range<Bytes>,
-    /// This evaluation has marked the range in order to spill locks.
-    pub(super) is_spilling: bool,
+    pub(super) spill: Spill,
     /// The replica's node that is low on disk space, if any.
     pub(super) shortage: Option<DiskShortage>,
     /// Keys that this attempt has locked.
@@ -264,11 +286,12 @@ impl<'a> Evaluation<'a> {
             place,
             alive,
             owners,
-            dependency: Dependency::default(),
+            predecessors: &[],
+            takes_handoff: false,
+            dependencies: Vec::new(),
             committed: None,
             has_spilled: server.may_have_spilled(&eval.descriptor),
-            unspilled: Bytes::new()..Bytes::new(),
-            is_spilling: false,
+            spill: Spill::default(),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),
             owner: None,

@@ -17,7 +17,7 @@ use super::rows::RowList;
 use crate::access::{Access, AccessKey};
 use crate::context::ExecContext;
 use crate::eval::{self, Evaluator};
-use crate::lookup_cache::{LookupCache, ValueSet};
+use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult, address};
 
 /// The bytes that a short query may hold. Any statement may hold as many without
@@ -125,9 +125,13 @@ pub(super) struct Frame<'a> {
     pub(super) answers: BTreeMap<usize, SubqueryResult>,
     pub(super) kept: BTreeMap<usize, RowList>,
     /// For each scan, how often it has started and how many rows it has read.
-    pub(super) counts: [(u32, u32); MAX_SCANS],
+    counts: [(u32, u32); MAX_SCANS],
+    /// The same for the further scans of partitions.
+    more_counts: Vec<(u32, u32)>,
     /// For EXPLAIN ANALYZE, the address and the row count of each run of a node.
     pub(super) trace: Option<Vec<(usize, usize)>>,
+    /// The statement's hashed system tables, if the query is a part of one.
+    pub(super) row_indexes: Option<&'a LookupCache<RowIndex>>,
     pub(super) bytes_left: usize,
     work: usize,
     sets: LookupCache<ValueSet>,
@@ -154,7 +158,9 @@ impl<'a> Frame<'a> {
             answers: BTreeMap::new(),
             kept: BTreeMap::new(),
             counts: Default::default(),
+            more_counts: vec![(0, 0); query.accesses.len().saturating_sub(MAX_SCANS)],
             trace: None,
+            row_indexes: None,
             // Batches would not help a query on one row, so that row may have any size.
             bytes_left: if query.is_point { usize::MAX } else { MAX_SHORT_BYTES },
             work: 0,
@@ -176,13 +182,23 @@ impl<'a> Frame<'a> {
         if matches!(rows, Ok(_) | Err(Stop::Many)) {
             self.query.note_outcome(rows.is_err());
         }
-        for (key, (scans, read)) in self.query.accesses.iter().zip(&self.counts) {
+        for (key, (scans, read)) in
+            self.query.accesses.iter().zip(self.counts.iter().chain(&self.more_counts))
+        {
             if rows.is_ok() && *scans > 0 {
                 let (scans, rows_read) = (u64::from(*scans), u64::from(*read));
                 count(*key, Access { scans, rows_read, ..Access::default() });
             }
         }
         rows
+    }
+
+    /// Returns how often a scan has started, and how many rows it has read.
+    pub(super) fn counts_of(&mut self, scan: usize) -> &mut (u32, u32) {
+        match scan.checked_sub(MAX_SCANS) {
+            Some(further) => &mut self.more_counts[further],
+            None => &mut self.counts[scan],
+        }
     }
 
     pub(super) fn note(&self, node: &Node) -> Option<&'a Note> {

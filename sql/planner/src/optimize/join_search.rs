@@ -204,11 +204,13 @@ impl Search<'_> {
                 Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
             // A page of lookups costs the same however large the table grows, and needs no column cache.
             if !is_pinned
-                && !lookup.is_batched
                 && left.cost.rows * self.fraction <= PAGE_ROWS
                 && right.cost.rows > 2.0 * PAGE_ROWS
             {
-                inner.startup /= PAGE_DISCOUNT;
+                match lookup.is_batched {
+                    true => inner.run -= inner.run.min(cost::SEEK) / 2.0,
+                    false => inner.startup /= PAGE_DISCOUNT,
+                }
             }
             let mut cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
             // Each open-ended lookup may lock as much as the scan that it replaces.
@@ -225,6 +227,7 @@ impl Search<'_> {
     }
 
     /// If a semi join has only equalities, each distinct key of its subquery finds different rows.
+    /// Otherwise the rows are made distinct by their primary key.
     fn reversed_semi_join(
         &mut self,
         subquery: usize,
@@ -241,7 +244,10 @@ impl Search<'_> {
         }
         let edge = graph.edge(left.set, right.set);
         if !edge.on.iter().all(|at| graph.predicates[*at].key(left.set, right.set).is_some()) {
-            return None;
+            // The conditions now see the pairs after a row's first match too.
+            let is_safe = |at: &usize| self.facts.never_fails(&graph.predicates[*at].expr);
+            (graph.pinned == 0 && edge.on.iter().all(is_safe)).then_some(())?;
+            graph.row_key(right.set)?;
         }
         let lookup = self.lookup(right.set, &edge)?;
         let (matching, kept) = graph.selectivity(&edge, right.set, left.set);

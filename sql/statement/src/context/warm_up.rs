@@ -50,7 +50,7 @@ pub(super) async fn for_lookups(
         match what {
             Missing::Name(name) => names.push(name.clone()),
             Missing::Id(id) => ids.push(*id),
-            Missing::Owner(_) | Missing::Whole => {}
+            Missing::Owner(_) | Missing::Comments(_) | Missing::Linked(_) | Missing::Whole => {}
         }
     }
     let cold = cx.open.catalog.unleased(&mut ids.into_iter());
