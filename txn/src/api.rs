@@ -19,6 +19,7 @@ use bytes::Bytes;
 use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
 use kv::engine::Run;
+use kv::range::descriptor::RangeDescriptor;
 
 pub use self::amend::Amend;
 pub use self::call::*;
@@ -129,6 +130,12 @@ pub trait LocalServer: Send + Sync {
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
+
+    /// Draws from a stock. Returns `None`, without effect, if a batch is needed.
+    fn fast_draw(&self, draw: &Draw) -> Option<Drawn>;
+
+    /// Returns the range of this node's replica that has a key, whoever holds its lease.
+    fn local_range(&self, key: &[u8]) -> Option<std::sync::Arc<RangeDescriptor>>;
 
     /// Lists the locks that requests on this node wait for, for diagnostics.
     fn contended_locks(&self) -> Vec<ContendedLock>;

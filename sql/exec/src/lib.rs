@@ -157,6 +157,11 @@ pub fn is_single_row(plan: &Plan) -> bool {
     Program::of(plan).is_single_row
 }
 
+/// Returns the side effects of such a plan's expressions, outside its WITH queries.
+pub fn single_row_effects(plan: &Plan) -> Option<Effects> {
+    Program::of(plan).effects
+}
+
 /// Returns whether the plan updates one row by its key, and has no effect but that write. Running
 /// it again before its result is sent repeats nothing that a client can see.
 pub fn is_pure_update(plan: &Plan) -> bool {
@@ -166,7 +171,7 @@ pub fn is_pure_update(plan: &Plan) -> bool {
         && update.table.triggers.is_empty()
         && plan.ctes.is_empty()
         && Program::of(plan).is_single_read
-        && Program::of(plan).is_pure
+        && single_row_effects(plan) == Some(Effects::None)
 }
 
 /// Runs a statement to completion for EXPLAIN ANALYZE, and passes its rows to `consume`.
@@ -218,7 +223,7 @@ pub async fn run_each(
     let mut shared = Shared::new(ctx.eval.memory.clone(), open_subplan);
     let mut run = Run { txn, ctx, shared: &mut shared, outer: Vec::new() };
     run.shared.load = load.take();
-    let written = direct::write_each(&plan.root, params, &mut run).await;
+    let written = op::write_each(&plan.root, params, &mut run).await;
     *load = run.shared.load.take();
     let written = written?;
     run.shared.pending.apply(run.txn).await.map_err(|error| (0, error))?;
@@ -520,7 +525,7 @@ impl Execution {
         txn: &'f mut Txn,
         ctx: &'f ExecContext<'_>,
     ) -> GrowStack<'f, SqlResult<Output>> {
-        GrowStack::new(async move {
+        GrowStack::with(move || async move {
             let rows = self.make_rows(plan, txn, ctx).await;
             if matches!(self.state, State::Ended) {
                 self.view = None;
@@ -546,7 +551,10 @@ impl Execution {
         ctx.eval.interrupt.check()?;
         let program = Program::of(plan);
         program.reference_tables.declare(txn);
-        let is_direct = !plan.in_batches && plan.ctes.is_empty() && program.is_single_row;
+        let is_write = plan.root.is_modification();
+        let is_direct = !plan.in_batches
+            && plan.ctes.is_empty()
+            && (program.is_single_row || is_write && self.shared.profile.is_none());
         // A program cannot spill.
         if matches!(self.state, State::New) && !plan.in_batches {
             let has_room = |_: &_| !self.shared.pool.should_spill(MAX_SHORT_BYTES - 1);
@@ -565,10 +573,26 @@ impl Execution {
                 run.shared.is_single_read =
                     run.txn.has_snapshot() && !run.shared.is_paused && program.is_single_read;
                 run.trace_locks(&plan.root);
-                let (rows, written) =
-                    direct::rows((&plan.root, program.scan.as_ref()), &mut run).await?;
-                self.written = written;
-                rows
+                if is_write {
+                    let measurement = run.begin_measuring();
+                    let mut done = op::complete_write(&plan.root, Some(program), &mut run).await?;
+                    self.written = Some(done.affected);
+                    if !program.is_single_row && !done.fits(MAX_SHORT_BYTES) {
+                        let mut op = Op::open(&plan.root);
+                        if let Some(place) = op.written() {
+                            *place = Some(done);
+                        }
+                        (self.state, self.started) = (State::Operators(op), true);
+                        return Ok(Output::Rows(Vec::new()));
+                    }
+                    let rows: Vec<Row> = done.returned().collect();
+                    run.end_measuring(measurement, &plan.root, 1, rows.len());
+                    rows
+                } else {
+                    Vec::from_iter(
+                        op::one_row(None, (&plan.root, program.scan.as_ref()), &mut run).await?,
+                    )
+                }
             }
             State::Operators(mut op) => {
                 if !self.started {
@@ -587,7 +611,8 @@ impl Execution {
                     return Ok(Output::Batch(batch));
                 }
                 op::finish_writes(&mut run).await?;
-                self.written = op.affected().or(self.written);
+                self.written =
+                    op.written().and_then(|it| Some(it.as_ref()?.affected)).or(self.written);
                 Vec::new()
             }
             State::Ended => return Ok(Output::Rows(Vec::new())),

@@ -355,8 +355,8 @@ impl fmt::Debug for Pool {
 
 impl Drop for Statement {
     fn drop(&mut self) {
-        if let Some(node) = &self.node {
-            node.give_back(*self.granted.get_mut());
+        if let (Some(node), granted @ 1..) = (&self.node, *self.granted.get_mut()) {
+            node.give_back(granted);
         }
     }
 }
@@ -397,8 +397,11 @@ impl Reservation {
     /// Releases up to `bytes` bytes.
     pub fn shrink(&mut self, bytes: usize) {
         let bytes = bytes.min(self.held);
-        self.pool.0.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.held -= bytes;
+        // Most reservations of a short statement stay empty.
+        if bytes > 0 {
+            self.pool.0.held.fetch_sub(bytes, Ordering::Relaxed);
+            self.held -= bytes;
+        }
         self.pool.release_grants();
     }
 

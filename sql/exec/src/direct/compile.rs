@@ -1,4 +1,4 @@
-//! Decides what a program can run (DIRECT-1, DIRECT-3), and resolves its scans.
+//! Decides what a program can run (DIRECT-1), and resolves its scans.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,6 +15,7 @@ use crate::access::AccessKey;
 use crate::lookup_cache::hash_alike;
 use crate::read::ResolvedScan;
 use crate::result_cache::address;
+use crate::write::input_of;
 
 /// The most nodes and expressions in one query.
 const MAX_PARTS: usize = 1_024;
@@ -46,6 +47,7 @@ pub(super) struct Query {
     pub(super) accesses: Vec<AccessKey>,
     pub(super) is_point: bool,
     pub(super) calls_functions: bool,
+    pub(super) has_subqueries: bool,
     /// It can only be a part of a plan (DIRECT-6), because a short query's context is incomplete.
     pub(super) needs_statement: bool,
     /// How often in a row it has met many rows.
@@ -61,7 +63,7 @@ impl Query {
         let mut compiler = Compiler { query, top, has_ctes, work_tables: Vec::new(), parts: 0 };
         let is_accepted = compiler.node(top) && ctes.iter().all(|cte| compiler.node(cte));
         is_accepted.then(|| {
-            let is_point = has_one_row(top) && !top.contains(&|it| !it.subplans().is_empty());
+            let is_point = has_one_row(top) && !compiler.query.has_subqueries;
             Query { is_point, ..compiler.query }
         })
     }
@@ -85,7 +87,7 @@ impl Query {
     }
 }
 
-/// True if a plan's shape guarantees at most one row (DIRECT-3).
+/// True if a plan's shape guarantees at most one row (OP-5).
 pub(crate) fn has_one_row(mut node: &Node) -> bool {
     for _ in 0..MAX_STEPS {
         match node {
@@ -101,6 +103,17 @@ pub(crate) fn has_one_row(mut node: &Node) -> bool {
         }
     }
     false
+}
+
+/// Resolves the scan of a plan of one row, unless it has none or chooses among partitions.
+pub(super) fn resolve_scan(root: &Node) -> Option<ResolvedScan> {
+    let mut node = if root.is_modification() { input_of(root).ok()? } else { root };
+    while let Node::Filter(node::Filter { input, .. })
+    | Node::Project(node::Project { input, .. }) = node
+    {
+        node = input;
+    }
+    if let Node::Scan(scan) = node { ResolvedScan::new(scan) } else { None }
 }
 
 /// True if a program yields a node's rows as its operator does (DIRECT-4), given those of its
@@ -240,6 +253,7 @@ impl Compiler<'_> {
             }
             Expr::Subquery { kind: SubqueryKind::Any | SubqueryKind::Shared(_), .. } => false,
             Expr::Subquery { plan, .. } => {
+                self.query.has_subqueries = true;
                 let is_accepted = grow_stack(|| self.node(plan));
                 if is_accepted && !plan.is_correlated() && !plan.reads_outer_work_table() {
                     self.query.uncorrelated.push(address(plan));

@@ -16,7 +16,7 @@ use super::fetch::Fetches;
 use super::rows::RowList;
 use crate::access::{Access, AccessKey};
 use crate::context::ExecContext;
-use crate::eval::{self, Evaluator};
+use crate::eval::{self, Evaluator, unconditional_subqueries};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::result_cache::{ResultCache, SubqueryResult, address};
 
@@ -117,8 +117,8 @@ pub(super) struct Frame<'a> {
     pub(super) fetches: &'a mut Fetches,
     /// The rows that [`Expr::Outer`] refers to, innermost last.
     pub(super) outer: Vec<Row>,
-    /// The allocation of the last outer row.
-    spare: Row,
+    /// The allocations of earlier outer rows.
+    spare: Vec<Row>,
     /// The latest rows of the running recursions, with their numbers.
     pub(super) work_tables: Vec<(usize, RowList)>,
     /// The results of uncorrelated subqueries and nodes, by address.
@@ -153,7 +153,7 @@ impl<'a> Frame<'a> {
             inputs,
             fetches,
             outer: Vec::new(),
-            spare: Row::new(),
+            spare: Vec::new(),
             work_tables: Vec::new(),
             answers: BTreeMap::new(),
             kept: BTreeMap::new(),
@@ -221,10 +221,11 @@ impl<'a> Frame<'a> {
     }
 
     pub(super) fn with_outer<T>(&mut self, row: &[Datum], run: impl FnOnce(&mut Self) -> T) -> T {
-        row.clone_into(&mut self.spare);
-        self.outer.push(std::mem::take(&mut self.spare));
+        let mut copy = self.spare.pop().unwrap_or_default();
+        row.clone_into(&mut copy);
+        self.outer.push(copy);
         let result = run(self);
-        self.spare = self.outer.pop().unwrap_or_default();
+        self.spare.extend(self.outer.pop());
         result
     }
 
@@ -269,6 +270,19 @@ impl<'a> Frame<'a> {
         let context = self.context()?;
         let (mut local, calls) = (BTreeMap::new(), BTreeMap::new());
         let scratch = context.eval.memory.scratch();
+        let (mut blocked, mut answered) = (Vec::new(), Ok(()));
+        if self.query.has_subqueries {
+            // Their reads share a round, and the evaluation need not start over for them.
+            unconditional_subqueries(expr, &mut |subquery| {
+                if answered.is_ok() {
+                    match self.answer(subquery, row, &mut local) {
+                        Err(Stop::Blocked) => blocked.push(std::ptr::from_ref(subquery)),
+                        done => answered = done,
+                    }
+                }
+            });
+        }
+        answered?;
         loop {
             let mut evaluator = Evaluator::new(context, &self.outer);
             evaluator.sets = Some(&self.sets);
@@ -280,7 +294,12 @@ impl<'a> Frame<'a> {
             }
             match value {
                 Ok(value) => return self.charge(heap_bytes(&value)).map(|()| value),
-                Err(eval::Stop::Subquery(needed)) => self.answer(expr, needed, row, &mut local)?,
+                Err(eval::Stop::Subquery(needed))
+                    if blocked.contains(&std::ptr::from_ref(needed)) =>
+                {
+                    return Err(Stop::Blocked);
+                }
+                Err(eval::Stop::Subquery(needed)) => self.answer(needed, row, &mut local)?,
                 Err(eval::Stop::Error(error)) => return Err(Stop::of_call(error)),
                 Err(eval::Stop::Request(..)) => return Err(Stop::Unevaluated),
             }

@@ -66,7 +66,9 @@ impl<'p> IndexRead<'p> {
             return None;
         };
         (index.bucket_count() == 0 && !self.resolved.needs_zone).then_some(())?;
-        let next = self.resolved.encoder.types().get(span.prefix.len())?;
+        let next = self.resolved.encoder.types().get(span.prefix.len());
+        // A whole unique key is a point.
+        (next.is_some() || !index.unique).then_some(())?;
         let (mut equal, mut bounds) = (Vec::with_capacity(span.prefix.len()), [None, None]);
         for (given, ty) in span.prefix.iter().zip(self.resolved.encoder.types()) {
             let KeyValues::One(expr) = given else { return None };
@@ -80,7 +82,7 @@ impl<'p> IndexRead<'p> {
             };
             let value = frame.value(expr, &[]).ok()?;
             let is_exact = matches!(
-                (next, &value),
+                (next?, &value),
                 (SqlType::Int2, Datum::Int2(_))
                     | (SqlType::Int4, Datum::Int4(_))
                     | (SqlType::Int8, Datum::Int8(_))

@@ -8,9 +8,8 @@
 //! - DIRECT-2. A short query holds its rows until it ends. It can therefore give up at any point,
 //!   and the plan then runs on operators. It gives up if the rows turn out to be many, and if an
 //!   expression fails, because the operators may not evaluate that row.
-//! - DIRECT-3. Steps with side effects can neither give up nor be repeated. A program has them only
-//!   if its shape guarantees at most one row: Filter and Project over a point scan or a one-row
-//!   Values, optionally under INSERT, UPDATE or DELETE.
+//! - DIRECT-3. Steps with side effects can neither give up nor be repeated. They run on
+//!   operators, for which the [`Program`] keeps what depends only on the plan.
 //! - DIRECT-4. Rows and their order are the same as with batches. All paths share the evaluator,
 //!   the encoding of spans and the write code.
 //! - DIRECT-5. A pass over a query never waits. It notes each read that this node cannot answer,
@@ -28,7 +27,6 @@ mod nodes;
 mod reduce;
 mod reference_tables;
 mod rows;
-mod single_row;
 mod subprograms;
 
 use std::sync::atomic::Ordering;
@@ -47,7 +45,6 @@ pub use self::frame::{Inputs, MAX_SHORT_BYTES};
 pub(crate) use self::index_read::MAX_ROWS as MAX_SHORT_ROWS;
 use self::reference_tables::ReferenceTables;
 pub use self::rows::RowList;
-pub(crate) use self::single_row::{one_row, rows, write_each};
 use self::subprograms::Parts;
 use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
@@ -58,12 +55,12 @@ use crate::write::input_of;
 
 /// What every execution of a plan would otherwise derive from it again.
 pub(crate) struct Program {
-    /// The root yields or writes at most one row (DIRECT-3).
+    /// The root yields or writes at most one row (OP-5).
     pub(crate) is_single_row: bool,
     /// That plan has no condition or subquery that could see the statement's snapshot.
     pub(crate) is_single_read: bool,
-    /// No expression of that plan has a side effect.
-    pub(crate) is_pure: bool,
+    /// The side effects of that plan's expressions.
+    pub(crate) effects: Option<Effects>,
     /// It assigns to a column that FOR KEY SHARE protects, or may delete under a weaker lock.
     pub(crate) assigns_keys: bool,
     /// The scan of that plan.
@@ -94,10 +91,10 @@ impl Program {
             let query = query.filter(|query| !query.needs_statement);
             let has_steps = is_single_row && query.is_none();
             Program {
-                scan: has_steps.then(|| single_row::resolve_scan(&plan.root)).flatten(),
+                scan: has_steps.then(|| compile::resolve_scan(&plan.root)).flatten(),
                 is_single_row,
                 is_single_read: is_single_row && !plan.root.contains(&reads_more),
-                is_pure: is_single_row && plan.root.effects() == Effects::None,
+                effects: is_single_row.then(|| plan.root.effects()),
                 assigns_keys: plan.ctes.iter().chain([&plan.root]).any(crate::write::assigns_keys),
                 pace: BatchPolicy::of(plan),
                 reference_tables: ReferenceTables::of(plan),

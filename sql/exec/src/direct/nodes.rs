@@ -11,7 +11,7 @@ use super::frame::{Demand, Frame, Sink, Step, Stop, Waits};
 use super::index_read::IndexRead;
 use super::reduce::Keys;
 use super::rows::RowList;
-use crate::eval::{result_of_rows, unconditional_subqueries};
+use crate::eval::result_of_rows;
 use crate::result_cache::{SubqueryResult, address};
 use crate::spans;
 
@@ -232,32 +232,27 @@ impl Frame<'_> {
         }
     }
 
-    /// Runs the subquery at which the evaluation of `expr` has stopped, together with those that it
-    /// is certain to need. The results that hold only for `row` go to `local`.
-    pub(super) fn answer<'e>(
+    /// Runs a subquery unless its result is known. One that holds only for `row` goes to `local`.
+    pub(super) fn answer(
         &mut self,
-        expr: &'e Expr,
-        needed: &'e Expr,
+        subquery: &Expr,
         row: &[Datum],
         local: &mut BTreeMap<usize, SubqueryResult>,
     ) -> Step<()> {
-        let all = unconditional_subqueries(expr, needed);
-        self.each(all.len(), |at, frame| {
-            let Expr::Subquery { kind, plan, .. } = all[at] else { return Err(Stop::Unevaluated) };
-            let (id, bytes_left) = (address(plan), frame.bytes_left);
-            if local.contains_key(&id) || frame.answers.contains_key(&id) {
-                return Ok(());
-            }
-            let rows = frame.with_outer(row, |frame| frame.collect(plan, demand_of(kind)));
-            let lasts = rows.is_ok() && frame.query.uncorrelated.contains(&id);
-            if !lasts {
-                // Only the expression's value outlives the row.
-                frame.bytes_left = bytes_left;
-            }
-            let result = result_of_rows(kind, plan, &mut rows?.iter(), &frame.context()?.eval);
-            let results = if lasts { &mut frame.answers } else { &mut *local };
-            results.insert(id, result.map_err(Stop::of_call)?);
-            Ok(())
-        })
+        let Expr::Subquery { kind, plan, .. } = subquery else { return Err(Stop::Unevaluated) };
+        let (id, bytes_left) = (address(plan), self.bytes_left);
+        if local.contains_key(&id) || self.answers.contains_key(&id) {
+            return Ok(());
+        }
+        let rows = self.with_outer(row, |frame| frame.collect(plan, demand_of(kind)));
+        let lasts = rows.is_ok() && self.query.uncorrelated.contains(&id);
+        if !lasts {
+            // Only the expression's value outlives the row.
+            self.bytes_left = bytes_left;
+        }
+        let result = result_of_rows(kind, plan, &mut rows?.iter(), &self.context()?.eval);
+        let results = if lasts { &mut self.answers } else { local };
+        results.insert(id, result.map_err(Stop::of_call)?);
+        Ok(())
     }
 }

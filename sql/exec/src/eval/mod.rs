@@ -230,7 +230,11 @@ impl<'a> Evaluator<'a> {
     }
 
     fn all<'e>(&self, items: &'e [Expr], row: &[Datum]) -> Result<Vec<Datum>, Stop<'e>> {
-        items.iter().map(|item| self.eval(item, row)).collect()
+        let mut values = Vec::with_capacity(items.len());
+        for item in items {
+            values.push(self.eval(item, row)?);
+        }
+        Ok(values)
     }
 }
 

@@ -14,6 +14,7 @@ use sql_plan::{Expr, Node, SubqueryKind};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, row_bytes};
+use sql_values::stack::{grow_stack, pin_in_place};
 use sql_values::types::{Array, Datum, SqlType};
 
 use super::{Evaluator, Stop, Value, request};
@@ -68,7 +69,7 @@ impl Run<'_> {
                 Err(Stop::Request(call, request)) => {
                     calls.insert(
                         request::address(call),
-                        Box::pin(self.execute_request(request)).await?,
+                        pin_in_place(|| self.execute_request(request)).await?,
                     );
                     // Charge for re-evaluating the expression up to this call.
                     interrupt.spend(u32::try_from(calls.len()).unwrap_or(u32::MAX))?;
@@ -84,7 +85,7 @@ impl Run<'_> {
             let id = identity(kind, plan);
             let lasts = !matches!(kind, SubqueryKind::Any) && !self.is_correlated(plan);
             self.outer.push(row.to_vec());
-            let answer = Box::pin(self.answer(kind, plan)).await;
+            let answer = pin_in_place(|| self.answer(kind, plan)).await;
             self.outer.pop();
             let answer = answer?;
             if lasts {
@@ -253,7 +254,11 @@ impl Run<'_> {
                 let value = self.try_eval(expr, &row, &BTreeMap::new(), &mut BTreeMap::new());
                 self.shared.pool.set_scratch(scratch);
                 let Err(Stop::Subquery(needed)) = value else { continue };
-                for subquery in unconditional_subqueries(expr, needed) {
+                let mut all = vec![needed];
+                unconditional_subqueries(expr, &mut |it| {
+                    all.extend((!std::ptr::eq(it, needed)).then_some(it))
+                });
+                for subquery in all {
                     if let Expr::Subquery { plan, .. } = subquery
                         && programs.reads_for_each_row(plan)
                     {
@@ -266,26 +271,18 @@ impl Run<'_> {
     }
 }
 
-/// Returns the subquery `needed`, and the others that every evaluation of `expr` runs.
-pub(crate) fn unconditional_subqueries<'e>(expr: &'e Expr, needed: &'e Expr) -> Vec<&'e Expr> {
-    let (mut found, mut pending, mut next) = (vec![needed], Vec::new(), Some(expr));
-    while let Some(part) = next {
-        match part {
-            Expr::Subquery { .. } if !std::ptr::eq(part, needed) => found.push(part),
-            Expr::Call { args, .. } | Expr::Row(args, _) | Expr::Array(args, _) => {
-                pending.extend(args)
-            }
-            Expr::Coalesce(args, _) | Expr::And(args) | Expr::Or(args) => {
-                pending.extend(args.first())
-            }
-            Expr::Cast { input, .. } | Expr::Not(input) | Expr::IsNull(input) => {
-                pending.push(&**input)
-            }
-            _ => {}
+/// Visits the subqueries that every evaluation of `expr` runs.
+pub(crate) fn unconditional_subqueries<'e>(expr: &'e Expr, visit: &mut dyn FnMut(&'e Expr)) {
+    let parts: &[Expr] = match expr {
+        Expr::Subquery { .. } => return visit(expr),
+        Expr::Call { args, .. } | Expr::Row(args, _) | Expr::Array(args, _) => args,
+        Expr::Coalesce(args, _) | Expr::And(args) | Expr::Or(args) => &args[..args.len().min(1)],
+        Expr::Cast { input, .. } | Expr::Not(input) | Expr::IsNull(input) => {
+            std::slice::from_ref(&**input)
         }
-        next = pending.pop();
-    }
-    found
+        _ => return,
+    };
+    grow_stack(|| parts.iter().for_each(|part| unconditional_subqueries(part, visit)));
 }
 
 fn too_many_rows() -> SqlError {
@@ -320,11 +317,14 @@ pub(crate) fn result_of_rows(
         }
         return Ok(SubqueryResult::Set(Arc::new(set)));
     }
-    let values: Vec<_> = rows.map(|row| row.first().cloned().unwrap_or(Datum::Null)).collect();
+    let mut values = rows.map(|row| row.first().cloned().unwrap_or(Datum::Null));
     match kind {
-        SubqueryKind::Exists => Ok(SubqueryResult::Value(Datum::Bool(!values.is_empty()))),
-        SubqueryKind::Scalar if values.len() > 1 => Err(too_many_rows()),
-        _ => result_of_values(kind, plan, values, ctx),
+        SubqueryKind::Exists => Ok(SubqueryResult::Value(Datum::Bool(values.next().is_some()))),
+        SubqueryKind::Scalar => match (values.next(), values.next()) {
+            (only, None) => Ok(SubqueryResult::Value(only.unwrap_or(Datum::Null))),
+            _ => Err(too_many_rows()),
+        },
+        _ => result_of_values(kind, plan, values.collect(), ctx),
     }
 }
 

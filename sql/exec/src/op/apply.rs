@@ -45,7 +45,7 @@ impl Inner {
                 *self = Inner::Ended;
                 run.step().await?;
                 match run.compiled_rows(node).await? {
-                    None => Ok(direct::one_row(node, run).await?.map(|row| vec![row])),
+                    None => Ok(super::one_row(None, (node, None), run).await?.map(|row| vec![row])),
                     rows => Ok(rows),
                 }
             }

@@ -10,6 +10,8 @@
 //!   [`sql_values::memory`]). Operators that buffer their input spill it ([`crate::spill`]).
 //! - OP-4. Output order depends only on the plan and the data. Hash tables are read in insertion
 //!   order.
+//! - OP-5. A statement, a write and an Apply read an input without batches if its shape guarantees
+//!   at most one row: Filter and Project over a point scan or a one-row Values.
 
 mod aggregate;
 mod append;
@@ -30,6 +32,7 @@ mod lock_sources;
 mod lookup_join;
 mod materialize;
 mod merge_join;
+mod one_row;
 mod ordered;
 mod parts;
 mod project;
@@ -56,11 +59,13 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::stack::{GrowStack, grow_stack};
 
 pub(crate) use self::cte_scan::{advance as advance_cte, finish_writes};
+pub(crate) use self::one_row::one_row;
 use self::write::Write;
-pub(crate) use self::write::start_on_demand;
+pub(crate) use self::write::{complete_write, start_on_demand, write_each};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::{Run, Subplan};
 use crate::pushdown::{JoinFilter, Reduction};
+use crate::write::WriteResult;
 pub(crate) use input::Input;
 
 /// Generates `Operator` and its dispatch from a list of nodes and operators. `whole` marks one
@@ -239,13 +244,13 @@ impl Op {
         }
     }
 
-    /// Returns the number of rows written, for a write operator.
-    pub(crate) fn affected(&self) -> Option<u64> {
-        match &self.operator {
+    /// Returns the place for the result of a write operator.
+    pub(crate) fn written(&mut self) -> Option<&mut Option<WriteResult>> {
+        match &mut self.operator {
             Operator::Insert(op)
             | Operator::Update(op)
             | Operator::Delete(op)
-            | Operator::Merge(op) => Some(op.affected()),
+            | Operator::Merge(op) => Some(&mut op.done),
             _ => None,
         }
     }
@@ -256,7 +261,7 @@ impl Op {
         node: &'f Node,
         run: &'f mut Run<'_>,
     ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
-        GrowStack::new(async move {
+        GrowStack::with(move || async move {
             run.step().await?;
             let is_first = !std::mem::replace(&mut self.is_started, true);
             if let Some(row) = run.shared.kept_row(node) {

@@ -1,16 +1,18 @@
 //! The operator for INSERT, UPDATE, DELETE and MERGE. It writes its input in batches.
 
 use sql_catalog::descriptor::IndexDescriptor;
-use sql_plan::{Expr, Node, node};
-use sql_rows::OrSql;
+use sql_plan::{Effects, Expr, Node, node};
+use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
-use sql_values::stack::GrowStack;
+use sql_values::stack::{GrowStack, pin_in_place};
 
-use super::{Input, bulk_change};
+use super::{Input, bulk_change, one_row};
 use crate::batch::{Batch, next_batch};
 use crate::bulk::{Load, SortedWriter};
-use crate::context::{AHEAD_ROWS, Run, Subplan};
+use crate::context::{AHEAD_ROWS, ExecContext, Run, Subplan};
+use crate::direct::Program;
+use crate::lookup_cache::LookupCache;
 use crate::write::{WriteResult, input_of, try_delete_range};
 
 /// Row and byte limits of a write batch. The last row may exceed the byte limit.
@@ -21,20 +23,12 @@ const VALIDATION_FACTOR: u64 = 8;
 
 /// A running write. It consumes all input before it returns the first row.
 pub(crate) struct Write {
-    input: Input,
-    done: Option<WriteResult>,
+    pub(super) done: Option<WriteResult>,
 }
 
 impl Write {
-    /// Opens an INSERT, UPDATE, DELETE or MERGE node.
-    pub(super) fn open(node: &Node) -> Self {
-        // `next` rejects other node types.
-        Write { input: Input::new(input_of(node).unwrap_or(node)), done: None }
-    }
-
-    /// Rows written; zero before the first call of [`Write::next`].
-    pub(super) fn affected(&self) -> u64 {
-        self.done.as_ref().map_or(0, |done| done.affected)
+    pub(super) fn open(_: &Node) -> Self {
+        Write { done: None }
     }
 
     pub(super) async fn next(
@@ -42,106 +36,173 @@ impl Write {
         node: &Node,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        if self.done.is_none() {
-            let mut written = WriteResult::new(run);
-            let (mut may_erase, mut may_defer) = (true, true);
-            run.begin_write(node).await?;
-            let singly = run.shared.pace.writes_singly(node, input_of(node)?);
-            let most = if singly { 1 } else { run.txn.page_rows(batch_rows(node)) };
-            loop {
-                let more = self.write_batch(node, most, &mut written, run).await?;
-                // These read at the transaction's timestamp, and cannot hide their writes from a cursor.
-                may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
-                let is_large = written.affected >= run.txn.erases_from() as u64;
-                if may_erase && is_large {
-                    may_erase = !Box::pin(bulk_change::meets_large_values(node, run)).await?;
-                }
-                if may_erase && is_large {
-                    if try_delete_range(run, node, &mut written).await? {
-                        break;
-                    }
-                    if more
-                        && let Some(count) =
-                            Box::pin(bulk_change::try_delete(node, written.affected, run)).await?
-                    {
-                        written.affected = count;
-                        break;
-                    }
-                    if let Some(update) = bulk_change::unlocked_update(node, run) {
-                        run.ctx.changes.uncount_updates(update.table.id, written.affected);
-                        let relied = run.txn.rely(true);
-                        let count = Box::pin(update_again(update, run)).await;
-                        run.txn.rely(relied);
-                        written.affected = count?;
-                        break;
-                    }
-                    may_erase = false;
-                }
-                let shared = &mut *run.shared;
-                written.spill(node, &shared.pool)?;
-                shared.pending.write_through(&shared.pool, run.txn).await?;
-                if !more {
-                    break;
-                }
-                if may_defer && shared.pending.has_written_through() {
-                    may_defer = false;
-                    defer_indexes(node, run);
-                }
-                run.shared.pending.limit_deferred(run.txn, run.ctx.eval.interrupt).await?;
-            }
-            run.shared.pending.send_deferred(run.txn, run.ctx.eval.interrupt).await?;
-            run.end_write(node).await?;
-            self.done = Some(written);
-        }
-        let Some(done) = &mut self.done else {
-            return Ok(None);
+        let done = match &mut self.done {
+            Some(done) => done,
+            none => none.insert(pin_in_place(|| complete_write(node, None, run)).await?),
         };
         done.next_returned(node, &run.shared.pool)
     }
+}
 
-    /// Writes one batch. Returns false at the end of the input.
-    async fn write_batch(
-        &mut self,
-        node: &Node,
-        most: usize,
-        written: &mut WriteResult,
-        run: &mut Run<'_>,
-    ) -> SqlResult<bool> {
-        let input = input_of(node)?;
-        let mut rows = Vec::new();
-        let mut bytes = 0;
-        let mut end = Ok(true);
-        let first = run.shared.load.as_ref().and_then(|load| load.first_batch());
-        let (most, most_bytes) =
-            first.map_or((most, BATCH_BYTES), |rows| (rows, Load::THRESHOLD_BYTES));
-        let lookups = assigned_lookups(node, run);
-        let most = if lookups.is_empty() { most } else { most.min(AHEAD_ROWS) };
-        while rows.len() < most && bytes < most_bytes {
-            match self.input.next(input, run).await {
-                Ok(Some(row)) => {
-                    bytes += row_bytes(&row);
-                    rows.push(row);
-                }
-                Ok(None) => {
-                    end = Ok(false);
-                    break;
-                }
-                // Write the earlier rows first: their errors take precedence (WRITE-4).
-                Err(error) => {
-                    end = Err(error);
-                    break;
-                }
+/// Runs a write to its end. `program` is given if the write is its whole statement.
+pub(crate) async fn complete_write(
+    node: &Node,
+    program: Option<&Program>,
+    run: &mut Run<'_>,
+) -> SqlResult<WriteResult> {
+    let mut written = WriteResult::new(run);
+    run.begin_write(node).await?;
+    if let Some(program) = program.filter(|it| it.is_single_row) {
+        let update =
+            matches!(node, Node::Update(it) if it.returning.is_none() || run.txn.is_optimistic())
+                .then_some(node);
+        if let Some(row) = one_row(update, (input_of(node)?, program.scan.as_ref()), run).await? {
+            written.write_all(node, vec![row], run).await.map_err(|(_, error)| error)?;
+        }
+    } else {
+        pin_in_place(|| write_batches(node, &mut written, run)).await?;
+    }
+    run.end_write(node).await?;
+    Ok(written)
+}
+
+async fn write_batches(node: &Node, written: &mut WriteResult, run: &mut Run<'_>) -> SqlResult<()> {
+    let (mut source, mut may_erase, mut may_defer) = (Input::new(input_of(node)?), true, true);
+    let singly = run.shared.pace.writes_singly(node, input_of(node)?);
+    let most = if singly { 1 } else { run.txn.page_rows(batch_rows(node)) };
+    loop {
+        let more = write_batch(&mut source, node, most, written, run).await?;
+        // These read at the transaction's timestamp, and cannot hide their writes from a cursor.
+        may_erase &= !run.txn.is_snapshot_behind() && !run.txn.has_write_views();
+        let is_large = written.affected >= run.txn.erases_from() as u64;
+        if may_erase && is_large {
+            may_erase = !Box::pin(bulk_change::meets_large_values(node, run)).await?;
+        }
+        if may_erase && is_large {
+            if try_delete_range(run, node, written).await? {
+                break;
+            }
+            if more
+                && let Some(count) =
+                    Box::pin(bulk_change::try_delete(node, written.affected, run)).await?
+            {
+                written.affected = count;
+                break;
+            }
+            if let Some(update) = bulk_change::unlocked_update(node, run) {
+                run.ctx.changes.uncount_updates(update.table.id, written.affected);
+                let relied = run.txn.rely(true);
+                let count = Box::pin(update_again(update, run)).await;
+                run.txn.rely(relied);
+                written.affected = count?;
+                break;
+            }
+            may_erase = false;
+        }
+        let shared = &mut *run.shared;
+        written.spill(node, &shared.pool)?;
+        shared.pending.write_through(&shared.pool, run.txn).await?;
+        if !more {
+            break;
+        }
+        if may_defer && shared.pending.has_written_through() {
+            may_defer = false;
+            defer_indexes(node, run);
+        }
+        run.shared.pending.limit_deferred(run.txn, run.ctx.eval.interrupt).await?;
+    }
+    run.shared.pending.send_deferred(run.txn, run.ctx.eval.interrupt).await
+}
+
+/// Writes one batch. Returns false at the end of the input.
+async fn write_batch(
+    source: &mut Input,
+    node: &Node,
+    most: usize,
+    written: &mut WriteResult,
+    run: &mut Run<'_>,
+) -> SqlResult<bool> {
+    let input = input_of(node)?;
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    let mut end = Ok(true);
+    let first = run.shared.load.as_ref().and_then(|load| load.first_batch());
+    let (most, most_bytes) =
+        first.map_or((most, BATCH_BYTES), |rows| (rows, Load::THRESHOLD_BYTES));
+    let lookups = assigned_lookups(node, run);
+    let most = if lookups.is_empty() { most } else { most.min(AHEAD_ROWS) };
+    while rows.len() < most && bytes < most_bytes {
+        match source.next(input, run).await {
+            Ok(Some(row)) => {
+                bytes += row_bytes(&row);
+                rows.push(row);
+            }
+            Ok(None) => {
+                end = Ok(false);
+                break;
+            }
+            // Write the earlier rows first: their errors take precedence (WRITE-4).
+            Err(error) => {
+                end = Err(error);
+                break;
             }
         }
-        if !lookups.is_empty() {
-            let batch =
-                next_batch(&input.types(), &mut rows.clone().into_iter(), &run.shared.pool)?;
-            if let Some(batch) = batch {
-                Box::pin(run.run_ahead(&lookups, &batch, 0)).await?;
+    }
+    if !lookups.is_empty() {
+        let batch = next_batch(&input.types(), &mut rows.clone().into_iter(), &run.shared.pool)?;
+        if let Some(batch) = batch {
+            Box::pin(run.run_ahead(&lookups, &batch, 0)).await?;
+        }
+    }
+    written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
+    end
+}
+
+/// Runs a write of one row once per parameter list, as a single statement. Returns the number of
+/// rows written, or an error with the zero-based index of the failing list.
+pub(crate) async fn write_each(
+    root: &Node,
+    params: &[Row],
+    run: &mut Run<'_>,
+) -> Result<u64, (usize, SqlError)> {
+    let input = input_of(root).map_err(|error| (0, error))?;
+    run.begin_write(root).await.map_err(|error| (0, error))?;
+    let mut rows = Vec::with_capacity(params.len());
+    let mut failed = None;
+    let mut written = WriteResult::new(run);
+    // A volatile default sees the rows that precede its own.
+    let singly = input.effects() == Effects::Tables;
+    for (number, params) in params.iter().enumerate() {
+        let ctx = ExecContext { params, ..*run.ctx };
+        let shared = &mut *run.shared;
+        // Cached IN lists may depend on the parameters.
+        shared.value_sets = LookupCache::new();
+        let mut one = Run { txn: run.txn, ctx: &ctx, shared, outer: Vec::new() };
+        let row = one_row(None, (input, None), &mut one).await;
+        match row {
+            Ok(Some(row)) if singly => {
+                written
+                    .write_all(root, vec![row], run)
+                    .await
+                    .map_err(|(_, error)| (number, error))?;
+            }
+            Ok(Some(row)) => rows.push(row),
+            Ok(None) => {
+                let text = "parameter list produced no row";
+                return Err((number, SqlError::internal(text)));
+            }
+            // Write the earlier rows first: their errors take precedence.
+            Err(error) => {
+                failed = Some((number, error));
+                break;
             }
         }
-        written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
-        end
+    }
+    written.write_all(root, rows, run).await?;
+    run.end_write(root).await.map_err(|error| (0, error))?;
+    match failed {
+        Some(failed) => Err(failed),
+        None => Ok(written.affected),
     }
 }
 
@@ -158,12 +219,12 @@ fn assigned_lookups<'n>(node: &'n Node, run: &Run<'_>) -> Vec<&'n Expr> {
 }
 
 /// A running write that writes the next row only when its RETURNING values are requested.
-struct OnDemand(Write);
+struct OnDemand(Input);
 
 /// Starts a WITH query that writes on demand. The caller must read it to its end.
 pub(crate) async fn start_on_demand(node: &Node, run: &mut Run<'_>) -> SqlResult<Box<dyn Subplan>> {
     run.begin_write(node).await?;
-    Ok(Box::new(OnDemand(Write::open(node))))
+    Ok(Box::new(OnDemand(Input::new(input_of(node)?))))
 }
 
 impl Subplan for OnDemand {
@@ -174,7 +235,7 @@ impl Subplan for OnDemand {
     ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
         GrowStack::new(async move {
             let mut written = WriteResult::new(run);
-            while self.0.write_batch(node, 1, &mut written, run).await? {
+            while write_batch(&mut self.0, node, 1, &mut written, run).await? {
                 let shared = &mut *run.shared;
                 shared.pending.write_through(&shared.pool, run.txn).await?;
                 if let Some(row) = written.next_returned(node, &shared.pool)? {
@@ -196,9 +257,9 @@ async fn update_again(update: node::Update, run: &mut Run<'_>) -> SqlResult<u64>
     run.shared.pending.hide_flushes(run.txn)?;
     run.shared.pending.defer(writer);
     let node = &Node::Update(update);
-    let (mut write, mut written) = (Write::open(node), WriteResult::new(run));
+    let (mut source, mut written) = (Input::new(input_of(node)?), WriteResult::new(run));
     let mut validated = run.txn.erases_from() as u64;
-    while write.write_batch(node, batch_rows(node), &mut written, run).await? {
+    while write_batch(&mut source, node, batch_rows(node), &mut written, run).await? {
         // On a busy table, the attempt should fail long before its commit.
         if written.affected >= VALIDATION_FACTOR * validated {
             validated = written.affected;

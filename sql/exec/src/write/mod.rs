@@ -199,6 +199,11 @@ impl WriteResult {
         next_batch(&node.types(), &mut self.returned(), pool)
     }
 
+    /// True if the RETURNING rows are in memory, and take at most `bytes`.
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        self.spilled.is_none() && self.held.bytes() <= bytes
+    }
+
     /// Drains the RETURNING rows that have not spilled, in order.
     pub(crate) fn returned(&mut self) -> impl Iterator<Item = Row> {
         std::iter::from_fn(|| self.returned.pop_front())

@@ -149,7 +149,8 @@ async fn a_cascade_batches_the_keys_of_a_tenant() {
 #[tokio::test(start_paused = true)]
 async fn a_row_trigger_sends_no_request_for_each_row() {
     let (cluster, mut client) = client(true).await;
-    let trigger = "create table log (id uuid primary key default gen_random_uuid(), new jsonb);
+    let trigger =
+        "create table log (id uuid primary key default gen_random_uuid(), n serial, new jsonb);
         create function note() returns trigger language plpgsql as $$
         begin insert into log (new) values (to_jsonb(new)); return new; end $$;
         create trigger note after update on c for each row execute function note();
@@ -163,6 +164,7 @@ async fn a_row_trigger_sends_no_request_for_each_row() {
     }
     assert!(least < 10, "{least}");
     assert_eq!(rows(&mut client, "select sum((new->'id')::int) from log").await, ["630"]);
+    assert_eq!(rows(&mut client, "select sum(distinct n) from log").await, ["1830"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,4 +180,22 @@ async fn one_request_looks_for_the_overloads_of_all_functions() {
         least = least.min(cluster.sent().len() - sent);
     }
     assert_eq!(least, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn returned_rows_equal_those_of_operators() {
+    let (_cluster, mut client) = client(true).await;
+    // The wider rows are too large to be returned without batches.
+    for width in [1, 20_000] {
+        let update =
+            format!("update c set n = 0 where id <= 20 returning id, repeat('x', {width})");
+        let mut results = Vec::new();
+        for setting in ["select", "set local debug_plan_without = direct_operators"] {
+            ok(&mut client, &format!("begin; {setting}")).await;
+            results.push(ok(&mut client, &update).await);
+            assert_eq!(rows(&mut client, "select count(*) from c where n = 0").await, ["20"]);
+            ok(&mut client, "rollback").await;
+        }
+        assert!(results[0].len() >= 20 && results[0] == results[1], "{width}");
+    }
 }
