@@ -323,6 +323,13 @@ pub fn lower_twins(id: TableId) -> impl Iterator<Item = TableId> {
     (short_id(id)..id.0).step_by(MADE as usize >> 10).map(TableId)
 }
 
+/// Returns the lower IDs whose older checks may have the OIDs of this one's NOT NULL constraints.
+pub fn check_twins(id: TableId) -> impl Iterator<Item = TableId> {
+    let first = checked_table(not_null_oid(id, ColumnId(0))).map(|(owner, _)| owner);
+    let owners = first.into_iter().flat_map(|first| [first, first + 1]);
+    owners.flat_map(move |owner| (owner..id.0).step_by(MADE as usize >> 10)).map(TableId)
+}
+
 /// The table's [`short_id`] and the number of a check, by its oid in `pg_constraint`.
 pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
     let number = oid & 0x3ff;

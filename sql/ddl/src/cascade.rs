@@ -35,8 +35,8 @@ use crate::objects::composite;
 use crate::recursion::Cascade;
 use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
 use crate::{
-    bodies, definition, field_users, level, lost_fields, object_locks, publications, rights, rows,
-    type_users,
+    bodies, definition, field_users, level, lost_fields, nested_rows, object_locks, publications,
+    rights, rows, type_users,
 };
 
 /// Maximum lines in an error detail.
@@ -183,6 +183,13 @@ impl Cascade for DataEditor<'_> {
                 let table = object_locks::lock_for_drop(self, table).await?;
                 Catalog::of(self).drop_object(&table)?;
                 Catalog::of(self).forget_comment(table.id.0).await?;
+            }
+        }
+        for address in gone {
+            if let ObjectAddress::Object(Descriptor::Relation(table)) = address
+                && table.sequence().is_none()
+            {
+                Box::pin(nested_rows::note_drop(self, table)).await?;
             }
         }
         // The readers of these attributes are gone by now.

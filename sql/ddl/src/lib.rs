@@ -56,6 +56,7 @@ pub mod definition;
 mod bodies;
 mod field_users;
 mod lost_fields;
+mod nested_rows;
 mod relocate;
 
 mod table;

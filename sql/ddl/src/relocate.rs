@@ -8,7 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
 use crate::errors::{no_schema, not_supported};
-use crate::{definition, type_users};
+use crate::{definition, nested_rows};
 
 /// Runs SET SCHEMA, which also moves the objects that the table owns.
 pub(crate) async fn set_schema(
@@ -75,7 +75,7 @@ pub(crate) async fn move_object(
     new.schema = schema;
     Catalog::of(cx).update(&old, new)?;
     match old.relation() {
-        Some(old) => type_users::renew_rows(cx, old).await,
+        Some(old) => Box::pin(nested_rows::follow(cx, old)).await,
         None => Ok(()),
     }
 }

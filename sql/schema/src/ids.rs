@@ -7,7 +7,8 @@
 //! - IDS-2. Most schema changes, and retries in particular, do not touch the counter.
 //! - IDS-3. The OIDs of defaults, rules and NOT NULL constraints hold only the low bits of their
 //!   owner's ID. A database therefore skips an ID whose low bits equal those of a lower
-//!   descriptor's.
+//!   descriptor's, or would give a NOT NULL constraint the OID of an older check. The counter skips
+//!   the IDs whose low bits would give it an allocated OID.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +17,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::colocation::REGION;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::system::lower_twins;
+use sql_catalog::system::{check_twins, lower_twins, short_id};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Db, Txn, TxnError, TxnOptions};
@@ -42,6 +43,12 @@ impl Ids {
                 let next = match txn.get_for_update(keys::next_id()).await? {
                     Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
                     None => FIRST_USER_OID,
+                };
+                // IDS-3.
+                let last = next.saturating_add(count.max(BLOCK) - 1);
+                let next = match FIRST_USER_OID.saturating_sub(short_id(TableId(last))) {
+                    0 => next,
+                    gap => last + gap,
                 };
                 // Those IDs belong to colocation groups.
                 let is_in_region = next.saturating_add(count.max(BLOCK)) > REGION.start;
@@ -72,8 +79,7 @@ impl Ids {
     }
 }
 
-/// Returns whether a database must skip one of `ids` (IDS-3). The first two million IDs need no
-/// read.
+/// Returns whether a database must skip one of `ids` (IDS-3). The first million IDs need no read.
 pub(crate) async fn has_twin(
     txn: &mut Txn,
     database: DatabaseId,
@@ -81,7 +87,7 @@ pub(crate) async fn has_twin(
 ) -> SqlResult<bool> {
     let mut twins = Vec::new();
     for id in ids {
-        for twin in lower_twins(TableId(id)) {
+        for twin in lower_twins(TableId(id)).chain(check_twins(TableId(id))) {
             // The lower ID may have been reserved for a colocation group.
             let grouped = twin.0.checked_add(REGION.start).filter(|it| REGION.contains(it));
             twins.push(keys::descriptor(database, twin));

@@ -14,6 +14,7 @@ use sql_catalog::system::table_of_row_type;
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
+use txn::version::Gate;
 
 use crate::{MAX_TABLES, codec, keys};
 
@@ -49,6 +50,14 @@ fn links_of(table: &Descriptor) -> BTreeSet<Bytes> {
     owned.into_iter().chain(used).chain(viewed).chain(named).collect()
 }
 
+/// Returns the links from a type to the row types that it contains. They are under the row type's OID,
+/// because such a type is none of the table's dependents.
+fn row_type_links(user: &Descriptor) -> Vec<Bytes> {
+    let parts = user.user_type().into_iter().flat_map(|made| made.ty().user_types());
+    let rows = parts.map(|part| part.oid()).filter(|oid| table_of_row_type(*oid).is_some());
+    rows.map(|oid| keys::viewed(user.database, TableId(oid), user.id)).collect()
+}
+
 /// Updates the links when `new` replaces `old`.
 pub(crate) fn write(
     txn: &mut Txn,
@@ -56,7 +65,11 @@ pub(crate) fn write(
     new: Option<&Descriptor>,
 ) -> SqlResult<()> {
     let links = |table: Option<&Descriptor>| table.map(links_of).unwrap_or_default();
-    let (gone, here) = (links(old), links(new));
+    let (mut gone, mut here) = (links(old), links(new));
+    if txn.version().is_active(Gate::Definitions4) {
+        gone.extend(old.into_iter().flat_map(row_type_links));
+        here.extend(new.into_iter().flat_map(row_type_links));
+    }
     for link in gone.difference(&here) {
         txn.delete(link.clone()).or_sql()?;
     }

@@ -126,3 +126,46 @@ async fn objects_from_before_the_upgrade_keep_their_numbers_and_meanings() {
         FROM pg_constraint ORDER BY 1";
     assert_eq!(rows(&mut client, checks).await, ["2,CHECK ((a > 1))", "3,CHECK ((c > 2))"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn not_null_constraints_of_high_ids_get_unused_oids() {
+    let node = engine(&LocalCluster::new());
+    let mut client = session(&node);
+    ok(&mut client, "CREATE TABLE early (n int PRIMARY KEY)").await;
+    let early: u32 = first(&mut client, "SELECT 'early'::regclass::oid").await.parse().unwrap();
+    let catalog = TxnCatalog::of_session(node.leases.clone(), None);
+    // These IDs would lead to the OIDs of the table's older checks, and of its key.
+    for shared in [(1 << 20) + early / 2, (1 << 21) + (early >> 11)] {
+        let next = catalog.allocate(1).await.unwrap() + 1;
+        catalog.allocate(shared - next).await.unwrap();
+        ok(&mut client, &format!("CREATE TABLE t{shared} (n int NOT NULL)")).await;
+        let is_skipped = format!("SELECT 't{shared}'::regclass::oid > {shared}");
+        assert_eq!(first(&mut client, &is_skipped).await, "t");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn types_follow_a_row_type_or_the_statement_warns() {
+    let mut client = session(&engine(&LocalCluster::new()));
+    let schema = "CREATE TABLE item (a int, gone int); INSERT INTO item VALUES (1, 0);
+        CREATE DOMAIN one AS item; CREATE TYPE hit AS (found one, rank int);
+        CREATE FUNCTION best() RETURNS hit LANGUAGE sql AS 'SELECT item::one, 9 FROM item';
+        ALTER TABLE item DROP gone; ALTER TABLE item RENAME a TO b;
+        CREATE TABLE saved AS SELECT best()";
+    ok(&mut client, schema).await;
+    ok(&mut client, "ALTER TABLE item ADD c int; UPDATE item SET c = 2").await;
+    assert_eq!(first(&mut client, "SELECT ((best()).found).c").await, "2");
+    let saved = "SELECT ((best).found).b, ((best).found).c IS NULL FROM saved";
+    for (statement, warning) in [
+        ("ALTER TABLE item DROP b", "keeps the earlier columns"),
+        ("ALTER TABLE item ADD d text", "keeps the earlier columns"),
+        ("DROP TABLE item", "keeps the earlier columns"),
+        ("CREATE UNLOGGED VIEW v AS SELECT 1", "cannot be unlogged"),
+        ("CREATE TABLE p (a int) PARTITION BY RANGE (a no_ops)", "\"no_ops\" does not exist"),
+    ] {
+        let mut output = super::Transcript::default();
+        client.simple_query(statement, &mut output).await.unwrap();
+        assert!(output.notices.iter().any(|it| it.message.contains(warning)), "{statement}");
+        assert_eq!(rows(&mut client, saved).await, ["1,t"], "{statement}");
+    }
+}

@@ -253,6 +253,10 @@ async fn create_view(cx: &mut CatalogEditor<'_>, create: &CreateView) -> SqlResu
     (view.written, view.updatable) = (writable.columns, writable.refused.is_none());
     let name = &create.name.name;
     let (mut persistence_spec, mut notices) = (create.persistence, Vec::new());
+    if matches!(persistence_spec, PersistenceSpec::Unlogged) {
+        let text = "views cannot be unlogged because they do not have storage";
+        cx.tolerate(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    }
     let read = |name: &ViewName| cx.open.catalog.known_by_id(name.table);
     let reads_temporary = view.names.iter().filter_map(read).any(|table| table.is_temporary());
     if reads_temporary && !persistence_spec.is_temporary() {
@@ -301,6 +305,9 @@ async fn create_materialized_view(cx: &mut DataEditor<'_>, create: &CreateView) 
     let read = |name: &ViewName| cx.open.catalog.known_by_id(name.table);
     if described.names.iter().filter_map(read).any(|table| table.is_temporary()) {
         return Err(not_supported("materialized views must not use temporary tables or views"));
+    }
+    if matches!(create.persistence, PersistenceSpec::Unlogged) {
+        cx.tolerate(not_supported("materialized views cannot be unlogged"));
     }
     let table =
         create_plain_table(cx, &create.name, &columns, create.persistence, &create.parameters)

@@ -38,7 +38,9 @@ use crate::errors::{
 use crate::object_address::{ObjectAddress, Part};
 use crate::recursion::{Alter, Cascade, Transition};
 use crate::rows::{self, contains_null};
-use crate::{bodies, definition, ingestion, lookup, names, relocate, type_users, zone};
+use crate::{
+    bodies, definition, ingestion, lookup, names, nested_rows, relocate, type_users, zone,
+};
 
 /// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
@@ -564,7 +566,7 @@ pub(crate) async fn take_actions(
         Box::pin(locality::propagate(cx, found)).await?;
     }
     Box::pin(ttl::apply(cx, found.id, Some(found))).await?;
-    type_users::renew_rows(cx, found).await?;
+    Box::pin(nested_rows::follow(cx, found)).await?;
     Box::pin(bodies::follow_rename(cx, renamed, found, &alter.actions)).await?;
     Ok(notices)
 }

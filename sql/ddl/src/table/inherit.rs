@@ -24,7 +24,7 @@ use crate::errors::{
 };
 use crate::level;
 use crate::recursion::{Alter, Propagate};
-use crate::{definition, lookup, type_users};
+use crate::{definition, lookup, nested_rows};
 
 /// A new table's definition, merged with its parents'.
 pub(super) struct Inherited {
@@ -577,7 +577,7 @@ pub(super) async fn alter_below(
                 | AlterAction::DropColumn { .. }
                 | AlterAction::RenameColumn { .. }
         ) {
-            Box::pin(type_users::renew_rows(cx, &changed)).await?;
+            Box::pin(nested_rows::follow(cx, &changed)).await?;
         }
         Box::pin(alter_below(cx, &changed, action, notices)).await?;
     }

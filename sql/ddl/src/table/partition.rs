@@ -9,6 +9,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::family::{
     Bound, BoundValue, Child, KeyPart, KeySource, Partitioning, Strategy,
 };
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::partition;
 use sql_exec::sink::Notice;
@@ -21,6 +22,7 @@ use sql_schema::level::Level;
 use sql_schema::store::concurrent_change;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::quoted;
+use sql_system::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
@@ -119,7 +121,16 @@ pub(super) async fn partitioning_of(
     let whole = Arc::new(table.clone());
     let mut key = Vec::with_capacity(by.parts.len());
     for part in &by.parts {
+        let class = part.class.as_deref();
         let part = key_part(cx, &whole, part).await?;
+        let method =
+            if strategy == Strategy::Hash { IndexMethod::Hash } else { IndexMethod::Btree };
+        // The class has no effect, because each type has only one order.
+        if class.is_some()
+            && let Err(refusal) = operator_classes::is_default(method, class, part.ty)
+        {
+            cx.tolerate(refusal);
+        }
         if part.ty.ignores_case() {
             return Err(SqlError::unsupported("a partition key of type citext"));
         }

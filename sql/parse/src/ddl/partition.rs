@@ -30,6 +30,8 @@ pub struct PartitionKeyPart {
     pub column: Option<String>,
     /// The expression as SQL text.
     pub expr: String,
+    /// The operator class, if one is named.
+    pub class: Option<String>,
     /// The position in the query text.
     pub position: Option<u32>,
 }
@@ -122,12 +124,12 @@ fn is_class(before: &Token, last: &Token) -> bool {
 
 fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<PartitionKeyPart> {
     let position = tokens.first().and_then(|token| cursor.source.source_map.of_span(token.span));
-    // Ignore a trailing operator class: each type has only one.
-    let tokens = match tokens {
+    let (tokens, class) = match tokens {
         [key @ .., before, last] if is_class(&before.token, &last.token) => {
-            &tokens[..key.len() + 1]
+            let name = last.token.to_string().trim_matches('"').to_ascii_lowercase();
+            (&tokens[..key.len() + 1], Some(name))
         }
-        tokens => tokens,
+        tokens => (tokens, None),
     };
     let expr = cursor.source.parse(tokens, cursor.end, |parser| parser.parse_expr())?;
     let mut bare = &*expr;
@@ -147,7 +149,7 @@ fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Partitio
         ast::Expr::Identifier(ident) => Some(fold(ident)),
         _ => None,
     };
-    Ok(PartitionKeyPart { column, expr: plainly(bare), position })
+    Ok(PartitionKeyPart { column, expr: plainly(bare), class, position })
 }
 
 /// FOR VALUES …, or DEFAULT.

@@ -170,7 +170,7 @@ impl SessionAdvisory {
     }
 
     /// Queues a warning or notice, unless notices have used up the session's memory.
-    pub(crate) fn warn(&self, warning: SqlError) {
+    pub fn warn(&self, warning: SqlError) {
         drop(self.raise(warning));
     }
 
