@@ -327,6 +327,10 @@ impl PgSession for NodeSession {
         self.0.stream_end()
     }
 
+    fn withholds_result(&self) -> bool {
+        self.0.withholds_result()
+    }
+
     fn cancelled(&mut self) -> SqlError {
         self.0.cancelled()
     }

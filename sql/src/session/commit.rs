@@ -223,11 +223,11 @@ impl Session {
                 open.begin_statement().await?;
                 waiting
             }
-            _ => return self.statement_context()?.settle_all().await,
+            _ => return self.settle_deferred().await,
         };
         let mut attempts = Attempts::new(self);
         loop {
-            let Err(error) = self.statement_context()?.settle_all().await else { break };
+            let Err(error) = self.settle_deferred().await else { break };
             let State::Open(open) = &mut self.state else { return Err(error) };
             if !attempts.may_repeat_step(open, &error) {
                 return Err(error);
@@ -266,7 +266,14 @@ impl Session {
     /// because a future is as large as its largest state and is copied when moved.
     pub(super) async fn finish_implicit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         match &self.state {
-            State::Open(open) if !open.explicit => pin_in_place(|| self.commit(sink)).await,
+            State::Open(open) if !open.explicit => {
+                let is_withheld = self.withholds_result();
+                let committed = pin_in_place(|| self.commit(sink)).await;
+                if is_withheld && committed.is_err() && sink.can_discard() {
+                    sink.discard();
+                }
+                committed
+            }
             _ => Ok(()),
         }
     }
