@@ -6,40 +6,21 @@
 #     cargo build --release -p meridian && jepsen-style-tests/full_disk.sh
 # Exits with 0 if all of that is so. Takes half a minute.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-meridian=${MERIDIAN:-${CARGO_TARGET_DIR:-target}/release/meridian}
-export PGHOST=127.0.0.1 PGPORT=${PORT:-25480} PGUSER=root PGDATABASE=defaultdb
+. "$(dirname "$0")/nodes.sh"
 
-work=$(mktemp -d)
-trap 'kill -9 "${pid:-}" 2>/dev/null; wait 2>/dev/null; umount "$work/disk"; rm -rf "$work"' EXIT
-mkdir "$work/disk"
-truncate -s 2G "$work/image"
-mkfs.ext4 -q -m 0 "$work/image"
-mount -o loop "$work/image" "$work/disk"
+mount_disk "$work/disk" 2G
+mkdir "$work/disk/store"
+ln -s disk/store "$work/1"
 # What somebody else keeps there.
 fallocate -l 1100M "$work/disk/others"
 
-fail() {
-    echo "FAILED: $*"
-    tail -n 5 "$work/log"
-    exit 1
-}
 ask() { psql -qAtX -v VERBOSITY=verbose -v ON_ERROR_STOP=1 -c "$1"; }
-start() {
-    "$meridian" start-single-node --insecure --store "$work/disk/store" --sql-addr "$PGHOST:$PGPORT" 2>>"$work/log" &
-    pid=$!
-    for _ in $(seq 300); do
-        ask 'SELECT 1' >/dev/null 2>&1 && return
-        sleep 0.1
-    done
-    fail "the node does not start"
-}
 # A thousand rows of 2 KB that do not compress.
 insert() {
     ask "INSERT INTO t SELECT $1 * 1000 + g, gen_random_bytes(1000), gen_random_bytes(1000) FROM generate_series(1, 1000) g"
 }
 
-start
+start 1
 ask 'CREATE TABLE t (id int PRIMARY KEY, a bytea, b bytea)'
 done=0
 # A compaction that ends gives space back, so the disk counts as full only after three refusals in a row.
@@ -57,9 +38,9 @@ while [ "$refusals" -lt 3 ]; do
 done
 echo "after $((done * 1000)) rows, with $(df -m --output=avail "$work/disk" | tail -1 | tr -d ' ') MiB free: $(head -1 "$work/error")"
 grep -q 'disk full' <<<"$cluster" || fail "SHOW CLUSTER does not tell of it"
-kill -9 "$pid" || fail "the node has ended"
-wait "$pid" 2>/dev/null || true
-start
+kill -9 "${pids[1]}" || fail "the node has ended"
+wait "${pids[1]}" 2>/dev/null || true
+start 1
 [ "$(ask 'SELECT count(*) FROM t')" = $((done * 1000)) ] || fail "rows are missing after a restart"
 ask 'DELETE FROM t WHERE id <= 10' || fail "rows cannot be deleted"
 echo "it starts again, has all its rows, and deletes some"

@@ -8,7 +8,24 @@ first=127.0.0.1:$((port + 11))
 
 work=$(mktemp -d)
 declare -A pids
-trap 'kill -9 "${pids[@]}" 2>/dev/null; wait 2>/dev/null; rm -rf "$work"' EXIT
+mounts=()
+clean_up() {
+    set +e
+    for disk in "${mounts[@]}"; do fsfreeze -u "$disk"; done 2>/dev/null
+    kill -9 "${pids[@]}" 2>/dev/null
+    wait 2>/dev/null
+    for disk in "${mounts[@]}"; do umount "$disk"; done
+    rm -rf "$work"
+}
+trap clean_up EXIT
+# mount_disk DIRECTORY SIZE: mounts an empty file system. Needs root.
+mount_disk() {
+    local image=$work/${#mounts[@]}.img
+    mkdir -p "$1" && truncate -s "$2" "$image" && mkfs.ext4 -q -m 0 "$image"
+    mount -o loop "$image" "$1"
+    mounts+=("$1")
+    rmdir "$1/lost+found"
+}
 
 fail() {
     echo "FAILED: $*"
@@ -26,11 +43,12 @@ await() {
     fail "it never came to: $*"
 }
 is_known() { ask 'SHOW CLUSTER' | grep -q "^$1|"; }
+flags=(--dead-after 10s)
 start() {
     local join=(--join "$first")
     [ "$1" = 1 ] && join=()
     "$meridian" start --insecure --store "$work/$1" --sql-addr "127.0.0.1:$((port + $1))" --rpc-addr "127.0.0.1:$((port + 10 + $1))" \
-        --locality "zone=z$1" --dead-after 10s "${join[@]}" 2>"$work/$1.log" &
+        --locality "zone=z$1" "${flags[@]}" "${join[@]}" 2>"$work/$1.log" &
     pids[$1]=$!
     await is_known "$1"
 }

@@ -3,7 +3,7 @@
 # no money was made or lost. Exits 0 only if every step worked, at least MIN_COMMITTED percent of the transactions were
 # committed without any retry by the client, and the balances add up.
 #
-#   jepsen-style-tests/pgbench.sh [single|demo]      one node alone, or three nodes in one process (the default)
+#   cargo xtask with-server meridian|demo jepsen-style-tests/pgbench.sh
 #
 # Needs psql and pgbench 15 or later, and a release build. Settings, from the environment:
 #   MERIDIAN       the binary                             (target/release/meridian)
@@ -11,58 +11,20 @@
 #   SECONDS_EACH   how long each mode runs                (30)
 #   SCALE          pgbench's scale                        (1: every transaction updates one and the same branch)
 #   MIN_COMMITTED  percent of transactions                (90)
-#   PORT           where the server listens               (26301)
 set -euo pipefail
 
-world=${1:-demo}
-here=$(cd "$(dirname "$0")/.." && pwd)
-meridian=${MERIDIAN:-$here/target/release/meridian}
 clients=${CLIENTS:-4}
 seconds=${SECONDS_EACH:-30}
 scale=${SCALE:-1}
 min_committed=${MIN_COMMITTED:-90}
-export PGHOST=127.0.0.1 PGPORT=${PORT:-26301} PGUSER=root PGDATABASE=defaultdb PGSSLMODE=disable
 
 directory=$(mktemp -d)
-server=
-stop() {
-    if [ -n "$server" ]; then
-        kill "$server" 2>/dev/null || true
-        wait "$server" 2>/dev/null || true
-    fi
-    rm -rf "$directory"
-}
-trap stop EXIT
+trap 'rm -rf "$directory"' EXIT
 
 fail() {
     printf 'FAILED: %s\n' "$*" >&2
-    tail -n 20 "$directory/server.log" >&2 || true
     exit 1
 }
-
-# The demo's shell ends with its input, which this script keeps open.
-mkfifo "$directory/input"
-exec 3<>"$directory/input"
-case $world in
-single)
-    "$meridian" start-single-node --insecure --log warn --store "$directory/store" \
-        --sql-addr "$PGHOST:$PGPORT" <&3 >"$directory/server.log" 2>&1 &
-    ;;
-demo)
-    "$meridian" demo --store "$directory/store" --sql-addr "$PGHOST:$PGPORT" \
-        <&3 >"$directory/server.log" 2>&1 &
-    ;;
-*) fail "unknown world $world" ;;
-esac
-server=$!
-# Until the ranges have their first leases, transactions wait, and those that began before may have to be run again.
-probe='create table probe (a int primary key); insert into probe values (1); drop table probe'
-for _ in $(seq 300); do
-    psql -qAtc "$probe" >/dev/null 2>&1 && break
-    kill -0 "$server" 2>/dev/null || fail "the server has ended"
-    sleep 0.1
-done
-psql -qAtc "$probe" >/dev/null || fail "the server does not answer"
 
 query() {
     psql -qAtXc "$1" || fail "$1"

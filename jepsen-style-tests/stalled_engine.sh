@@ -10,46 +10,16 @@
 set -euo pipefail
 stall=${1:-10}
 most_mib=1536
-cd "$(dirname "$0")/.."
-meridian=${MERIDIAN:-${CARGO_TARGET_DIR:-target}/release/meridian}
-port=25443
-
-work=$(mktemp -d)
-pids=()
-cleanup() {
-    for node in 1 2 3; do fsfreeze -u "$work/$node/data" 2>/dev/null || true; done
-    for pid in "${pids[@]}"; do kill -9 "$pid" 2>/dev/null || true; done
-    for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
-    for node in 1 2 3; do umount "$work/$node/data" 2>/dev/null || true; done
-    rm -rf "$work"
-}
-trap cleanup EXIT
+. "$(dirname "$0")/nodes.sh"
 
 url() { echo "host=127.0.0.1 port=$((port + $1)) user=root dbname=defaultdb"; }
-fail() {
-    echo "FAILED: $*"
-    exit 1
-}
 
-peers="127.0.0.1:$((port + 11)),127.0.0.1:$((port + 12)),127.0.0.1:$((port + 13))"
+flags=(--log debug)
 for node in 1 2 3; do
-    mkdir -p "$work/$node/data"
-    truncate -s 1G "$work/$node.img"
-    mkfs.ext4 -q "$work/$node.img"
-    mount -o loop "$work/$node.img" "$work/$node/data"
-    rmdir "$work/$node/data/lost+found"
-    "$meridian" start --log debug --insecure --store "$work/$node" --sql-addr "127.0.0.1:$((port + node))" \
-        --rpc-addr "127.0.0.1:$((port + 10 + node))" --join "$peers" 2>"$work/$node.log" &
-    pids+=($!)
+    mount_disk "$work/$node/data" 1G
+    start "$node"
 done
-for _ in $(seq 100); do
-    "$meridian" init --insecure --rpc-addr "127.0.0.1:$((port + 11))" >/dev/null 2>&1 && break
-    sleep 0.1
-done
-for _ in $(seq 100); do
-    psql -qAt "$(url 1)" -c 'SELECT 1' >/dev/null 2>&1 && break
-    sleep 0.1
-done
+await are_whole_without 0
 pgbench -i -s 1 -q "$(url 1)" >/dev/null 2>&1
 printf '\\set id random(1, 100000)\nUPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :id;\n' >"$work/update"
 
@@ -82,7 +52,7 @@ sleep 3
 after=$(of_others)
 wait $load
 for node in 1 2 3; do
-    pid=${pids[$((node - 1))]}
+    pid=${pids[$node]}
     kill -0 "$pid" 2>/dev/null || fail "n$node has ended: $(tail -1 "$work/$node.log")"
     mib=$(($(awk '/VmHWM/ { print $2 }' "/proc/$pid/status") / 1024))
     echo "n$node: $mib MiB at most"

@@ -41,7 +41,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("style", "rustfmt, shellcheck, lint-scripts, lint-packages and lint-console", &[
         "cargo fmt --all --check",
-        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/clients/migrations.sh cli/tests/fixtures/write.sh",
+        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/tests/fixtures/write.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         "cargo xtask lint-packages",
@@ -100,7 +100,7 @@ const LONG_TESTS: &[Task] = &[
         BUILD_BOTH,
         "cargo xtask with-server postgres \"$HARNESS\" concurrent --postgres URL",
     ]),
-    task("with-server", "Run a command against a temporary server: meridian|postgres COMMAND [URL|PORT|ARGUMENT...]", &[BUILD]),
+    task("with-server", "Run a command against a temporary server: meridian|demo|postgres COMMAND [URL|CONNINFO|PORT|ARGUMENT...]", &[BUILD]),
     task("faults", "Three processes under every fault, with checked histories", harness!(
         "run --world processes --workload list-append,bank,register,set --nemesis all --time 4m"
     )),
@@ -119,8 +119,11 @@ const LONG_TESTS: &[Task] = &[
     ]),
     task("shapes", "Very deep, wide and long statements", harness!("shapes")),
     task("crash", "Kill a node and verify acknowledged writes", harness!("crash")),
-    task("migrations", "Random migration histories, compared with PostgreSQL", &[BUILD_BOTH, "cli/clients/migrations.sh"]),
-    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster] [costs]", &[BUILD_BOTH]),
+    task("migrations", "Random migration histories, compared with PostgreSQL", &[
+        BUILD_BOTH,
+        "cargo xtask with-server postgres \"$HARNESS\" migrations --postgres CONNINFO --pg-bin \"${PG_BINDIR:-/usr/lib/postgresql/15/bin}\"",
+    ]),
+    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [demo] [cluster] [costs]", &[BUILD_BOTH]),
     task("consumers", "Consumers of logical replication (needs Java 17 and pgbench): [NAME...] [--seconds N] [--scale F]", &[BUILD]),
     task("suites", "Drivers' own test suites, compared with PostgreSQL 15: [NAME...]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),

@@ -5,14 +5,16 @@ use std::process::Command;
 use crate::external::process::{Result, run_visibly};
 use crate::external::servers::{Login, Server, postgres_15_bin, random_secret};
 
-const USAGE: &str = "usage: cargo xtask with-server meridian|postgres COMMAND [ARGUMENT...]";
+const USAGE: &str = "usage: cargo xtask with-server meridian|demo|postgres COMMAND [ARGUMENT...]";
 
-/// The command finds an empty database in libpq's variables, and in arguments `URL` and `PORT`.
+/// The command finds an empty database in libpq's variables, and in arguments `URL`, `CONNINFO`
+/// and `PORT`.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let [kind, program, arguments @ ..] = args else { return Err(USAGE.into()) };
     let directory = std::env::temp_dir().join(format!("meridian-{}", &random_secret()?[..8]));
     let server = match kind.as_str() {
         "meridian" => Server::meridian_single(&directory)?,
+        "demo" => Server::meridian_demo(&directory)?,
         // It only supplies results, so it need not be durable.
         "postgres" => Server::postgres_of(&postgres_15_bin(), &directory, &["fsync=off"])?,
         _ => return Err(USAGE.into()),
@@ -26,6 +28,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         .envs(login.command(program).get_envs().filter_map(|(name, value)| Some((name, value?))));
     command.args(arguments.iter().map(|argument| match argument.as_str() {
         "URL" => login.url(),
+        "CONNINFO" => format!("host=127.0.0.1 port={} user=root dbname=scratch", login.port),
         "PORT" => login.port.to_string(),
         _ => argument.clone(),
     }));

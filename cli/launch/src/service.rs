@@ -139,7 +139,7 @@ pub fn append_to(log: &Path) -> Result<File> {
     File::options().create(true).append(true).open(log)
 }
 
-/// The resources that the process with this ID has used, without its children. Needs Linux.
+/// The resources that the process with this ID has used. Needs Linux.
 #[derive(Clone, Copy)]
 pub struct Usage(pub u32);
 
@@ -150,11 +150,11 @@ impl Usage {
         fs::read_to_string(&path).map_err(|error| Error::other(format!("{path}: {error}")))
     }
 
-    /// Returns the user and system time.
+    /// Returns the user and system time, with that of the children that it has waited for.
     pub fn cpu_seconds(self) -> Result<f64> {
         let stat = self.file("stat")?;
         // The times follow the command's name, which may contain spaces.
-        let times = stat.rsplit(')').take(1).flat_map(str::split_whitespace).skip(11).take(2);
+        let times = stat.rsplit(')').take(1).flat_map(str::split_whitespace).skip(11).take(4);
         times.map(|ticks| Ok(ticks.parse::<f64>().map_err(Error::other)? / TICKS_PER_SECOND)).sum()
     }
 

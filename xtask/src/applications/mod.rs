@@ -51,6 +51,7 @@ struct Target {
 const TARGETS: &[Target] = &[
     Target { name: "postgres", start: Server::postgres },
     Target { name: "single", start: Server::meridian_single },
+    Target { name: "demo", start: Server::meridian_demo },
     Target { name: "cluster", start: Server::meridian_cluster },
 ];
 
@@ -97,7 +98,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let directory = Path::new("/var/tmp").join(format!("meridian-{}", &random_secret()?[..8]));
     fs::create_dir(&directory)?;
     println!("Packages: {}\nLogs: {}", install::cache().display(), directory.display());
-    let mut control = vec![None; installed.len()];
+    let mut control: Vec<Option<Duration>> = vec![None; installed.len()];
     let mut failed = 0;
     for target in &options.targets {
         let directory = directory.join(target.name);
@@ -116,7 +117,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
                     let wait: Duration = profile.values().map(|cost| cost.wait).sum();
                     let trips: u64 = profile.values().map(|cost| cost.round_trips).sum();
                     print!("ok, waited {:>5} ms in {trips:>5} round trips", wait.as_millis());
-                    match control[index].replace(wait) {
+                    if target.name == "postgres" {
+                        control[index] = Some(wait);
+                    }
+                    match control[index].filter(|_| target.name != "postgres") {
                         Some(base) => {
                             println!(", {:.1} times PostgreSQL", wait.div_duration_f64(base))
                         }

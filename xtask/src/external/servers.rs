@@ -123,6 +123,15 @@ impl Server {
         server.ready()
     }
 
+    /// Starts `meridian demo`, whose three nodes share a process.
+    pub(crate) fn meridian_demo(directory: &Path) -> Result<Server> {
+        let mut server = Server::new(directory, "defaultdb")?;
+        let node = Node::new(server.meridian(&default_binary()), Role::Demo(3), Path::new("store"));
+        let node = node.flags(["--sql-addr", &address(server.root.port)]);
+        server.add(node, directory.join("server.log"))?;
+        server.ready()
+    }
+
     /// Starts three Meridian processes with TLS and passwords.
     pub(crate) fn meridian_cluster(directory: &Path) -> Result<Server> {
         Server::cluster_of(&default_binary(), directory, true)
@@ -231,7 +240,7 @@ impl Server {
         self.logins().iter().map(|it| format!("{}?sslmode={}", it.url(), it.ssl_mode())).collect()
     }
 
-    /// Returns the CPU time of the processes, without that of their children.
+    /// Returns the CPU time of the processes, and of their children that have exited.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         self.processes.iter().map(|process| Ok(process.usage().cpu_seconds()?)).sum()
     }

@@ -94,7 +94,7 @@ pub(super) const STEPS: &[Step] = &[
         "compare --seed SEED --statements 3000 --prepared",
         "compare --seed SEED --statements 3000 --pushdown",
     ]),
-    step("migrations", Foreground, &[PRODUCT, HARNESS, "cli/clients/migrations.sh"], "psql", &["migrations --seed SEED --histories 30"]),
+    step("migrations", Foreground, BOTH, "psql", &["migrations --seed SEED --histories 30"]),
     step("shapes", Foreground, BOTH, "", &["shapes --seed SEED --statements 1000"]),
     step("crashes", Foreground, BOTH, "", &["crash --seed SEED --cycles 50", "crash --seed SEED --cycles 20 --nodes 3"]),
     step("power-loss", Foreground, BOTH, "losetup mkfs.ext4 perl", &[
