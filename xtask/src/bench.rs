@@ -4,6 +4,7 @@
 
 mod faults;
 mod measurements;
+mod reflection;
 mod replication;
 mod report;
 mod resources;
@@ -75,6 +76,7 @@ type Procedure = (&'static str, fn(&Options, &Path) -> Result<Measurements>);
 const PROCEDURES: &[Procedure] = &[
     ("start", start::compare),
     ("web", web::compare),
+    ("reflection", reflection::compare),
     ("split-tpcb", scaling::split_tpcb),
     ("capacity", scaling::capacity),
     ("divided-jobs", scaling::divided_jobs),

@@ -102,16 +102,22 @@ pub(crate) fn npm_project(directory: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Unpacks a Debian package into a new directory, and returns the path of its archive.
+pub(crate) fn unpack_debian(package: &str, directory: &Path) -> Result<PathBuf> {
+    fs::create_dir_all(directory)?;
+    run_installer(Command::new("apt-get").args(["download", package]).current_dir(directory))?;
+    let archive = fs::read_dir(directory)?.next().ok_or("apt-get downloaded nothing")??.path();
+    run_installer(Command::new("dpkg-deb").arg("-x").arg(&archive).arg(directory))?;
+    Ok(archive)
+}
+
 /// Unpacks a Debian package and returns the root of its files. Its maintainer scripts do not run,
 /// so it starts no service. Its libraries and those in `extra` are installed on the system.
 pub(crate) fn debian(name: &str, version: &str, extra: &[&str]) -> Result<PathBuf> {
     // Debian replaces a revision with each security update.
     let package = format!("{name}={version}-*");
     cached(name, &package, |directory| {
-        fs::create_dir_all(directory)?;
-        run_installer(Command::new("apt-get").args(["download", &package]).current_dir(directory))?;
-        let archive = fs::read_dir(directory)?.next().ok_or("apt-get downloaded nothing")??.path();
-        run_installer(Command::new("dpkg-deb").arg("-x").arg(&archive).arg(directory))?;
+        let archive = unpack_debian(&package, directory)?;
         let depends =
             run_installer(Command::new("dpkg-deb").arg("-f").arg(archive).arg("Depends"))?;
         let libraries =
