@@ -647,7 +647,7 @@ impl Resolver<'_> {
             let takes = |index: &usize| {
                 let params = &candidates[*index];
                 params.iter().all(|param| self.accepts(*param, *first))
-                    && self.agrees(&params_of(operator), &assumed)
+                    && self.agrees(params, &assumed)
             };
             let fitting: Vec<usize> = left.iter().copied().filter(takes).collect();
             if fitting.len() == 1 {
@@ -678,7 +678,7 @@ impl Resolver<'_> {
                     || (*p == ParamType::AnyEnum && matches!(a, SqlType::Enum(_)))
                     || (*p == ParamType::AnyRange && a.form() == Form::Range)
                     || (*p == ParamType::AnyMultirange && a.form() == Form::Multirange)
-            }) && self.agrees(params, &assumed)
+            }) && self.agrees(&params_of(operator), &assumed)
         };
         let chosen = match operators.iter().position(exact) {
             Some(index) => Choice::One(index),
