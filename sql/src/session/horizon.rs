@@ -6,8 +6,8 @@
 //!
 //! A block that may write must poll before its first plain read, or it could fail although it only
 //! reads. But a poll involves every node, and short writers should involve only the nodes of their
-//! rows. A SERIALIZABLE block therefore polls only before a full scan if it begins with a write, or
-//! with a query after which the session has always written. Such a block must expect 40001 anyway.
+//! rows. A SERIALIZABLE block therefore polls only before a full scan if it begins with a write.
+//! Where polls are costly, so does one whose first query has always led the session to a write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,7 +108,7 @@ impl HorizonChoice {
         let has_failed = self.early_until.is_some_and(|end| engine.env.clock.monotonic() < end);
         match must_not_fail || has_failed {
             true => EarlyMove::BeforeAnyPlan,
-            false if self.expects_write() => EarlyMove::BeforeFullScan,
+            false if self.expects_write() && !open.txn.is_move_cheap() => EarlyMove::BeforeFullScan,
             false => EarlyMove::BeforePlainRead,
         }
     }

@@ -159,6 +159,11 @@ impl Txn {
         Ok(())
     }
 
+    /// True if that move should take one short round trip to a few nodes.
+    pub fn is_move_cheap(&self) -> bool {
+        self.sender.routing().is_horizon_cheap()
+    }
+
     /// True if the transaction has only read, and can still meet uncertain versions.
     pub fn is_uncertain_reader(&self) -> bool {
         self.state.is_uncertain() && self.has_only_read()

@@ -200,13 +200,26 @@ async fn a_serializable_block_that_only_reads_does_not_fail() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn blocks_that_always_write_stop_asking_other_nodes() {
+async fn a_block_that_begins_like_the_writers_and_only_reads_does_not_fail() {
+    beside_transfers(async |client| {
+        for _ in 0..17 {
+            run(client, "BEGIN; SELECT v FROM t WHERE k = 0").await;
+            run(client, "INSERT INTO quiet VALUES (1); ROLLBACK").await;
+        }
+        assert_eq!(sum_by_key(client, "BEGIN").await, Some(ROWS as i64));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocks_that_always_write_stop_asking_only_beside_a_failed_node() {
     const READ: &str = "BEGIN; SELECT v FROM t WHERE k = 1";
     const WRITE: &str = "UPDATE t SET v = v + 1 WHERE k = 1; COMMIT";
     const DELAY: Duration = Duration::from_millis(20);
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
-        let mut client = WireClient::open(&cluster, holder(&cluster).await).await.unwrap();
+        let gateway = holder(&cluster).await;
+        let mut client = WireClient::open(&cluster, gateway).await.unwrap();
         run(&mut client, "CREATE TABLE t (k INT PRIMARY KEY, v INT)").await;
         run(&mut client, "INSERT INTO t VALUES (1, 0)").await;
         sleep(Duration::from_secs(2)).await;
@@ -220,7 +233,11 @@ async fn blocks_that_always_write_stop_asking_other_nodes() {
             has_polled
         };
         for block in 0..20 {
-            assert_eq!(polls(READ, WRITE).await, block < 16, "block {block}");
+            assert!(polls(READ, WRITE).await, "block {block}");
+        }
+        cluster.crash(NODES.into_iter().find(|id| *id != gateway).unwrap()).await;
+        for block in 0..4 {
+            assert_eq!(polls(READ, WRITE).await, block == 0, "block {block} after the failure");
         }
         assert!(!polls(&format!("{READ} FOR UPDATE"), WRITE).await);
         assert!(polls("BEGIN; SELECT k, v FROM t WHERE k = 1", "COMMIT").await);
