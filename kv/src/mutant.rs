@@ -303,7 +303,7 @@ mutants! {
     LostVersionUnchecked "lost-version-unchecked" HotRows 4;
     /// A leaseholder moves a commit without repeating its checks (breaks
     /// CHECKED-COMMIT-1).
-    PushedCommitUnchecked "pushed-commit-unchecked" Keys 30;
+    PushedCommitUnchecked "pushed-commit-unchecked" Keys 10;
     /// A lease that returns to a node finds its earlier stocks (breaks STOCK-2). Seeds seldom move
     /// a lease back so soon: see `sql/tests/sessions/sequences.rs`.
     StockSurvivesLease "stock-survives-lease" Nowhere 0;

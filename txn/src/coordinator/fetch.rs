@@ -19,11 +19,8 @@ impl Txn {
     /// Like [`Txn::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
     #[kv::boxed]
     pub async fn fetch_rows(&mut self, mut keys: Rows) -> Result<Rows, TxnError> {
-        self.ensure_open()?;
-        self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.begin_plain_read()?;
         let (mut rows, mut last_yield) = (RowsBuilder::default(), keys.len());
-        self.select_snapshot();
         while let Some(found) = self.fetch_locally(&mut keys) {
             rows.append(found);
             if !keys.is_empty() && last_yield - keys.len() >= SLICE {

@@ -521,11 +521,8 @@ impl Txn {
         spans: &[std::ops::Range<Bytes>],
         limit: usize,
     ) -> Result<Vec<SpanPage>, TxnError> {
-        self.ensure_open()?;
-        self.ensure_no_span_deletion()?;
-        self.set_visible_sequence(self.statement.pinned);
+        self.begin_plain_read()?;
         let spans = spans.iter().map(|span| bound(span.start.clone())..bound(span.end.clone()));
-        self.select_snapshot();
         let read = self.read_spans(spans.collect(), limit).await;
         self.settle(read)
     }

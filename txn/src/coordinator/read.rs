@@ -120,20 +120,21 @@ impl Txn {
         if response.skipped {
             return Ok(None);
         }
-        self.note_read((key.clone(), successor(&key)), locked, std::iter::once(key.clone()));
-        let value = self.value_of(response, &key, lock)?;
-        self.note_row_lock(&key, locked, value.is_some());
-        self.keep_locked_row(&key, value.as_deref(), locked);
+        let value = self.accept_value(response, &key, locked, true)?;
         Ok(buffered.unwrap_or(value))
     }
 
-    /// Returns the value of a key in the answer to its get.
-    fn value_of(
+    /// Records the read of a key, and returns its value in the answer to its get.
+    fn accept_value(
         &mut self,
         response: Response,
         key: &Bytes,
-        lock: Option<RowLock>,
+        lock: Option<(RowLock, Replication)>,
+        is_tracked: bool,
     ) -> Result<Option<Bytes>, TxnError> {
+        if is_tracked {
+            self.note_read((key.clone(), successor(key)), lock, std::iter::once(key.clone()));
+        }
         let is_own = response.own_sequence > 0;
         let value = rows_of(response)?.into_value(key);
         if is_own && lock.is_some() && value.is_none() {
@@ -143,6 +144,8 @@ impl Txn {
             }
             self.found_deletions.insert(Bytes::copy_from_slice(key));
         }
+        self.note_row_lock(key, lock, value.is_some());
+        self.keep_locked_row(key, value.as_deref(), lock);
         Ok(value)
     }
 
@@ -302,17 +305,10 @@ impl Txn {
                     found.push(None);
                     continue;
                 }
-                if look.is_none() {
-                    let covered = (key.clone(), successor(key));
-                    self.note_read(covered, locked, std::iter::once(key.clone()));
-                }
                 if response.own_sequence > 0 {
                     own.push((key.clone(), response.own_sequence));
                 }
-                let value = self.value_of(response, key, lock)?;
-                self.note_row_lock(key, locked, value.is_some());
-                self.keep_locked_row(key, value.as_deref(), locked);
-                found.push(value);
+                found.push(self.accept_value(response, key, locked, look.is_none())?);
             }
             if read == 0 {
                 return Err(TxnError::Invalid("read batch returned no results".into()));
@@ -523,19 +519,8 @@ impl Txn {
         };
         let (mut responses, range) = self.read(at, lock, scan).await?;
         let response = responses.pop().expect("the sender counts answers");
-        let resume = response.resume.clone();
-        let found = rows_of(response)?;
-        let mut covered = clip(&range);
-        match (resume, order) {
-            (none, _) if none.is_empty() => {}
-            (resume, _) if resume <= covered.start || covered.end < resume => {
-                return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
-            }
-            (resume, Order::Ascending) => covered.end = resume,
-            (resume, Order::Descending) if resume < covered.end => covered.start = resume,
-            _ => return Err(TxnError::Invalid("scan made no progress".into())),
-        }
-        Ok((found, covered))
+        let covered = covered(clip(&range), &response.resume, order).ok_or_else(no_progress)?;
+        Ok((rows_of(response)?, covered))
     }
 
     /// Overlays the stored rows of one end of `span` with buffered writes, and records the read.
@@ -594,10 +579,7 @@ impl Txn {
         }
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let limit = limit.clamp(1, PAGE_ROWS) as u32;
-        let clip = |at: usize, range: &RangeDescriptor| Span {
-            start: spans[at].start.clone(),
-            end: (&spans[at].end).min(&range.end).clone(),
-        };
+        let read = |at: usize| PageRead::ascending(&spans[at], limit);
         let (mut done, mut bytes, mut may_fan_out) = (0, 0, true);
         while done < order.len() && bytes < SPANS_BYTES {
             let (at, span) = (order[done], &spans[order[done]]);
@@ -610,8 +592,7 @@ impl Txn {
                 continue;
             }
             if std::mem::take(&mut may_fan_out) && self.is_spread(&starts[done..]) {
-                let read = |at: &usize| PageRead::ascending(&spans[*at], limit);
-                let reads: Vec<_> = order[done..].iter().map(read).collect();
+                let reads: Vec<_> = order[done..].iter().copied().map(read).collect();
                 for page in self.read_together(&reads).await?.into_iter().map_while(|page| page) {
                     bytes += page.0.bytes();
                     pages[order[done]] = page;
@@ -624,25 +605,17 @@ impl Txn {
             let chunk = &order[done..done + count];
             let scans = |range: &RangeDescriptor| {
                 let here = chunk.iter().take_while(|at| range.contains_key(&spans[**at].start));
-                let scan = |span| Scan { span, limit, lock: false, mode: None, reverse: false };
-                here.map(|at| RequestKind::Scan(scan(clip(*at, range)))).collect()
+                here.map(|at| read(*at).request(&range.end)).collect()
             };
             let (responses, range) = self.read(ReadTarget::Key(&starts[done]), None, scans).await?;
             done += responses.len();
             for (&at, response) in chunk.iter().zip(responses) {
-                let Span { start, mut end } = clip(at, &range);
-                match &response.resume {
-                    resume if resume.is_empty() => {}
+                match self.accept_page(&read(at), &spans[at], &range.end, response)? {
+                    Some(page) => pages[at] = page,
+                    None if at == chunk[0] => return Err(no_progress()),
                     // The response was full before this scan.
-                    resume if *resume == start && at != chunk[0] => continue,
-                    resume if start < *resume && *resume <= end => end = resume.clone(),
-                    _ => {
-                        return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
-                    }
+                    None => {}
                 }
-                let covered = Span { start, end };
-                pages[at] =
-                    self.page_of(rows_of(response)?, covered, &spans[at], Order::Ascending, limit);
                 bytes += pages[at].0.bytes();
             }
         }
@@ -818,6 +791,21 @@ impl Txn {
             }
         }
     }
+}
+
+/// Returns the part of `span` that a scan has read before its `resume` key, if there is one.
+fn covered(span: Span, resume: &Bytes, order: Order) -> Option<Span> {
+    match order {
+        _ if resume.is_empty() => Some(span),
+        _ if *resume <= span.start => None,
+        Order::Ascending if *resume <= span.end => Some(Span { end: resume.clone(), ..span }),
+        Order::Descending if *resume < span.end => Some(Span { start: resume.clone(), ..span }),
+        _ => None,
+    }
+}
+
+fn no_progress() -> TxnError {
+    TxnError::Invalid("a scan resumes outside of its span".into())
 }
 
 fn rows_of(response: Response) -> Result<Rows, TxnError> {

@@ -14,7 +14,7 @@ use kv::api::Leaseholders;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 
-use super::{FAST_READS, SPANS_BYTES, SpanPage, rows_of};
+use super::{FAST_READS, SPANS_BYTES, SpanPage, covered, rows_of};
 use crate::api::{BatchRequest, Get, RequestKind, Response, Scan, Span};
 use crate::coordinator::Txn;
 use crate::coordinator::error::TxnError;
@@ -69,7 +69,7 @@ impl PageRead {
     }
 
     /// Returns the request for the range that has the start, and ends at `range_end`.
-    fn request(&self, range_end: &Bytes) -> RequestKind {
+    pub(super) fn request(&self, range_end: &Bytes) -> RequestKind {
         match self.clone() {
             PageRead::Key(key) => RequestKind::Get(Get { key, lock: false, mode: None }),
             PageRead::Span { start, end, reverse, limit } => {
@@ -315,29 +315,23 @@ impl Txn {
 
     /// Records the read of `span` that a response answers. Returns `None` if it made no progress,
     /// because earlier reads had filled the batch's response.
-    fn accept_page(
+    pub(super) fn accept_page(
         &mut self,
         read: &PageRead,
         span: &Range<Bytes>,
         range_end: &Bytes,
         response: Response,
     ) -> Result<Option<SpanPage>, TxnError> {
-        let mut covered = Span { start: span.start.clone(), end: range_end.min(&span.end).clone() };
-        let resume = response.resume.clone();
         let &PageRead::Span { reverse, limit, .. } = read else {
-            if !resume.is_empty() {
+            if !response.resume.is_empty() {
                 return Ok(None);
             }
             self.note_read((span.start.clone(), span.end.clone()), None, std::iter::empty());
             return Ok(Some((rows_of(response)?, None)));
         };
-        match reverse {
-            _ if resume.is_empty() => {}
-            false if covered.start < resume && resume <= covered.end => covered.end = resume,
-            true if covered.start < resume && resume < covered.end => covered.start = resume,
-            _ => return Ok(None),
-        }
         let order = if reverse { Order::Descending } else { Order::Ascending };
+        let asked = Span { start: span.start.clone(), end: range_end.min(&span.end).clone() };
+        let Some(covered) = covered(asked, &response.resume, order) else { return Ok(None) };
         Ok(Some(self.page_of(rows_of(response)?, covered, span, order, limit)))
     }
 }

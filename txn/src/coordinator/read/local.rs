@@ -73,7 +73,7 @@ impl Txn {
     }
 
     /// Prepares for a plain read, which must end with `settle`.
-    pub(super) fn begin_plain_read(&mut self) -> Result<(), TxnError> {
+    pub(in crate::coordinator) fn begin_plain_read(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.ensure_no_span_deletion()?;
         self.set_visible_sequence(self.statement.pinned);
