@@ -474,7 +474,7 @@ impl Txn {
         let response = sent.map_err(TxnError::from_send)?.response.responses.pop();
         let is_one_failure = response.and_then(|it| it.failed_lease).is_some_and(|of_anchor| {
             lost.iter().all(|(lease, since)| {
-                lease.holder == of_anchor.holder
+                (*lease == *of_anchor || lease.holder != 0 && lease.holder == of_anchor.holder)
                     && of_anchor.start <= since.raw()
                     && lease.end < since.saturating_add(TXN_EXPIRY).raw()
             })
