@@ -43,7 +43,7 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::Isolation;
 
-use self::actions::{LISTED_KEYS, conditions, listed};
+use self::actions::{conditions, listed, most_listed};
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
@@ -629,7 +629,7 @@ impl StatementContext<'_> {
             false => " for key share",
         };
         let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
-        let most = if types.len() == 1 { BATCH_ROWS } else { LISTED_KEYS };
+        let most = if types.len() == 1 { BATCH_ROWS } else { most_listed(&link.referred) };
         for keys in distinct.chunks(self.open.txn.page_rows(most)) {
             if keys.len() > 1 && types.len() > 1 {
                 let tests = conditions(&link.referred, keys);

@@ -9,7 +9,15 @@ use super::{BATCH_ROWS, Columns, Key, Link, arrays, encoded, own};
 use crate::context::{StatementContext, quote};
 
 /// The keys of a statement that lists them, and may compare each row with all.
-pub(super) const LISTED_KEYS: usize = 32;
+const LISTED_KEYS: usize = 32;
+/// From this many partitions on, a plan drops those that its one key rules out.
+const MANY_PARTITIONS: usize = 8;
+
+/// Returns how many keys a statement may list. Alternatives would make it lease every partition.
+pub(super) fn most_listed(columns: &Columns) -> usize {
+    let has_many = columns.table.family.children.len() >= MANY_PARTITIONS;
+    if has_many && columns.ids.len() > 1 { 1 } else { LISTED_KEYS }
+}
 
 /// Returns the last column of the keys as an array.
 fn last_values(keys: &[&Key]) -> Datum {
@@ -70,7 +78,7 @@ impl StatementContext<'_> {
             let values = [new_values, old_values].concat();
             return self.ask_held(&text, &types, &values).await.map(drop);
         }
-        if !meets && old.len() > 1 {
+        if !meets && old.len() > 1 && most_listed(&link.referring) > 1 {
             for (old, new) in old.chunks(LISTED_KEYS).zip(new.chunks(LISTED_KEYS)) {
                 let (tests, values) =
                     (conditions(&link.referring, old), [listed(old), listed(new)].concat());
@@ -79,7 +87,14 @@ impl StatementContext<'_> {
                     let case = |at: usize| format!("when {} then ${}", tests[at], number(at));
                     format!("case {} end", (0..tests.len()).map(case).collect::<Vec<_>>().join(" "))
                 });
-                let text = format!("update {table} set {set} where {}", tests.join(" or "));
+                let condition = match link.referring.all().next().filter(|_| width == 1) {
+                    Some((name, _)) => {
+                        let list: Vec<_> = (1..=tests.len()).map(|at| format!("${at}")).collect();
+                        format!("{} in ({})", quote(name), list.join(", "))
+                    }
+                    None => tests.join(" or "),
+                };
+                let text = format!("update {table} set {set} where {condition}");
                 self.ask_held(&text, &types.repeat(2 * tests.len()), &values).await?;
             }
             return Ok(());
@@ -105,7 +120,8 @@ impl StatementContext<'_> {
             let most = if array.is_some() { self.open.txn.page_rows(BATCH_ROWS) } else { 1 };
             let others = rest[1..].iter().take(most - 1);
             let count = 1 + others.take_while(|key| key[..last] == first[..last]).count();
-            let next = &rest[..rest.len().min(self.open.txn.page_rows(LISTED_KEYS))];
+            let next =
+                &rest[..rest.len().min(self.open.txn.page_rows(most_listed(&link.referring)))];
             if count < next.len() {
                 let tests = conditions(&link.referring, next);
                 let text = format!("{what} where {}", tests.join(" or "));
