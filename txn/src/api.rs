@@ -131,6 +131,10 @@ pub trait LocalServer: Send + Sync {
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
 
+    /// Releases a transaction's unreplicated locks on a key. Returns false, without effect, if a batch
+    /// is needed.
+    fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool;
+
     /// Draws from a stock. Returns `None`, without effect, if a batch is needed.
     fn fast_draw(&self, draw: &Draw) -> Option<Drawn>;
 

@@ -48,6 +48,7 @@ use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, RequestKind, Resolve,
     ShowLocks, Span, TxnMeta,
 };
+use crate::observer::{self, TxnEvent};
 use crate::sync::{Mutex, MutexGuard};
 
 /// A session's locks. Released on drop.
@@ -69,6 +70,8 @@ struct State {
     pending: BTreeMap<u32, Grant>,
     /// A task is running [`replicate_pending`].
     is_replicating: bool,
+    /// A batch was sent, which may arrive late or have written the record.
+    has_sent: bool,
 }
 
 /// Replicates the locks that have lasted for a whole pause, until none is pending (TXN-SESSION-4).
@@ -85,7 +88,9 @@ async fn replicate_pending(sender: Sender, shared: Weak<Mutex<State>>, mut due: 
             let grants: Vec<Grant> = state.pending.range(..due).map(|(_, it)| it.clone()).collect();
             due = state.next;
             let now = sender.env.clock.now().raw();
-            (grants, TxnMeta { read_ts: now, write_ts: now, ..state.meta.clone() }, beats.state())
+            let heartbeats = beats.state();
+            state.has_sent |= !grants.is_empty();
+            (grants, TxnMeta { read_ts: now, write_ts: now, ..state.meta.clone() }, heartbeats)
         };
         if grants.is_empty() {
             continue;
@@ -137,6 +142,7 @@ impl SessionLocks {
             has_locked: false,
             pending: BTreeMap::new(),
             is_replicating: false,
+            has_sent: false,
         };
         SessionLocks { sender, state: Arc::new(Mutex::new(state)) }
     }
@@ -159,6 +165,11 @@ impl SessionLocks {
         let mut asked = LockRequestGuard { locks: self, number, key, is_answered: false };
         let is_alone = self.sender.is_single_node.get().is_some_and(|test| test());
         let mut is_async = is_alone && self.sender.env.version.is_active(Gate::StoredLocks);
+        if is_async && !self.is_lost() && self.lock_here(key, lock, number) {
+            asked.is_answered = true;
+            return Ok(number);
+        }
+        self.state().has_sent = true;
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();
         let mut deadline = self.sender.deadline_in(self.sender.config.op_timeout);
@@ -227,6 +238,19 @@ impl SessionLocks {
             self.state().has_locked = true;
             return Ok(number);
         }
+    }
+
+    /// Takes a free lock from this node's memory, without a batch.
+    fn lock_here(&self, key: &Bytes, lock: RowLock, number: u32) -> bool {
+        let since = self.sender.env.clock.now();
+        let txn = TxnMeta { read_ts: since.raw(), write_ts: since.raw(), ..self.owner() };
+        let mode = lock.mode(number, Replication::Async);
+        if self.sender.here().and_then(|here| here.fast_lock(&txn, key, mode)).is_none() {
+            return false;
+        }
+        self.note_pending(Grant { key: key.clone(), number, strength: lock.strength, since });
+        self.state().has_locked = true;
+        true
     }
 
     /// Schedules the replication of a lock that was granted from memory (TXN-SESSION-4).
@@ -307,6 +331,7 @@ impl SessionLocks {
             let mut state = self.state();
             state.locks.remove(&number);
             state.pending.remove(&number);
+            state.has_sent = true;
             state.meta.id.clone()
         };
         let numbers = LockNumbers { first: number, last: number };
@@ -335,13 +360,33 @@ impl SessionLocks {
         self.state().meta.clone()
     }
 
-    /// Releases all locks in the background.
+    /// After [`SessionLocks::end`], returns whether this can take new locks, which then share its
+    /// background task.
+    pub fn is_reusable(&self) -> bool {
+        let state = self.state();
+        !state.has_sent && state.next < u32::MAX / 2
+    }
+
+    /// Releases all locks, if necessary in the background.
     pub fn end(&self) -> Option<Released> {
         let mut state = self.state();
         let heartbeater = state.heartbeater.take()?;
         if !state.has_locked && heartbeater.is_first_beat_queued() {
             return None;
         }
+        if !state.has_sent
+            && heartbeater.is_first_beat_queued()
+            && let Some(here) = self.sender.here()
+        {
+            observer::report(&self.sender.env, || TxnEvent::Abandoned(state.meta.id.clone()));
+            if state.locks.values().all(|key| here.fast_unlock(&state.meta, key)) {
+                state.locks.clear();
+                state.pending.clear();
+                state.has_locked = false;
+                return None;
+            }
+        }
+        state.has_sent = true;
         let mut keys: Vec<_> = std::mem::take(&mut state.locks).into_values().collect();
         // The anchor's lock may already be released, but the record remains.
         keys.push(state.meta.anchor.clone());

@@ -102,6 +102,10 @@ impl LocalServer for ServerState {
         self.try_lock(txn, key, mode)
     }
 
+    fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool {
+        self.try_unlock(txn, key)
+    }
+
     fn fast_draw(&self, draw: &Draw) -> Option<Drawn> {
         let span =
             LatchSpan { start: draw.key.clone(), end: keys::successor(&draw.key), write: false };

@@ -85,6 +85,18 @@ impl ServerState {
         Some(FastRead { value })
     }
 
+    /// See [`crate::api::LocalServer::fast_unlock`].
+    pub(super) fn try_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool {
+        let span = Span { start: key.clone(), end: keys::successor(key) };
+        let Some(_latched) = self.try_latch(txn, span, true) else { return false };
+        // A drain stores locks without telling their owners.
+        if self.locks.is_replicated(key, &txn.id) || self.locks.may_be_spilled(key) {
+            return false;
+        }
+        self.locks.release(key, &txn.id);
+        true
+    }
+
     fn try_latch(&self, txn: &TxnMeta, span: Span, write: bool) -> Option<(LatchGuard, Leased)> {
         let span = LatchSpan { start: span.start, end: span.end, write };
         let (latch, wait) = self.latches.enter(std::slice::from_ref(&span));

@@ -68,6 +68,8 @@ struct State {
     database: DatabaseId,
     /// None: the session has no lock.
     cluster: Option<Arc<SessionLocks>>,
+    /// An earlier value of `cluster` that can serve again.
+    spare: Option<Arc<SessionLocks>>,
     /// Held cluster locks, with their IDs and counts.
     held: BTreeMap<Name, (u32, Counts)>,
     /// The counts before the current statement, for retrying it (ADVISORY-2).
@@ -95,7 +97,8 @@ impl State {
         let free: Vec<_> = self.held.extract_if(.., |_, (_, c)| *c == Counts::default()).collect();
         let Some(cluster) = &self.cluster else { return Vec::new() };
         if self.held.is_empty() {
-            let ended = self.cluster.take().and_then(|cluster| cluster.end());
+            let ended = cluster.end();
+            self.spare = self.cluster.take().filter(|cluster| cluster.is_reusable());
             return ended.into_iter().collect();
         }
         let unlock = |((key, _), (number, _)): (Name, (u32, Counts))| {
@@ -111,6 +114,7 @@ impl SessionAdvisory {
         let state = Mutex::new(State {
             database,
             cluster: None,
+            spare: None,
             held: BTreeMap::new(),
             undo: BTreeMap::new(),
             is_changed: false,
@@ -160,6 +164,9 @@ impl SessionAdvisory {
             };
             state.release_all()
         };
+        if released.is_empty() {
+            return;
+        }
         // A timeout needs no handling.
         let _ = Box::pin(clock.timeout(RELEASE, futures::future::join_all(released))).await;
     }
@@ -288,7 +295,8 @@ impl StatementAdvisory<'_> {
     fn cluster(&self) -> Arc<SessionLocks> {
         let mut state = self.session.state();
         let new = || Arc::new(self.db.session_locks(self.connection));
-        state.cluster.get_or_insert_with(new).clone()
+        let State { cluster, spare, .. } = &mut *state;
+        cluster.get_or_insert_with(|| spare.take().unwrap_or_else(new)).clone()
     }
 
     /// Acquires a lock. Returns false if it is unavailable.

@@ -544,3 +544,23 @@ async fn a_single_node_logs_only_the_session_locks_that_last() {
     sleep(2 * ROUND).await;
     assert!(session.is_lost());
 }
+
+#[tokio::test(start_paused = true)]
+async fn brief_session_locks_on_a_single_node_need_no_batch() {
+    let (cluster, remote) = start(None).await;
+    let local = db(&cluster).beside(cluster.server().local_server());
+    local.detect_single_node(|| true);
+    let (session, key, before) = (local.session_locks(1), Bytes::from("b"), cluster.sent().len());
+    for _ in 0..3 {
+        session.lock(&key, RowLock::UPDATE, None, None).await.unwrap();
+        assert_eq!(cluster.server().locked_keys(), 1);
+        assert!(session.end().is_none() && session.is_reusable());
+        assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (before, 0));
+    }
+    session.lock(&key, RowLock::UPDATE, None, None).await.unwrap();
+    sleep(2 * ROUND).await;
+    cluster.change_lease(&key);
+    assert!(is_locked(&remote, "b").await);
+    session.end().unwrap().await.unwrap();
+    assert!(!is_locked(&remote, "b").await && !session.is_reusable());
+}
