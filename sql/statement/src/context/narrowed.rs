@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableId;
-use sql_plan::{Expr, Node, Plan, VariantKey, node};
+use sql_plan::{Expr, Leaves, Node, Plan, VariantKey, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
@@ -71,7 +71,20 @@ fn narrowed(plan: &Plan, params: &[Datum]) -> Option<Plan> {
     variant.refused_writes.retain(|(id, _)| kept.contains(id));
     variant.only_filled.retain(|id| kept.contains(id));
     variant.pruned_parents.clone_from(&plan.variants.parents);
-    variant.ctes.iter_mut().chain([&mut variant.root]).for_each(|root| prune(root, params));
+    for root in variant.ctes.iter_mut().chain([&mut variant.root]) {
+        prune(root, params);
+        // A row that cannot move is written where a scan has found it.
+        if let Node::Update(node::Update { leaves: Some(leaves), .. })
+        | Node::Delete(node::Delete { leaves: Some(leaves), .. }) = root
+            && leaves.division.is_none()
+        {
+            let all: Vec<_> =
+                leaves.all.iter().filter(|it| kept.contains(&it.table.id)).cloned().collect();
+            if !all.is_empty() {
+                *leaves = Arc::new(Leaves { all, division: None });
+            }
+        }
+    }
     Some(variant)
 }
 
