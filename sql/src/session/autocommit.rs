@@ -1,12 +1,14 @@
 //! Runs a prepared query that is a whole transaction under its permit
-//! (`sql_statement::context::autocommit`). The session stays idle meanwhile.
+//! (`sql_statement::context::autocommit`), or by repeating its call. The session stays idle meanwhile.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use sql_exec::sink::ResultSink;
+use sql_parse::Statement;
 use sql_plan::Plan;
-use sql_statement::context::autocommit::{self, Permits};
-use sql_statement::context::remote::is_elsewhere;
+use sql_statement::context::autocommit::{self, Permit, Permits};
+use sql_statement::context::remote::{self, Site};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -15,7 +17,30 @@ use super::context::session_context;
 use super::portal::Prepared;
 use super::reply::{report_parameters, statement_timeout, unknown_cursor};
 
+/// How a query runs without a transaction of its session.
+enum Shortcut {
+    Permit(Arc<Permit>),
+    Call(Site),
+}
+
 impl Session {
+    fn find_shortcut(&self, prepared: &Prepared) -> Option<(Arc<Plan>, Shortcut)> {
+        let params = &self.portals.get("")?.params;
+        let stays = |plan: &Plan| {
+            !self.may_call() || remote::other_site(&session_context!(self), plan, params).is_none()
+        };
+        if let Some((plan, permit)) = prepared.permitted_plan(params).filter(|it| stays(&it.0)) {
+            return Some((plan, Shortcut::Permit(permit)));
+        }
+        let statement = prepared.statement().filter(|_| self.calls.has_kept_calls());
+        let Some(Statement::Query(query)) = statement else { return None };
+        let generic = prepared.plan(self.settings.present())?;
+        let (plan, site) =
+            self.calls.repeatable(&session_context!(self), query, generic, params)?;
+        // The call may be that of a statement which was prepared after the result type changed.
+        (prepared.shown() == &plan.columns[..]).then_some((plan, Shortcut::Call(site)))
+    }
+
     /// Runs and commits the unnamed portal, and returns the number of rows sent. Returns `None`,
     /// without effect, if it must run in the ordinary way.
     pub(super) async fn read_alone(
@@ -23,20 +48,20 @@ impl Session {
         prepared: &Prepared,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Option<u64>> {
-        let permitted = self.portals.get("").and_then(|it| prepared.permitted_plan(&it.params));
-        let Some((plan, permit)) = permitted else { return Ok(None) };
-        if self.may_call()
-            && let Some(portal) = self.portals.get("")
-            && is_elsewhere(&session_context!(self), &plan, &portal.params)
-        {
-            return Ok(None);
-        }
+        let Some((plan, shortcut)) = self.find_shortcut(prepared) else { return Ok(None) };
         self.recorder.note_plan(&plan);
         let limit = self.start_timer();
         let sent = {
             let params = &self.portals.get("").ok_or_else(|| unknown_cursor(""))?.params;
-            let (session, blank) = (session_context!(self), &mut self.blank);
+            let (session, blank, calls) =
+                (session_context!(self), &mut self.blank, &mut self.calls);
             let send = pin!(async {
+                let permit = match shortcut {
+                    Shortcut::Permit(permit) => permit,
+                    Shortcut::Call(site) => {
+                        return remote::repeat(&session, calls, &plan, site, params, sink).await;
+                    }
+                };
                 let Some(rows) = permit.read(&session, blank, &plan, params).await? else {
                     return Ok(None);
                 };

@@ -629,24 +629,31 @@ async fn a_repeated_query_follows_writes_privileges_and_the_schema() {
     let (nodes, mut client, mut other) = Nodes::start(None).await;
     ok(&mut other, "create role r; grant select on t to r").await;
     ok(&mut client, "set role r").await;
-    let query = "select * from t where k = $1";
-    for (change, row) in
-        [("", "1,0"), (INCREMENT, "1,1"), ("alter table t add w int default 7", "1,1,7")]
+    let query = "select k, v from t where k = $1";
+    client.parse("q", query, &[]).await.expect("Parse succeeds");
+    let again = async |client: &mut Session, key: &str| {
+        let mut output = Transcript::default();
+        client.bind("", "q", &[text(key)]).await.expect("Bind succeeds");
+        let executed = client.execute("", 0, true, &mut output).await;
+        client.sync().await.expect("Sync succeeds");
+        executed.map_or_else(|error| code_of(error.state).to_owned(), |_| output.lines[0].clone())
+    };
+    let swap = "alter table t rename v to w; alter table t add v int default 7";
+    for (change, expected) in
+        [("", ["1,0", "2,0"]), (INCREMENT, ["1,1", "2,0"]), (swap, ["1,7", "2,7"])]
     {
         ok(&mut other, change).await;
-        prepared(&mut client, query, &["1"]).await;
+        assert_eq!(again(&mut client, "1").await, expected[0]);
         let before = nodes.calls();
-        for _ in 0..3 {
-            assert_eq!(prepared(&mut client, query, &["1"]).await, [row, "SELECT 1"]);
+        for _ in 0..2 {
+            assert_eq!([again(&mut client, "1").await, again(&mut client, "2").await], expected);
         }
-        assert_eq!(nodes.calls() - before, 3, "{change}");
+        assert_eq!(nodes.calls() - before, 4, "{change}");
     }
+    fail(&nodes.cluster, "call", SendFault::Lost);
+    assert_eq!(again(&mut client, "1").await, "1,7");
     ok(&mut other, "revoke select on t from r").await;
-    assert_eq!(state(&mut client, "select * from t where k = 1").await, "42501");
-    client.parse("", query, &[]).await.expect("Parse succeeds");
-    client.bind("", "", &[text("1")]).await.expect("Bind succeeds");
-    let executed = client.execute("", 0, true, &mut Transcript::default()).await.map(drop);
-    assert_eq!(executed.map_err(|error| code_of(error.state)), Err("42501"));
+    assert_eq!(again(&mut client, "1").await, "42501");
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,9 +15,10 @@ mod deferred;
 mod gateway;
 mod host;
 mod kept;
+mod repeated;
 mod site;
 mod wire;
 
-pub use gateway::{CallHistory, Request, Sent, choose_site, route, send, send_checks};
+pub use gateway::{CallHistory, Request, Sent, choose_site, repeat, route, send, send_checks};
 pub use host::Host;
-pub use site::{Site, is_elsewhere};
+pub use site::{Site, other_site};

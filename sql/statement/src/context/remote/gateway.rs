@@ -1,6 +1,7 @@
 //! Sends a statement to its leaseholder, and applies the reply.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -24,12 +25,13 @@ use txn::db::{CallOutcome, RetryCause, TxnError};
 use txn::version::Gate;
 
 use super::deferred;
-use super::site::{Demand, NO_TABLE, SESSION_STATE, SEVERAL, Site, site_of_tables};
+use super::repeated::KeptCalls;
+use super::site::{Demand, NO_TABLE, SESSION_STATE, SEVERAL, Site, other_site, site_of_tables};
 use super::wire::{self, Call, Identity, Output, SequenceValue, Written};
 use crate::clock_literals::FirstRuns;
 use crate::context::sequences::StatementSequences;
 use crate::context::transaction::OpenTxn;
-use crate::context::{SessionContext, StatementContext};
+use crate::context::{SessionContext, StatementContext, variants};
 
 /// The time that a host gives a statement before its commit. No message cancels it there.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
@@ -91,6 +93,7 @@ pub type Sent = Result<u64, &'static str>;
 pub struct CallHistory {
     identity: Option<(SettingsEpoch, Bytes)>,
     declined: BTreeMap<u64, Declined>,
+    kept: KeptCalls,
 }
 
 /// A statement that is tried again at growing intervals.
@@ -102,6 +105,28 @@ struct Declined {
 }
 
 impl CallHistory {
+    /// False if [`Self::repeatable`] can find nothing.
+    pub fn has_kept_calls(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
+    /// Returns the plan and the site of a prepared query whose last call can be sent again.
+    pub fn repeatable(
+        &self,
+        session: &SessionContext<'_>,
+        query: &Query,
+        generic: Arc<Plan>,
+        params: &[Datum],
+    ) -> Option<(Arc<Plan>, Site)> {
+        let plan = variants::known(generic, params)?;
+        self.kept.find(session, &plan)?;
+        let is_plain = session.resources.advisory.is_empty()
+            && !has_fixed_literals(session, query)
+            && row_bytes(params) <= MAX_INPUT_BYTES;
+        let site = other_site(session, &plan, params).filter(|_| is_plain)?;
+        Some((plan, site))
+    }
+
     fn identity(&mut self, session: &SessionContext<'_>) -> Bytes {
         let (engine, epoch) = (session.engine, &session.settings.present().epoch);
         self.identity.take_if(|(known, _)| known != epoch);
@@ -184,8 +209,7 @@ pub fn choose_site(
     }
     if query.kind == QueryKind::Call
         || map.current_of().is_some()
-        || map.literal_time.is_some()
-        || map.earlier_format(&present.time_zone, present.style).is_some()
+        || has_fixed_literals(session, query)
         || demand.runs_code && (request.has_cursors || open.has_function_cursors())
     {
         return Err(SESSION_STATE);
@@ -194,6 +218,12 @@ pub fn choose_site(
         return Err("the statement's text or parameters are large");
     }
     Ok(site)
+}
+
+/// True if the query's literals keep the time or the settings of its preparation.
+fn has_fixed_literals(session: &SessionContext<'_>, query: &Query) -> bool {
+    let (present, map) = (session.settings.present(), &query.source_map);
+    map.literal_time.is_some() || map.earlier_format(&present.time_zone, present.style).is_some()
 }
 
 fn check_enabled(session: &SessionContext<'_>, open: &OpenTxn) -> Result<(), &'static str> {
@@ -265,7 +295,7 @@ pub async fn send_checks(
         history.identity(&cx.session),
         cx.session.settings.present().statement_timeout,
     );
-    let called = exchange(cx, (site, Call { checks, is_first: false, ..state }), false).await?;
+    let called = exchange(cx, (site, &Call { checks, is_first: false, ..state }), false).await?;
     let (CallOutcome::Ran(loan), Ok(output)) = (called.0, Output::decode(called.1)) else {
         return Ok(());
     };
@@ -319,10 +349,14 @@ pub async fn send(
     // Only a declined call gives the values back, so that none is used twice.
     let mut ahead = session.resources.sequences.replace_ahead(Default::default());
     call.drawn = ahead.iter().map(SequenceValue::of).collect();
-    let (outcome, output) = exchange(cx, (site, call), may_commit).await?;
+    let (outcome, output) = exchange(cx, (site, &call), may_commit).await?;
     let mut output = Output::decode(output).map_err(|_| from_txn(TxnError::Ambiguous))?;
     let declined = match outcome {
-        CallOutcome::Committed(_) | CallOutcome::Read => None,
+        CallOutcome::Committed(_) => None,
+        CallOutcome::Read => {
+            history.kept.keep(&session, request.plan, call, request.timeout);
+            None
+        }
         CallOutcome::Ran(loan) => (!accept(cx, *loan, &output).await?).then_some(Decline::Schema),
         // Another call costs less than the statement's locks and commit would from here.
         CallOutcome::Declined(Decline::Conflict) if may_commit && output.drawn.is_empty() => {
@@ -343,7 +377,11 @@ pub async fn send(
     } else if let Some(key) = key {
         history.declined.remove(&key);
     }
-    match deliver(cx, request, &mut output, sink).await {
+    let columns =
+        request.explain.map_or(&request.plan.columns[..], |it| std::slice::from_ref(it.1));
+    // The commit of an optimistic statement may still ask for another attempt.
+    let may_flush = !cx.open.txn.is_optimistic();
+    match deliver(&session, columns, may_flush, &mut output, sink).await {
         // No error may claim that a committed statement has failed.
         Err(cause) if cx.open.is_committing() => {
             let text = "the statement was committed, but its result could not be returned";
@@ -352,6 +390,27 @@ pub async fn send(
         }
         delivered => delivered.map(|()| Ok(output.count)),
     }
+}
+
+/// Sends the call that [`CallHistory::repeatable`] has found, and returns the number of rows. Returns
+/// `None`, without effect, if the query must run in the ordinary way.
+#[txn::boxed]
+pub async fn repeat(
+    session: &SessionContext<'_>,
+    history: &mut CallHistory,
+    plan: &Plan,
+    site: Site,
+    params: &[Datum],
+    sink: &mut dyn ResultSink,
+) -> SqlResult<Option<u64>> {
+    let Some(kept) = history.kept.find(session, plan) else { return Ok(None) };
+    let Some(mut output) = kept.send(session, site, params).await else {
+        history.kept.forget(plan);
+        return session.interrupt.check().map(|()| None);
+    };
+    plan.types.hold();
+    deliver(session, &plan.columns, true, &mut output, sink).await?;
+    Ok(Some(output.count))
 }
 
 fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -> SqlResult<Call> {
@@ -411,7 +470,7 @@ fn describe_state(cx: &StatementContext<'_>, identity: Bytes, timeout: Option<Du
 /// Makes the call. One that may commit counts as the session's commit while it is in flight.
 async fn exchange(
     cx: &mut StatementContext<'_>,
-    (site, call): (Site, Call),
+    (site, call): (Site, &Call),
     may_commit: bool,
 ) -> SqlResult<(CallOutcome, Bytes)> {
     let (session, open) = (&cx.session, &mut *cx.open);
@@ -463,26 +522,23 @@ async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> S
 
 /// Passes the statement's effects to the session, and its rows or its error to the client.
 async fn deliver(
-    cx: &mut StatementContext<'_>,
-    request: &Request<'_>,
+    session: &SessionContext<'_>,
+    columns: &[OutputColumn],
+    may_flush: bool,
     output: &mut Output,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
-    let resources = cx.session.resources;
+    let resources = session.resources;
     resources.sequences.note_values(output.drawn.iter().map(|it| (TableId(it.id), it.value)))?;
     output.notices.drain(..).try_for_each(|notice| resources.advisory.raise(notice.into()))?;
     if let Some(error) = output.error.take() {
         return Err(error.into());
     }
-    let columns =
-        request.explain.map_or(&request.plan.columns[..], |it| std::slice::from_ref(it.1));
     let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
     // A slow client keeps the whole result here.
-    let mut held = cx.session.engine.memory.statement(usize::MAX).reserve();
+    let mut held = session.engine.memory.statement(usize::MAX).reserve();
     held.grow(output.values.len())?;
     let mut values = &output.values[..];
-    // The commit of an optimistic statement may still ask for another attempt.
-    let may_flush = !cx.open.txn.is_optimistic();
     for _ in 0..output.rows {
         sink.row(&wire::take_values(&mut values, &types)?)?;
         if may_flush && sink.is_full() {

@@ -298,11 +298,9 @@ pub(super) fn site_of_tables(session: &SessionContext<'_>, tables: &[TableId]) -
     }
 }
 
-/// Returns whether a query that has run before would now go to another node.
-pub fn is_elsewhere(session: &SessionContext<'_>, plan: &Plan, params: &[Datum]) -> bool {
-    let demand = plan
-        .compiled
-        .demand::<Demand>()
-        .filter(|_| !session.settings.present().never_runs_remotely);
-    demand.is_some_and(|demand| demand.site(session, params, &|_| false, false).is_ok())
+/// Returns the node to which a query that has run before would now go, unless it stays here.
+pub fn other_site(session: &SessionContext<'_>, plan: &Plan, params: &[Datum]) -> Option<Site> {
+    let demand = plan.compiled.demand::<Demand>();
+    let demand = demand.filter(|_| !session.settings.present().never_runs_remotely)?;
+    demand.site(session, params, &|_| false, false).ok()
 }
