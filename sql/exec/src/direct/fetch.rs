@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::{OrSql, of_table};
 use sql_values::error::SqlResult;
@@ -14,6 +15,8 @@ const MAX_READS: usize = 2_048;
 const MAX_ROUNDS: usize = 48;
 /// No round follows once the results have this size, half that of a scan's page.
 const MAX_BYTES: usize = 2 << 20;
+/// Local reads beyond this size are repeated in each pass.
+const MAX_KEPT_BYTES: usize = 128 << 10;
 /// The approximate size of a result without its rows.
 const ENTRY_BYTES: usize = 256;
 
@@ -25,6 +28,7 @@ pub(super) struct Fetches {
     tables: Vec<Arc<TableDescriptor>>,
     pub(super) found: BTreeMap<PageRead, SpanPage>,
     bytes: usize,
+    kept_bytes: usize,
     rounds: usize,
 }
 
@@ -35,6 +39,31 @@ impl Fetches {
         }
         if self.wanted.len() < MAX_READS {
             self.wanted.insert(read);
+        }
+    }
+
+    /// True once a read has needed a round. Further passes are then likely.
+    pub(super) fn has_waited(&self) -> bool {
+        self.rounds > 0 || !self.wanted.is_empty()
+    }
+
+    pub(super) fn is_wanted(&self, read: &PageRead) -> bool {
+        self.wanted.contains(read)
+    }
+
+    /// Keeps the result of a local read, so that later passes need not repeat it.
+    pub(super) fn keep(&mut self, read: PageRead, page: SpanPage) {
+        self.kept_bytes += ENTRY_BYTES + page.0.bytes();
+        if self.kept_bytes <= MAX_KEPT_BYTES {
+            self.found.insert(read, page);
+        }
+    }
+
+    /// As [`Fetches::keep`], for one key.
+    pub(super) fn keep_value(&mut self, key: &Bytes, value: Option<&Bytes>) {
+        if self.kept_bytes + value.map_or(0, Bytes::len) <= MAX_KEPT_BYTES {
+            let rows = value.map(|value| (key, value.clone())).into_iter().collect();
+            self.keep(PageRead::Key(key.clone()), (rows, None));
         }
     }
 

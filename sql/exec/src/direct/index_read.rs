@@ -142,25 +142,48 @@ impl<'p> IndexRead<'p> {
     }
 
     fn get(&self, key: &Bytes, frame: &mut Frame<'_>) -> Step<Option<Bytes>> {
-        if !frame.fetches.found.is_empty()
-            && let Some((rows, _)) = frame.fetches.found.get(&PageRead::Key(key.clone()))
-        {
-            return Ok(rows.clone().into_value(key));
+        let has_waited = frame.fetches.has_waited();
+        if has_waited {
+            let read = PageRead::Key(key.clone());
+            if let Some((rows, _)) = frame.fetches.found.get(&read) {
+                return Ok(rows.clone().into_value(key));
+            }
+            if frame.fetches.is_wanted(&read) {
+                return Err(Stop::Blocked);
+            }
         }
         let value = frame.txn.try_get(key).or_sql()?;
-        value.ok_or_else(|| self.block(PageRead::Key(key.clone()), frame))
+        let value = value.ok_or_else(|| self.block(PageRead::Key(key.clone()), frame))?;
+        if has_waited {
+            frame.fetches.keep_value(key, value.as_ref());
+        }
+        Ok(value)
     }
 
     fn get_all(&self, keys: &[Bytes], frame: &mut Frame<'_>) -> Step<Vec<Option<Bytes>>> {
         if keys.len() > 1
-            && frame.fetches.found.is_empty()
+            && !frame.fetches.has_waited()
             && let Some(values) = frame.txn.try_get_many(keys).or_sql()?
         {
             return frame.spend(keys.len()).map(|()| values);
         }
-        let mut values = Vec::with_capacity(keys.len());
-        frame.each(keys.len(), |at, frame| self.get(&keys[at], frame).map(|it| values.push(it)))?;
-        Ok(values)
+        let (mut values, mut waits) = (Vec::with_capacity(keys.len()), Waits::reading(true));
+        for (at, key) in keys.iter().enumerate() {
+            frame.spend(1)?;
+            match self.get(key, frame) {
+                // The round reads the local keys among the rest faster, range by range.
+                Err(Stop::Blocked) if !frame.txn.has_writes() => {
+                    for read in keys[at + 1..].iter().cloned().map(PageRead::Key) {
+                        if !frame.fetches.found.contains_key(&read) {
+                            frame.fetches.want(read, &self.scan.table);
+                        }
+                    }
+                    return Err(Stop::Blocked);
+                }
+                value => values.extend(waits.pass(value)?),
+            }
+        }
+        waits.end(values)
     }
 
     fn page(&self, span: Range<Bytes>, limit: u32, frame: &mut Frame<'_>) -> Step<SpanPage> {
@@ -174,7 +197,11 @@ impl<'p> IndexRead<'p> {
         }
         let order = if reverse { Order::Descending } else { Order::Ascending };
         let page = frame.txn.try_scan(&span, order, limit).or_sql()?;
-        page.ok_or_else(|| self.block(read(), frame))
+        let page = page.ok_or_else(|| self.block(read(), frame))?;
+        if frame.fetches.has_waited() {
+            frame.fetches.keep(read(), page.clone());
+        }
+        Ok(page)
     }
 
     /// Appends the columns of a stored row or, for an index-only scan, of an entry.
