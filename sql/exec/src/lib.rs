@@ -565,6 +565,13 @@ impl Execution {
             && (program.is_single_row || is_write && self.shared.profile.is_none());
         // A program cannot spill.
         if matches!(self.state, State::New) && !plan.in_batches {
+            if self.shared.profile.is_none()
+                && self.wanted.is_none()
+                && let Some(rows) = program.catalog_rows(plan, txn, ctx).transpose()
+            {
+                self.state = State::Ended;
+                return rows.map(Output::Rows);
+            }
             let has_room = |_: &_| !self.shared.pool.should_spill(MAX_SHORT_BYTES - 1);
             self.shared.subprograms = program.parts(plan).filter(has_room);
         }

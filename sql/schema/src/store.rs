@@ -222,7 +222,7 @@ pub struct TxnCatalog {
     databases: Option<Vec<Database>>,
     used: BTreeMap<TableId, Used>,
     names: BTreeMap<QualifiedName, TableId>,
-    /// `names` may lack the tables that have a [`Used::period`].
+    /// `names` may lack the tables that are browsed or have a [`Used::period`].
     lacks_names: bool,
     /// Leased objects that another transaction has dropped (`objects`).
     dropped: Vec<TableId>,
@@ -411,9 +411,10 @@ impl TxnCatalog {
         used.table.types.hold();
         let Header { id, schema, name, .. } = &*used.table;
         // Every statement of a plain role enters the roles, and none asks for them by name.
-        if *id != ROLES {
+        if *id != ROLES && !used.is_browsed {
             self.names.insert((schema.clone(), name.clone()), *id);
         }
+        self.lacks_names |= used.is_browsed;
         self.used.insert(*id, used);
     }
 

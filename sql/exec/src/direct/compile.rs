@@ -48,7 +48,7 @@ pub(super) struct Query {
     pub(super) is_point: bool,
     pub(super) calls_functions: bool,
     pub(super) has_subqueries: bool,
-    /// It can only be a part of a plan (DIRECT-6), because a short query's context is incomplete.
+    /// It runs only within an execution (DIRECT-6), because a short query's context is incomplete.
     pub(super) needs_statement: bool,
     /// How often in a row it has met many rows.
     pub(super) misses: AtomicU32,
@@ -125,10 +125,13 @@ fn supports(node: &Node) -> bool {
     match node {
         Node::Values(_) | Node::Filter(_) | Node::Project(_) | Node::Materialize(_) => true,
         Node::Scan(scan) => !scan.is_locking() && scan.search.is_none(),
-        // Without an outer row these run once, and often have many rows.
+        // Without a key or an outer row, these often have many rows.
         Node::VirtualScan(scan) => {
             let is_stored = [LARGE_OBJECT_HEADERS, LARGE_OBJECT_PAGES].contains(&scan.table.id);
-            scan.table.is_virtual() && !is_stored && node.is_correlated()
+            let is_small =
+                matches!(scan.table.name.as_str(), "pg_namespace" | "pg_am" | "pg_roles");
+            let has_few = is_small || node.is_correlated() || scan.object_keys().next().is_some();
+            scan.table.is_virtual() && !is_stored && has_few
         }
         Node::TableFunction(functions) => {
             let is_pure = |call: &node::SetCall| {

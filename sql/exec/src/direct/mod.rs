@@ -32,7 +32,9 @@ mod subprograms;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use sql_catalog::CatalogPreload;
 use sql_plan::{Effects, Node, Plan};
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use txn::db::Txn;
@@ -50,7 +52,8 @@ use crate::access::{Access, AccessKey};
 use crate::authorized::Authorized;
 use crate::batch_policy::BatchPolicy;
 use crate::column_uses::ColumnUses;
-use crate::context::Subprograms;
+use crate::context::{ExecContext, Subprograms};
+use crate::lookup_cache::LookupCache;
 use crate::read::ResolvedScan;
 use crate::write::input_of;
 
@@ -69,6 +72,8 @@ pub(crate) struct Program {
     pub(crate) pace: BatchPolicy,
     pub(crate) reference_tables: ReferenceTables,
     query: Option<Query>,
+    /// The query, if it reads system tables and no others.
+    catalog_query: Option<Query>,
     /// Copies of the WITH queries, which a running statement can keep between its fetches.
     pub(crate) ctes: Vec<Arc<Node>>,
     column_uses: OnceLock<Arc<ColumnUses>>,
@@ -89,8 +94,12 @@ impl Program {
             let ctes: Vec<_> = plan.ctes.iter().map(copy).collect();
             // A value that shows an object's name needs the catalog on its way to the client.
             let is_plain = !plan.writes && !plan.columns.iter().any(|it| it.ty.may_show_names());
-            let query = is_plain.then(|| Query::of(&plan.root, &ctes)).flatten();
-            let query = query.filter(|query| !query.needs_statement);
+            let is_catalog = plan.looks_up >= CatalogPreload::Objects
+                && !plan.writes
+                && plan.root.contains(&|it| matches!(it, Node::VirtualScan(_)));
+            let mut query =
+                (is_plain || is_catalog).then(|| Query::of(&plan.root, &ctes)).flatten();
+            let catalog_query = query.take_if(|query| query.needs_statement);
             let has_steps = is_single_row && query.is_none();
             Program {
                 scan: has_steps.then(|| compile::resolve_scan(&plan.root)).flatten(),
@@ -101,6 +110,7 @@ impl Program {
                 pace: BatchPolicy::of(plan),
                 reference_tables: ReferenceTables::of(plan),
                 query,
+                catalog_query: catalog_query.filter(|it| is_catalog && it.accesses.is_empty()),
                 ctes,
                 column_uses: OnceLock::new(),
                 parts: OnceLock::new(),
@@ -110,6 +120,29 @@ impl Program {
 
     pub(crate) fn column_uses(&self, plan: &Plan) -> &Arc<ColumnUses> {
         self.column_uses.get_or_init(|| Arc::new(ColumnUses::of(plan)))
+    }
+
+    /// Runs a query of system tables. Returns `None` for other plans, and if it gives up (DIRECT-2).
+    pub(crate) fn catalog_rows(
+        &self,
+        plan: &Plan,
+        txn: &mut Txn,
+        ctx: &ExecContext<'_>,
+    ) -> SqlResult<Option<Vec<Row>>> {
+        let Some(query) = self.catalog_query.as_ref().filter(|it| it.should_try()) else {
+            return Ok(None);
+        };
+        let inputs =
+            Inputs { params: ctx.params, interrupt: ctx.eval.interrupt, context: Some(ctx) };
+        let (mut fetches, indexes) = (Fetches::default(), LookupCache::new());
+        let mut frame = Frame::new(query, &plan.root, txn, inputs, &mut fetches);
+        frame.ctes = &self.ctes;
+        frame.row_indexes = Some(&indexes);
+        match frame.pass(Demand::All, &|_, _| {}) {
+            Ok(rows) => Ok(Some(rows.iter().map(<[_]>::to_vec).collect())),
+            Err(Stop::Error(error)) => Err(*error),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Returns the compiled parts of the program's plan (DIRECT-6).

@@ -115,7 +115,9 @@ impl Parts {
     fn add(&mut self, plan: &Node, demand: Demand) {
         // The operators cache the rows of such a scan for all outer rows.
         let is_repeated = |node: &Node| {
-            let Node::Scan(scan) = node else { return false };
+            let Node::Scan(scan) = node else {
+                return matches!(node, Node::VirtualScan(_)) && !node.is_correlated();
+            };
             let mut keys = scan.spans.iter().flat_map(|span| span.exprs());
             !ResolvedScan::reads_one_key(scan)
                 && !keys.any(|key| key.any(&mut |part| matches!(part, Expr::Outer { .. })))

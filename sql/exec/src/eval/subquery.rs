@@ -190,6 +190,13 @@ impl Run<'_> {
         if let Some(correlated) = hashed_by(kind, plan) {
             return self.hash_rows(plan, correlated).await;
         }
+        // A program's rows need not become a batch, except for the counts of a profile.
+        if matches!(kind, SubqueryKind::Scalar | SubqueryKind::Exists | SubqueryKind::Array)
+            && self.shared.profile.is_none()
+            && let Some(rows) = self.compiled_rows(plan).await?
+        {
+            return result_of_rows(kind, plan, &mut rows.iter().map(Vec::as_slice), &self.ctx.eval);
+        }
         let mut op = (self.shared.open)(plan);
         let mut held = self.shared.pool.reserve();
         let (mut values, mut any) = (Vec::new(), Datum::Bool(false));

@@ -59,11 +59,13 @@ impl Run<'_> {
         let pool = self.shared.pool.clone();
         let mut made = ColumnMemory::new(&pool);
         let mut builder = ColumnBuilder::new(expr.ty());
+        let (slots, mut row) = (expr.slots(), vec![Datum::Null; batch.types().len()]);
         for at in 0..batch.len() {
             if at.is_multiple_of(AHEAD_ROWS) && self.shared.subprograms.is_some() {
                 Box::pin(self.run_ahead(&[expr], batch, at)).await?;
             }
-            let value = self.eval(expr, &batch.row(at)?).await?;
+            read_slots(batch, at, &slots, &mut row)?;
+            let value = self.eval(expr, &row).await?;
             made.keep(&value)?;
             builder.push(&value)?;
         }
@@ -258,11 +260,7 @@ impl Evaluator<'_> {
                 return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
                     .detail(format!("The values of one batch exceed {max_bytes} bytes.")));
             }
-            for &slot in &slots {
-                let datum = batch.datum(slot, at)?;
-                let place = row.get_mut(slot);
-                *place.ok_or_else(|| SqlError::internal(format!("no slot {slot}")))? = datum;
-            }
+            read_slots(batch, at, &slots, &mut row)?;
             self.ctx.eval.interrupt.spend(1)?;
             let value = self.value(expr, &row)?;
             made.keep(&value)?;
@@ -270,6 +268,16 @@ impl Evaluator<'_> {
         }
         Ok(builder.finish())
     }
+}
+
+/// Decodes some slots of a batch's row into their places in `row`.
+#[inline]
+fn read_slots(batch: &Batch, at: usize, slots: &[usize], row: &mut [Datum]) -> SqlResult<()> {
+    for &slot in slots {
+        let place = row.get_mut(slot).ok_or_else(|| SqlError::internal(format!("no slot {slot}")));
+        *place? = batch.datum(slot, at)?;
+    }
+    Ok(())
 }
 
 /// True for a query or vector that is the same for all rows, such as `to_tsquery($1)`. Computing it

@@ -69,6 +69,12 @@ impl VirtualScan {
         )
     }
 
+    /// Like [`Self::finds_directly`], but false if some values, such as zero, need all rows.
+    pub fn always_finds_directly(&self, slot: usize) -> bool {
+        self.finds_directly(slot)
+            && !matches!(self.names(slot), (_, "conrelid" | "reltype") | ("pg_collation", _))
+    }
+
     /// Returns the names and OIDs by which a large system table is searched.
     pub fn object_keys(&self) -> impl Iterator<Item = &Expr> {
         self.equalities().into_iter().filter_map(|(slot, value)| {

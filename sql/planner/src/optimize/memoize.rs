@@ -133,9 +133,11 @@ fn of_itself(node: &Node) -> Source {
         Node::WorkTableScan(scan) => {
             return Source { rounds: [scan.number].into(), ..Source::default() };
         }
-        Node::VirtualScan(_) | Node::CteScan(_) | Node::Join(_) | Node::RecursiveUnion(_) => {
-            (false, true)
+        Node::VirtualScan(scan) => {
+            let mut keys = scan.equalities().into_iter();
+            (false, !keys.any(|(slot, key)| scan.always_finds_directly(slot) && refers_out(key)))
         }
+        Node::CteScan(_) | Node::Join(_) | Node::RecursiveUnion(_) => (false, true),
         Node::LockRows(_) | Node::LockSources(_) | Node::Sample(_) => (true, false),
         Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_) => (true, false),
         _ => (false, false),

@@ -4,6 +4,7 @@
 //! statement of the transaction compares only the node's count of withdrawals (SCHEMA-LEASE-12).
 //! Every other case is left to `acquire`, which may follow at any point.
 
+use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use txn::Timestamp;
 use txn::db::Txn;
@@ -97,12 +98,14 @@ impl TxnCatalog {
         Some(())
     }
 
-    /// Enters the names of the tables that were acquired here. Most transactions never ask for one.
+    /// Enters the names of the tables that were acquired here or browsed. Most transactions never ask for
+    /// one.
     pub(super) fn complete_names(&mut self) {
         if !std::mem::take(&mut self.lacks_names) {
             return;
         }
-        for Used { table, .. } in self.used.values().filter(|used| used.period.is_some()) {
+        let is_lacking = |it: &&Used| it.period.is_some() || it.is_browsed && it.table.id != ROLES;
+        for Used { table, .. } in self.used.values().filter(is_lacking) {
             self.names.entry((table.schema.clone(), table.name.clone())).or_insert(table.id);
         }
     }

@@ -3,6 +3,9 @@
 //! A value is a sequence of big-endian `float8` numbers: `x y` for a point, the upper right and
 //! then the lower left corner for a box, the vertices for a polygon, and `x y radius` for a circle.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 use bytes::{BufMut, BytesMut};
 
 use super::definition::{Codec, Form, TypeDef};
@@ -83,7 +86,8 @@ const NAMES: &str = "\
 /// Returns whether a geometric type or function has this name. A user's object can be older than
 /// these, and hides them.
 pub fn has_name(name: &str) -> bool {
-    NAMES.split(' ').any(|known| known == name)
+    static ALL: LazyLock<BTreeSet<&str>> = LazyLock::new(|| NAMES.split(' ').collect());
+    ALL.contains(name)
 }
 
 impl SqlType {
