@@ -73,7 +73,7 @@ use crate::{checkpoint, ingest};
 const KEYSPACE: &str = "meridian";
 /// Shorter values are copied, which is cheaper than reference counting and releases their block.
 const COPY_BELOW: usize = 1024;
-/// The most entries and bytes that a point read passes to fill the row cache.
+/// The most entries and bytes that a read passes to fill a cache.
 const NEIGHBOURS: usize = 256;
 const NEIGHBOUR_BYTES: usize = 32 << 10;
 
@@ -609,15 +609,19 @@ impl FjallSnapshot {
         })
     }
 
+    /// Visits some of the rows from `start` on, for a cache.
+    fn visit_neighbours(&self, start: Bytes, visit: &mut Visit<'_>) {
+        // A seek lists all tables of its span, so the span covers only keys that begin alike.
+        let end = Bytes::from([&start[..(start.len() / 2).max(1)], &[0xff]].concat());
+        let Some(sources) = self.sources.as_ref().filter(|_| start < end) else { return };
+        let failed = |error: lsm_tree::Error| failure(error);
+        // A damaged block must fail only the reads that need it.
+        drop(sources.visit_first(&(start..end), NEIGHBOURS, self.pool.as_deref(), failed, visit));
+    }
+
     /// Caches the rows after `key`, up to the first that is cached. A scan finds a row for a small
     /// part of a lookup's cost, so an empty cache becomes useful much sooner.
     fn cache_neighbours(&self, key: &[u8]) {
-        let Some(sources) = &self.sources else { return };
-        // A seek lists all tables of its span, so the span covers only keys that begin alike.
-        let span = successor(key)..Bytes::from([&key[..key.len().div_ceil(2)], &[0xff]].concat());
-        if span.is_empty() {
-            return;
-        }
         let mut bytes = 0;
         let mut add = |key: &[u8], value: &[u8]| {
             bytes += key.len() + value.len();
@@ -625,9 +629,7 @@ impl FjallSnapshot {
                 bytes <= NEIGHBOUR_BYTES && self.rows.add_neighbour(self.batches, key, value);
             Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
-        let failed = |error: lsm_tree::Error| failure(error);
-        // A damaged block must fail only the reads that need it.
-        drop(sources.visit_first(&span, NEIGHBOURS, self.pool.as_deref(), failed, &mut add));
+        self.visit_neighbours(successor(key), &mut add);
     }
 
     /// Looks up the entry for a `Part::Key`.
@@ -757,9 +759,16 @@ impl EngineSnapshot for FjallSnapshot {
         reverse: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
+        let mut missed_until = None;
         self.spans.visit(self.batches, range, reverse, visit, |part, visit| {
+            missed_until = Some(part.end.clone());
             self.visit_stored(part, reverse, visit)
-        })
+        })?;
+        if let Some(end) = missed_until.filter(|end| end.first() == Some(&(Space::Data as u8))) {
+            self.spans
+                .read_ahead(self.batches, &end, |visit| self.visit_neighbours(end.clone(), visit));
+        }
+        Ok(())
     }
 }
 

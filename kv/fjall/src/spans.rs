@@ -33,6 +33,9 @@ const CHUNK_BYTES: usize = 256;
 /// The most that a scan adds from one gap. A scan that needs no more counts as short.
 const FILLED_ROWS: usize = 4 * CHUNK_ROWS;
 const FILLED_BYTES: usize = 128 << 10;
+/// The most that is read ahead. It leaves room to join the chunk of the scan.
+const AHEAD_ROWS: usize = CHUNK_ROWS / 8 * 7;
+const AHEAD_BYTES: usize = 8 << 10;
 /// Each gap between chunks costs a seek. After this many, a scan reads the rest from the engine.
 const GAPS_MAX: usize = 2;
 /// Written keys that are remembered for FJALL-SPANS-2.
@@ -175,6 +178,35 @@ impl SpanCache {
             }
         }
         Ok(())
+    }
+
+    /// Continues the chunk that ends at `start` with the next rows, while the cache is half empty.
+    /// Lookups of a few rows each, as by a foreign key, then share their seeks and their chunks.
+    /// `read` visits the rows from `start` on, and may stop anywhere.
+    pub(crate) fn read_ahead(&self, batch: u64, start: &Bytes, read: impl FnOnce(&mut Visit<'_>)) {
+        let next = {
+            let state = self.state(batch);
+            let last = state.chunks.range::<Bytes, _>(..=start).next_back();
+            if state.bytes >= state.capacity / 2 || last.is_none_or(|(_, it)| it.end != *start) {
+                return;
+            }
+            state.chunks.range::<Bytes, _>(start..).next().map(|(next, _)| next.clone())
+        };
+        let (mut rows, mut reached) = (Rows::default(), None);
+        read(&mut |key: &[u8], value: &[u8]| {
+            reached = next.as_ref().filter(|next| next[..] <= *key).cloned();
+            let is_full = rows.len() == AHEAD_ROWS || rows.bytes() >= AHEAD_BYTES;
+            if reached.is_some() || is_full || !fits(key, value) {
+                return Ok(ControlFlow::Break(()));
+            }
+            rows.push(key, value);
+            Ok(ControlFlow::Continue(()))
+        });
+        let end = reached.or_else(|| rows.iter().next_back().map(|(last, _)| successor(last)));
+        let Some(end) = end else { return };
+        for (start, chunk) in cut(&rows, start.clone()..end, batch) {
+            self.state(batch).fill(start, chunk);
+        }
     }
 
     /// Visits a part in the engine, and caches its first rows if they are admitted.

@@ -76,6 +76,13 @@ fn check_scans(capacity: usize) -> usize {
                 Ok(())
             });
         scanned.unwrap();
+        cache.read_ahead(batch as u64, &span.end, |visit| {
+            if rng.below(8) == 0 {
+                write(&cache, &mut states, &rng);
+            }
+            let next = contents.range(span.end.clone()..).take(rng.index(2 * AHEAD_ROWS));
+            visit_all(next.map(|(key, value)| (&key[..], &value[..])), visit).map(drop).unwrap();
+        });
         let expected = entries(span).take(limit);
         assert!(found.iter().map(|(key, value)| (key, value)).eq(expected), "at {batch}");
         visited += found.len();
@@ -110,6 +117,17 @@ fn misses(cache: &SpanCache, span: Range<u64>, reverse: bool, count: usize) -> u
         });
     scanned.unwrap();
     missed
+}
+
+#[test]
+fn a_scan_of_two_rows_brings_in_the_next_ones() {
+    let (cache, keys) = (SpanCache::new(1 << 20), (2..KEYS).map(key).collect::<Vec<_>>());
+    assert_eq!(misses(&cache, 0..2, false, 9), 2);
+    cache.read_ahead(0, &key(2), |visit| {
+        assert!(visit_all(keys.iter().map(|key| (&key[..], &[7][..])), visit).unwrap().is_break());
+    });
+    assert_eq!(cache.state(0).chunks.len(), 1);
+    assert_eq!(misses(&cache, 2..200, false, 999), 198 - AHEAD_ROWS);
 }
 
 #[test]

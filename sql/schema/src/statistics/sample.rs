@@ -342,7 +342,8 @@ impl Sample<'_> {
             }
             let (id, ty) = self.column(at);
             let (mut sample, mut widest) = (ColumnSample::default(), 0);
-            for row in self.kept.values() {
+            // Many columns ascend with the key, and then sort in one pass.
+            for row in &in_order {
                 match (row.wide.binary_search_by_key(&at, |(at, _)| *at), &row.values[at]) {
                     (Ok(found), _) => {
                         sample.wide += 1;
