@@ -304,6 +304,9 @@ mutants! {
     /// A leaseholder moves a commit without repeating its checks (breaks
     /// CHECKED-COMMIT-1).
     PushedCommitUnchecked "pushed-commit-unchecked" Keys 10;
+    /// A one-phase commit overlooks the record of its heartbeats (breaks RECORDS-6). Clients notice
+    /// only if its response is lost too: see `txn/tests/integration/coordinator/one_round.rs`.
+    RecordBoundForgotten "record-bound-forgotten" Nowhere 0;
     /// A lease that returns to a node finds its earlier stocks (breaks STOCK-2). Seeds seldom move
     /// a lease back so soon: see `sql/tests/sessions/sequences.rs`.
     StockSurvivesLease "stock-survives-lease" Nowhere 0;

@@ -780,9 +780,7 @@ pub struct EndTxn {
     /// one-phase commit.
     #[prost(message, repeated, tag = "5")]
     pub spans: Vec<Span>,
-    /// The transaction never requested a record, so the server skips the lookup.
-    #[prost(bool, tag = "6")]
-    pub is_unrecorded: bool,
+    // Tag 6 is retired.
     /// Ascending keys on the anchor's range whose intents are resolved in the command that writes
     /// the record.
     #[prost(bytes = "bytes", repeated, tag = "7")]

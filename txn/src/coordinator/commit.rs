@@ -339,9 +339,7 @@ impl Txn {
         let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned();
         let (locked, elsewhere): (Vec<_>, Vec<_>) =
             locked.partition(|key| is_joint || range.contains_key(key));
-        let is_unrecorded = self.heartbeater.is_none();
-        let mut end =
-            EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
+        let mut end = EndTxn { one_phase: true, ..self.end_txn((locked, Vec::new())) };
         let receipt =
             (!is_joint && self.needs_receipt(&range)).then(|| self.sender.new_receipt(&range));
         end.receipt = end.receipt.or_else(|| receipt.clone().map(Box::new));

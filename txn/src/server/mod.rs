@@ -190,6 +190,8 @@ struct ServerState {
     /// See [`CacheConfig::run_keys`].
     run_keys: usize,
     newest: NewestVersions,
+    /// The same bound for the starts of the transactions that have records (RECORDS-6).
+    recorded: NewestVersions,
     last_run: backpressure::LastRun,
     recent: RecentWrites,
     markers: Markers,
@@ -266,6 +268,7 @@ impl Server {
             dead_min: memory.dead_keys,
             run_keys: memory.run_keys,
             newest: NewestVersions::default(),
+            recorded: NewestVersions::default(),
             last_run: backpressure::LastRun::default(),
             recent,
             markers: Markers::new(),
@@ -411,6 +414,7 @@ impl RangeObserver for Server {
             inner.columns.end_epoch(event);
         }
         inner.newest.follow(event);
+        inner.recorded.follow(event);
         inner.recent.end_epoch(event);
         match event {
             RangeEvent::LeaseAcquired {

@@ -45,7 +45,7 @@ impl NewestVersions {
         &self.0[slot_of(range)]
     }
 
-    fn raise(&self, range: RangeId, ts: u64) {
+    pub(super) fn raise(&self, range: RangeId, ts: u64) {
         self.slot(range).fetch_max(ts, Ordering::SeqCst);
     }
 

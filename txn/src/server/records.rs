@@ -9,12 +9,15 @@
 //! - RECORDS-5. A staging record means that the transaction is committed if all listed writes exist
 //!   at or below its timestamp. The coordinator may overwrite it before acknowledging the client,
 //!   or it is finalized after all writes are checked (`server::recovery`).
+//! - RECORDS-6. A transaction that began above its range's bound has no record. A record raises
+//!   the bound under its latch, and a new lease does as for versions (NEWEST-1, SERVER-4).
 //!
 //! HAZARD: an `Aborted` response to a commit means only that *this* and later deliveries fail. An
 //! earlier delivery with an unknown outcome may have committed if the lease has changed since.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::mutant::Mutant;
 
 use super::evaluation::{Effect, Evaluation, Mode, Stop, error};
 use super::markers::Creation;
@@ -47,6 +50,9 @@ pub(super) fn is_finished(record: &TxnRecord) -> bool {
 impl Evaluation<'_> {
     /// Writes the record of the batch's transaction or of a pushee.
     pub(super) fn put_record(&mut self, txn: &TxnMeta, record: &TxnRecord) {
+        if !self.server.env.mutation(Mutant::RecordBoundForgotten) {
+            self.server.recorded.raise(self.eval.descriptor.id(), txn.min_ts.max(txn.began));
+        }
         record::put(&mut self.batch, txn.anchor.clone(), txn.id.clone(), record);
         self.batch_ts = self.batch_ts.max(self.now);
     }

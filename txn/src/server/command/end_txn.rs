@@ -29,8 +29,10 @@ impl Command for EndTxn {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
-        // A coordinator that never started heartbeats has written no record, so skip the read.
-        let found = match self.is_unrecorded {
+        // Few transactions last until their first heartbeat, and no cache holds a missing record
+        // (RECORDS-6).
+        let bound = evaluation.server.recorded.bound(evaluation.eval);
+        let found = match self.one_phase && txn.began.min(txn.min_ts) > bound.raw() {
             true => None,
             false => record::get(&evaluation.eval.snapshot, &txn.anchor, &txn.id)?,
         };
@@ -41,10 +43,11 @@ impl Command for EndTxn {
                 _ => Ok(answer(found.clone())),
             };
         }
-        if found.is_none() {
-            // Without a record, only the markers show whether the transaction has already ended.
+        if found.is_none() && !self.one_phase {
+            // Without a record, only the markers show whether the transaction has already ended. A
+            // one-phase batch begins with that check.
             match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
-                // A duplicate of a one-phase commit must not write its versions again.
+                // An earlier attempt has committed in one phase.
                 Creation::Committed(ts) => return Ok(answer(committed_record(ts))),
                 // A pusher may have treated the transaction as aborted and removed its locks.
                 Creation::Refused

@@ -150,3 +150,22 @@ async fn reads_ahead_answer_only_at_their_timestamp() {
         assert_eq!(txn.peek("n".into()).await == Ok(Some(bytes(2))), mutant.is_none());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_one_phase_commit_removes_the_record_of_its_heartbeats_even_after_a_split() {
+    for (mutant, splits) in
+        [(None, false), (None, true), (Some(Mutant::RecordBoundForgotten), false)]
+    {
+        let (cluster, db) = start(mutant).await;
+        sleep(Duration::from_secs(3)).await;
+        let mut txn = db.begin(TxnOptions::default());
+        txn.get_for_update("c".into()).await.unwrap();
+        sleep(Duration::from_millis(1_500)).await;
+        assert_eq!(cluster.count(Space::RangeLocal), 1);
+        if splits {
+            cluster.split("b");
+        }
+        commit(txn, &["c"]).await.unwrap();
+        assert_eq!(cluster.count(Space::RangeLocal), usize::from(mutant.is_some()));
+    }
+}
