@@ -15,6 +15,11 @@ pub(super) fn rank(
 ) -> Result<String> {
     let [log, statements, dump] =
         ["costs.log", "statements.log", "dump.sql"].map(|name| directory.join(name));
+    // Preparing the data takes minutes.
+    let harness = default_binary().with_file_name("jepsen-style-tests");
+    if !harness.is_file() {
+        return Err(format!("the harness is missing: {}", harness.display()).into());
+    }
     let postgres = Server::postgres_with(&directory.join("postgres"), &["log_statement=all"])?;
     postgres.root.sql("ALTER ROLE root SET log_statement = none")?;
     application(&postgres.root)?;
@@ -31,7 +36,7 @@ pub(super) fn rank(
     fs::remove_file(dump)?;
     meridian.root.sql("ANALYZE")?;
 
-    let mut compare = isolated(default_binary().with_file_name("jepsen-style-tests"));
+    let mut compare = isolated(harness);
     compare.args(["compare", "--costs", "--examples", "10", "--postgres", &theirs.url()]);
     compare.args(["--address", &format!("127.0.0.1:{}", meridian.root.port)]);
     compare.args(["--pid", &meridian.pid().to_string(), "--statement-log"]).arg(statements);
