@@ -175,10 +175,6 @@ impl Node {
         self.process.usage().memory_kib(field).unwrap()
     }
 
-    pub(crate) fn cpu_seconds(&self) -> f64 {
-        self.process.usage().cpu_seconds().unwrap()
-    }
-
     /// Waits for the process to exit and returns its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
         eventually("the process ends", || self.process.status()).code()
