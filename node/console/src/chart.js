@@ -10,6 +10,7 @@ import { card, nodeColor } from './widgets.js';
 
 const HEIGHT = 170;
 const MARGIN = { left: 68, right: 20, top: 8, bottom: 24 };
+const LABEL = { width: 60, height: 14 };
 const PERIODS = { 'Last 5 minutes': 300, 'Last 15 minutes': 900, 'Last hour': 3600 };
 /** The seconds that an update repeats, in case a node missed the previous one. */
 const OVERLAP = 10;
@@ -78,10 +79,11 @@ function colorOf(lines, index) {
 /**
  * Draws a statement's mean latency in each of the last `count` periods, and marks new plans.
  * @param {StatementPeriod[]} periods
- * @param {{title: string, seconds: number, count: number, changes: number[]}} options
+ * @param {{title: string, seconds: number, count: number, changes: number[], room: number}} options
+ *   `changes` ascend, and `room` is the available width in pixels.
  */
-export function latencyBars(periods, { title, seconds, count, changes }) {
-  const width = 600;
+export function latencyBars(periods, { title, seconds, count, changes, room }) {
+  const width = Math.max(180, room - MARGIN.left - MARGIN.right);
   const start = (Math.floor(now() / seconds) + 1 - count) * seconds;
   const shown = periods.filter(({ time }) => time >= start);
   const levels = ticks(Math.max(0.0001, ...shown.map(({ mean }) => mean)), false);
@@ -89,8 +91,11 @@ export function latencyBars(periods, { title, seconds, count, changes }) {
   const x = (/** @type {number} */ time) =>
     MARGIN.left + ((time - start) / seconds / count) * width;
   const y = (/** @type {number} */ value) => HEIGHT - MARGIN.bottom - value * scale;
-  const viewBox = `0 0 ${MARGIN.left + width + MARGIN.right} ${HEIGHT}`;
-  const times = Array.from({ length: 7 }, (_, index) => start + (index * seconds * count) / 6);
+  const viewBox = `0 ${-LABEL.height} ${MARGIN.left + width + MARGIN.right} ${HEIGHT + LABEL.height}`;
+  const step = (seconds * count) / (width < 6 * LABEL.width ? 3 : 6);
+  const times = [];
+  for (let time = Math.ceil(start / step) * step; time <= start + seconds * count; time += step)
+    times.push(time);
   return [
     el('h3', '', title),
     svg(
@@ -116,16 +121,18 @@ export function latencyBars(periods, { title, seconds, count, changes }) {
           'path',
           {
             class: 'period color-0',
-            d: `M${x(time) + 1} ${y(0)}V${y(mean) - 1}h${width / count - 2}V${y(0)}z`,
+            d: `M${x(time) + 1} ${y(0)}V${y(mean) - 1}h${width / count - 1}V${y(0)}z`,
           },
           svg('title', {}, `${timeOfDay(time)}: ${latency(mean)}, ${plural(calls, 'call')}`),
         ),
       ),
       changes
         .filter((time) => time >= start)
-        .map((time) => [
-          svg('path', { class: 'cursor', d: `M${x(time)} 0V${y(0)}` }),
-          svg('text', { x: x(time) - 4, y: 20, 'text-anchor': 'end' }, 'New plan'),
+        .map((time, index, all) => [
+          svg('path', { class: 'cursor', d: `M${x(time)} ${-LABEL.height}V${y(0)}` }),
+          // Close marks share a label.
+          (index === 0 || x(time) - x(all[index - 1]) > LABEL.width) &&
+            svg('text', { x: x(time) - 4, y: -2, 'text-anchor': 'end' }, 'New plan'),
         ]),
     ),
   ];

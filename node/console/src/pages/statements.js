@@ -23,11 +23,12 @@ function history(row) {
         .map(({ first }) => first)
         .sort((a, b) => a - b)
         .slice(1);
+      const both = { changes, room: element.clientWidth };
       patch(
         element,
         omissions({ missing, total: 1 }, 1),
-        latencyBars(own.minutes, { title: 'Mean time by minute', seconds: 60, count: 60, changes }),
-        latencyBars(own.hours, { title: 'Mean time by hour', seconds: 3600, count: 24, changes }),
+        latencyBars(own.minutes, { title: 'Mean time by minute', seconds: 60, count: 60, ...both }),
+        latencyBars(own.hours, { title: 'Mean time by hour', seconds: 3600, count: 24, ...both }),
         own.plans.map(({ plan, first, last }) =>
           codeBlock(`Plan seen from ${dateTime(first)} to ${dateTime(last)}`, plan),
         ),
