@@ -57,7 +57,13 @@ impl Txn {
         let is_remote = || {
             let holder =
                 self.sender.routing().leaseholders(&(range.start.clone()..range.end.clone()));
-            matches!(holder, Leaseholders::One(node) if node != self.sender.env.node_id)
+            match holder {
+                Leaseholders::One(node) => node != self.sender.env.node_id,
+                // A cold node may not have found the leaseholder in another region yet.
+                Leaseholders::Unknown | Leaseholders::Several => {
+                    self.sender.env.regions.are_several()
+                }
+            }
         };
         if !self.may_lock_ahead()
             || wanted.len() == 1

@@ -239,6 +239,10 @@ impl Txn {
             Box::pin(self.reduce_uncertainty()).await?;
         }
         if goal == Goal::Ahead {
+            // A cascade follows the first intents at once. Its responses need a heartbeat (TXN-READ-3).
+            if !self.has_its_intents() {
+                Box::pin(self.confirm_liveness(self.op_deadline())).await?;
+            }
             let view = self.read_view();
             self.locks.reads_ahead.get_or_insert_default().begin(view);
         }
