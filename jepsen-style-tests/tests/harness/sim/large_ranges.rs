@@ -1,6 +1,7 @@
 //! Ranges that hold a whole database, with segments of 32 KiB instead of 128 MiB.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::api::Replicas;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
-use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
+use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE, KEYSPACE_END};
 use kv::range::members::ReplicaTarget;
 use kv::store::StoreConfig;
 use node::node::Node;
@@ -84,6 +85,15 @@ async fn assert_caught_up(cluster: &Cluster, at: NodeId) {
     sleep(3 * SECOND).await;
     assert!(applied(&node(cluster, at)) >= index);
     assert_eq!(leader.store().check(FIRST_DATA_RANGE).await.unwrap().difference, None);
+}
+
+/// Moves the range that begins at `start` to these nodes.
+async fn place(cluster: &Cluster, gateway: &Node, start: Bytes, nodes: Range<u64>) {
+    let places: Vec<_> = nodes.map(NodeId).map(ReplicaTarget::first_of).collect();
+    while let Err(error) = gateway.router().move_replicas(start.clone(), places.clone()).await {
+        assert!(cluster.age() < 180 * SECOND, "{error}");
+        sleep(SECOND / 10).await;
+    }
 }
 
 /// Stops the leaseholder or a follower during 300 writes. Returns the snapshots that it then needs.
@@ -190,12 +200,7 @@ async fn a_move_outlasts_a_crash_of_its_receiver() {
         let cluster = start(Growth::of_size(4, false), store, None).await;
         let (gateway, new) = (node(&cluster, holder(&cluster).await), NodeId(4));
         write(&gateway, FIRST, 0..100, 1 << 10).await;
-        let places: Vec<_> = NODES.into_iter().chain([new]).map(ReplicaTarget::first_of).collect();
-        let grow = async {
-            while gateway.router().move_replicas(key(FIRST, 0), places.clone()).await.is_err() {
-                assert!(cluster.age() < 120 * SECOND);
-            }
-        };
+        let grow = place(&cluster, &gateway, Bytes::from_static(&[DATA_PREFIX]), 1..5);
         let crash = async {
             sleep(2 * SECOND).await;
             cluster.crash(new).await;
@@ -465,25 +470,53 @@ async fn order_and_pay(client: &mut WireClient, w: u64, order: u64) {
     }
 }
 
+const WAREHOUSES: u64 = 4;
+
+/// Starts twelve nodes with the warehouses, and a session on the last.
+async fn start_warehouses(balances: bool) -> (Cluster, WireClient) {
+    // Each half segment of growth takes an entry for the new sizes, so a segment must hold many orders.
+    let store = StoreConfig { range_bytes_max: 4 * SEGMENT, ..StoreConfig::recommended() };
+    let cluster = start(Growth::of_size(12, balances), store, None).await;
+    let mut client = WireClient::open(&cluster, NodeId(12)).await.unwrap();
+    load_warehouses(&mut client, WAREHOUSES).await;
+    sleep(30 * SECOND).await;
+    (cluster, client)
+}
+
+async fn assert_spread(client: &mut WireClient) {
+    let mut holders = BTreeSet::new();
+    for w in 0..WAREHOUSES {
+        order_and_pay(client, w, 0).await;
+        let shown = client.query(&format!("SHOW RANGES FROM TABLE stock_{w}")).await.unwrap();
+        assert_eq!(shown.rows.len(), 1, "{:?}", shown.rows);
+        holders.insert(shown.rows[0][4].clone());
+    }
+    assert!(holders.len() > 2, "the leases are on {holders:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn colocated_warehouses_spread_over_the_nodes() {
+    in_the_world(async {
+        let (cluster, mut client) = Box::pin(start_warehouses(true)).await;
+        assert_spread(&mut client).await;
+        stop(cluster).await;
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
-    const WAREHOUSES: u64 = 4;
     const ORDERS: u64 = 25;
     in_the_world(async {
-        // Each half segment of growth takes an entry for the new sizes, so a segment must hold many orders.
-        let store = StoreConfig { range_bytes_max: 4 * SEGMENT, ..StoreConfig::recommended() };
-        let cluster = start(Growth::of_size(12, true), store, None).await;
-        let client = &mut WireClient::open(&cluster, NodeId(12)).await.unwrap();
-        load_warehouses(client, WAREHOUSES).await;
-        sleep(30 * SECOND).await;
-        let mut holders = BTreeSet::new();
-        for w in 0..WAREHOUSES {
-            order_and_pay(client, w, 0).await;
-            let shown = client.query(&format!("SHOW RANGES FROM TABLE stock_{w}")).await.unwrap();
-            assert_eq!(shown.rows.len(), 1, "{:?}", shown.rows);
-            holders.insert(shown.rows[0][4].clone());
+        // Balancing would answer the new load with about ten moves, of five entries each.
+        let (cluster, mut client) = Box::pin(start_warehouses(false)).await;
+        let (client, gateway) = (&mut client, node(&cluster, NODES[0]));
+        let data = Bytes::from_static(&[DATA_PREFIX])..Bytes::from_static(KEYSPACE_END);
+        let all = gateway.db().ranges(data).await.unwrap();
+        for (range, first) in all.into_iter().zip([1, 4, 7, 10].into_iter().cycle()) {
+            place(&cluster, &gateway, range.start, first..first + 3).await;
         }
-        assert!(holders.len() > 2, "the leases are on {holders:?}");
+        assert_spread(client).await;
         // Each data range's last index, and its generation and lease, whose changes also take entries.
         let logs = || {
             let mut last = BTreeMap::new();
@@ -499,8 +532,7 @@ async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
             }
             last
         };
-        // The replicas of the new ranges are still spreading.
-        sleep(30 * SECOND).await;
+        sleep(3 * SECOND).await;
         let (before, turns) = (logs(), WAREHOUSES * ORDERS);
         for turn in 0..turns {
             order_and_pay(client, turn % WAREHOUSES, 1 + turn).await;
