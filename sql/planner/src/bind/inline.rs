@@ -233,11 +233,11 @@ fn may_replace(args: &[Expr], uses: &[usize]) -> bool {
 /// Returns the columns of an argument that is a table's whole row.
 fn columns_of(arg: &Expr) -> Option<&[Expr]> {
     let Expr::Cast { input, ty: SqlType::Composite(_), explicit: false } = arg else { return None };
-    let Expr::Row(columns, Some(_)) = &**input else { return None };
-    columns
-        .iter()
-        .all(|it| matches!(it, Expr::Slot(..) | Expr::Outer { .. }))
-        .then_some(&columns[..])
+    let Expr::Row(columns, _) = &**input else { return None };
+    let mut computes = |part: &Expr| {
+        !matches!(part, Expr::Slot(..) | Expr::Outer { .. } | Expr::Checked { rule: None, .. })
+    };
+    columns.iter().all(|column| !column.any(&mut computes)).then_some(&columns[..])
 }
 
 /// Replaces a parameter with its argument, and a field of a whole row with its column.

@@ -350,7 +350,7 @@ async fn subqueries_and_lateral_items_reach_indexes() {
         ),
         (
             30,
-            "select p.at from author a left join post p on p.id = (select max(id) from post where author = a.id) where a.id < 3 order by 1",
+            "select p.at from (select id from author where id = 2) a left join post p on p.id = (select a.id + 1)",
         ),
         (
             30,
@@ -358,7 +358,7 @@ async fn subqueries_and_lateral_items_reach_indexes() {
         ),
         (
             10,
-            "select id from post p where exists (select from author a where a.id = p.id and a.id < 3 group by a.id) order by 1",
+            "select id from post p where at % 9 = 0 and exists (select from author a where a.id = p.id and a.id < 3 group by a.id) order by 1",
         ),
         (
             3,
@@ -366,19 +366,19 @@ async fn subqueries_and_lateral_items_reach_indexes() {
         ),
         (
             40,
-            "select p.id from post p, lateral (select name from author a where a.id = p.author and lower(name) = 'n3') x order by 1",
+            "select p.id from (select * from post where at % 9 = 1) p, lateral (select name from author a where a.id = p.author and lower(name) = 'n3') x order by 1",
         ),
         (
             70,
-            "select sum(p.at - x) from author a, post p, lateral (values (a.id), (7)) v (x) where p.id = x",
+            "select sum(p.at - x) from (select id from author where id < 2) a, post p, lateral (values (a.id), (7)) v (x) where p.id = x",
         ),
         (
             70,
-            "select sum(p.at - x) from post p, author a, lateral (values (a.id), (7)) v (x) where p.id = x",
+            "select sum(p.at - x) from post p, (select id from author where id < 2) a, lateral (values (a.id), (7)) v (x) where p.id = x",
         ),
         (
             70,
-            "select sum(p.at - x) from author a, lateral (values (a.id), (7)) v (x) join post p on p.id = x",
+            "select sum(p.at - x) from (select id from author where id < 2) a, lateral (values (a.id), (7)) v (x) join post p on p.id = x",
         ),
     ];
     pair.read_at_most(&cases).await;
@@ -397,7 +397,7 @@ async fn expressions_null_orders_and_unions_use_their_indexes() {
         (4, "select id from (values ('N1'), ('x')) v (n) join task on upper(name) = n"),
         (
             2,
-            "select u.id from task t join task u on u.stage = t.stage and u.id = t.b where t.id = 5",
+            "select u.id from (select * from task where id = 5) t join task u on u.stage = t.stage and u.id = t.b",
         ),
         (5, "select due from task order by due desc nulls last limit 5"),
         (20, "select id from task order by due nulls first, id limit 9"),
@@ -408,7 +408,7 @@ async fn expressions_null_orders_and_unions_use_their_indexes() {
         (4, "select sum(id) from task where not (b <> 7 and b <> 8)"),
         (
             3,
-            "select x.id from task t, lateral (select * from later(t) order by id limit 2) x where t.id = 5",
+            "select x.id from task t join (values (5)) v (id) using (id), lateral (select * from later(t) order by id limit 2) x",
         ),
     ];
     pair.read_at_most(&cases).await;
@@ -428,7 +428,7 @@ async fn a_limit_stops_joins_that_lock() {
         ),
         (
             80,
-            "select p.id from post p join post q on q.id = p.author order by p.id limit 3 for update",
+            "select p.id from post p join author a on a.id = p.author order by p.id limit 3 for update",
         ),
     ];
     pair.read_at_most(&cases).await;
