@@ -4,6 +4,7 @@
 //! literals into it gives exactly that statement's own plan, which shows that none of them has a
 //! meaning that a parameter lacks.
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_parse::Query;
 use sql_plan::{Node, Plan, PlanOptions};
 use sql_values::stack::grow_stack;
@@ -50,7 +51,11 @@ pub fn plan(
     optimize(&mut own, without_parameters).ok()?;
     // The own plan has lost partitions, which each instance prunes for itself.
     let is_alike = || has_partitions || gives(&optimized, &own);
-    match optimized.ctes.is_empty() && reads_by_key(&optimized.root, true) && is_alike() {
+    // System tables have no statistics by which one value could deserve another plan.
+    let is_catalog = optimized.root.contains(&|node| matches!(node, Node::VirtualScan(_)))
+        && optimized.tables.iter().all(|(id, _)| id.0 < FIRST_USER_OID);
+    let suits_all = is_catalog || reads_by_key(&optimized.root, true);
+    match optimized.ctes.is_empty() && suits_all && is_alike() {
         true => Some((optimized, Sharing::Optimized)),
         false => Some((bound, Sharing::Bound)),
     }

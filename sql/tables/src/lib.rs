@@ -54,7 +54,7 @@ use sql_exec::ScanHints;
 use sql_rows::Row;
 use sql_schema::statistics::{Record, Summary};
 use sql_statement::context::system_tables::SystemData;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Form, Numeric, UserType};
 
 /// Makes the rows of system tables from the data that a statement has loaded.
@@ -307,6 +307,12 @@ fn column_text(table: &TableDescriptor, id: ColumnId) -> Datum {
     table.position(id).map_or(Datum::Null, |at| text(table.columns[at].name.as_str()))
 }
 
+/// A `"char"` that may be empty.
+fn letter_or_blank(value: Option<char>) -> Datum {
+    static BLANK: LazyLock<Datum> = LazyLock::new(|| text(""));
+    value.map_or_else(|| Datum::clone(&BLANK), letter)
+}
+
 /// `"char"`.
 fn letter(value: char) -> Datum {
     static ASCII: LazyLock<Vec<Datum>> =
@@ -321,6 +327,14 @@ pub fn rows(
     wanted: &ScanHints,
     ctx: &EvalContext<'_>,
 ) -> SqlResult<Vec<Row>> {
+    // The key has failed for lack of a descriptor, or the query needs the whole catalog. Either way,
+    // the many built-in rows would be thrown away.
+    if data.is_dry
+        && wanted.equal.is_empty()
+        && matches!(table.name.as_str(), "pg_attribute" | "pg_class" | "pg_type")
+    {
+        return Err(SqlError::internal("a dry run scans a whole system table"));
+    }
     SystemTables(data).rows(table, wanted, ctx)
 }
 

@@ -19,7 +19,7 @@ use sql_system::operator_classes::class_of;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, MAX_NAME, SqlType, TypeId, UserType, cut_bytes};
 
-use super::{Builder, SystemTables, letter, lookup, oids, text};
+use super::{Builder, SystemTables, letter, letter_or_blank, lookup, oids, text};
 
 /// PostgreSQL's page size, the unit of `relpages`.
 const PAGE_BYTES: u64 = 8_192;
@@ -324,6 +324,8 @@ fn attribute(
     rights: Option<&Rights>,
 ) {
     let ty = column.ty;
+    let identity = column.identity.map(|it| if matches!(it, Identity::Always) { 'a' } else { 'd' });
+    let generated = column.generated.as_ref().map(|_| if column.is_virtual { 'v' } else { 's' });
     add_row!(
         rows,
         [
@@ -339,26 +341,12 @@ fn attribute(
             ("attbyval", Datum::Bool(ty.is_by_value())),
             ("attalign", letter(ty.def().align)),
             ("attstorage", letter(column.tuning.storage.unwrap_or_else(|| storage(ty)))),
-            ("attcompression", column.tuning.compression.map_or_else(|| text(""), letter)),
+            ("attcompression", letter_or_blank(column.tuning.compression)),
             ("attoptions", option_array(&column.tuning.options)),
             ("attnotnull", Datum::Bool(column.not_null)),
             ("atthasdef", Datum::Bool(shown_default(column).is_some())),
-            (
-                "attidentity",
-                text(match column.identity {
-                    None => "",
-                    Some(Identity::Always) => "a",
-                    Some(Identity::ByDefault) => "d",
-                }),
-            ),
-            (
-                "attgenerated",
-                text(match column.generated {
-                    None => "",
-                    Some(_) if column.is_virtual => "v",
-                    Some(_) => "s",
-                }),
-            ),
+            ("attidentity", letter_or_blank(identity)),
+            ("attgenerated", letter_or_blank(generated)),
             ("attislocal", Datum::Bool(!column.inherited)),
             ("attinhcount", Datum::Int4(above as i32)),
             ("attcollation", Datum::Oid(ty.collation_oid())),

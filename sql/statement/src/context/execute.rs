@@ -188,7 +188,9 @@ impl StatementContext<'_> {
         let present = session.settings.present();
         let is_copy = matches!(mode, RunMode::Each(..));
         let last_time = AtomicI64::new(if is_copy { open.copy_clock } else { i64::MIN });
-        let (tables, known_locks) = system_tables::load(session, open, plan, params, bound).await?;
+        let (mut tables, known_locks) =
+            system_tables::load(session, open, plan, params, bound).await?;
+        tables.is_dry = matches!(mode, RunMode::Dry(_));
         if session.temporary.is_some() {
             open.record_temporary_use(plan.tables.iter().map(|(id, _)| *id));
         }

@@ -203,6 +203,9 @@ pub(super) async fn load(
 ) -> SqlResult<BTreeMap<TableId, Record>> {
     let mut shown = Shown::default();
     plan.ctes.iter().chain([&plan.root]).for_each(|node| shown.add(node, params));
+    if !shown.summaries && shown.distributions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
     let (mut tables, mut with_columns) = (Vec::new(), BTreeSet::new());
     for table in
         open.catalog.known().filter_map(Descriptor::relation).filter(|table| has_rows(table))
