@@ -188,7 +188,9 @@ fn a_full_range_commits_in_one_entry_fails_over_catches_up_and_moves() {
     eprintln!("two new replicas: {:.0?}", began.elapsed());
 
     let outages = [60, 5, 5].map(|seconds| trial.outage(seconds));
-    assert!(outages[0].1 > SHORT_LOG_ENTRIES, "the writer is too slow to test the log's retention");
+    if outages[0].1 <= SHORT_LOG_ENTRIES {
+        trial.misses.push("the writer is too slow to test the log's retention".into());
+    }
     let mut stalls = outages.map(|(stall, _)| stall);
     stalls.sort_by(f64::total_cmp);
     trial.limit("median failover", stalls[1], MEDIAN_STALL);
