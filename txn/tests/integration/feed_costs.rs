@@ -94,10 +94,10 @@ async fn a_feed_reads_only_what_was_written() {
     db.clear_span(row(200)..row(230)).await.unwrap();
     assert_eq!(counts(&cluster, &mut feed).await, (30, 30));
     assert_eq!(counts(&cluster, &mut feed).await, (0, 0));
-    // A new leaseholder scans a changed range once.
+    // A new leaseholder looks up the segments of a changed range, and scans it once.
     write(&db, [5_002], "new").await;
     cluster.change_lease(&row(5_002));
-    assert_eq!(counts(&cluster, &mut feed).await, (1, ROWS / 2 + 1));
+    assert_eq!(counts(&cluster, &mut feed).await, (1, ROWS / 2 + 2));
     write(&db, [5_003], "new").await;
     assert_eq!(counts(&cluster, &mut feed).await, (1, 2));
 }
@@ -138,7 +138,7 @@ async fn an_increment_and_a_lagging_feed_skip_unchanged_ranges_after_lease_chang
     }
     assert_eq!((changes, cluster.take_work().scanned), (1, ROWS / 10 + 1));
     cluster.close(cluster.env.clock.now().saturating_add(Duration::from_secs(1)));
-    assert_eq!(counts(&cluster, &mut lagging).await, (1, ROWS / 10 + 1));
+    assert_eq!(counts(&cluster, &mut lagging).await, (1, ROWS / 10 + 2));
 }
 
 #[tokio::test(start_paused = true)]
@@ -303,8 +303,8 @@ async fn catch_up(room: usize, reads: usize) -> (usize, usize) {
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_is_read_once() {
-    // One scan, and an older version for each of the 5,961 changes.
-    assert_eq!(catch_up(usize::MAX, usize::MAX).await, (ROWS + 5_961, 0));
+    // One scan, an older version for each of the 5,961 changes, and three lookups of segments.
+    assert_eq!(catch_up(usize::MAX, usize::MAX).await, (ROWS + 5_961 + 3, 0));
 }
 
 #[tokio::test(start_paused = true)]
