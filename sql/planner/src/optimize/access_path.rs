@@ -20,7 +20,7 @@ use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
 use super::question::is_of_parameters;
 use super::span::{SpanSet, spans_of};
 use super::subquery::refers_out;
-use super::{index_intersection, scan_cost, search, selectivity, steering};
+use super::{index_intersection, refute, scan_cost, search, selectivity, steering};
 
 /// An OR with more arms is not divided among indexes.
 const MAX_UNION_ARMS: usize = 1_000;
@@ -288,12 +288,14 @@ fn cheapest(
             true => scan_cost::within_predicate(read, rows, scan, path.index, facts),
             false => read,
         };
-        if !path.found.spans.is_empty() && !path.score.unique {
+        if !path.score.unique {
             let rivals = || restricted().filter(|other| other.index != path.index);
-            if rivals().next().is_some() && !is_narrowed {
+            let is_restricted = !path.found.spans.is_empty();
+            let may_unite = is_restricted && parts.iter().any(|part| matches!(part, Expr::Or(_)));
+            if (may_unite || rivals().next().is_some()) && !is_narrowed {
                 read.run += ((read.rows - rows) * DISCARDED_ROW).clamp(0.0, cost::FULL_SCAN);
             }
-            if rivals().any(|other| other.is_narrower_than(path, &scan.table)) {
+            if is_restricted && rivals().any(|other| other.is_narrower_than(path, &scan.table)) {
                 read.startup += WIDER_PATH;
             }
         }
@@ -508,7 +510,8 @@ fn union(
     let mut inputs = Vec::new();
     for (index, group) in groups {
         let group = if let [only] = group.as_slice() { only.clone() } else { Expr::Or(group) };
-        let parts = [&others[..], conjuncts_of(&group)].concat();
+        let mut parts = [&others[..], conjuncts_of(&group)].concat();
+        parts.extend(refute::tests(scan, &parts, false, facts));
         inputs.push(if index.is_some() {
             let path = best(scan, &parts, facts)?;
             read_by(scan.clone(), parts, path)

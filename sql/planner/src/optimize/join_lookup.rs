@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use sql_plan::search::SearchExprs;
-use sql_plan::{Expr, Node, node};
+use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::stack::grow_stack;
 
 use super::cost::Cost;
@@ -49,7 +49,12 @@ impl Lookups {
             return None;
         }
         let is_free = graph.pinned == 0;
-        if is_free && matches!(on, [only] if is_decided(target, &graph.predicates[*only], facts)) {
+        // A semi or anti join reads only the first match.
+        let reads_all = matches!(target.kind, JoinKind::Inner | JoinKind::Left);
+        if is_free
+            && reads_all
+            && matches!(on, [only] if is_decided(target, &graph.predicates[*only], facts))
+        {
             return None;
         }
         let useful = on.iter().filter(|at| may_use_index(target, &graph.predicates[**at], is_free));

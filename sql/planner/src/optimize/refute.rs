@@ -24,22 +24,32 @@ pub(super) fn scans(node: &mut Node, is_appended: bool, facts: &Facts<'_>) {
         grow_stack(|| scans(input, is_appended, facts));
     }
     let Node::Scan(scan) = node else { return };
-    let Some(filter) = &scan.filter else { return };
-    let (parts, family) = (conjuncts_of(filter), &scan.table.family);
-    let mut tests = Vec::new();
+    let Some(parts) = scan.filter.as_ref().map(conjuncts_of) else { return };
+    let found = tests(scan, parts, is_appended, facts);
+    if !found.is_empty() {
+        scan.filter = conjunction([&found[..], parts].concat());
+    }
+}
+
+/// Returns the tests that must pass for any row of a scan to satisfy `parts`.
+pub(super) fn tests(
+    scan: &node::Scan,
+    parts: &[Expr],
+    is_appended: bool,
+    facts: &Facts<'_>,
+) -> Vec<Expr> {
+    let (mut tests, family) = (Vec::new(), &scan.table.family);
     if (2..=MAX_PARTS).contains(&parts.len()) && !scan.is_locking() {
         tests = by_equalities(parts, facts);
     }
     let is_child = is_appended && !family.is_partition && !family.parents.is_empty();
     if is_child && facts.options.trusts_checks {
-        tests.extend(by_checks(scan, filter, facts));
+        tests.extend(by_checks(scan, &Expr::And(parts.to_vec()), facts));
     }
     let folded = tests.into_iter().filter_map(|test| simplify(test, &facts.environment()).ok());
     let mut tests: Vec<Expr> = folded.flat_map(conjuncts).collect();
     tests.retain(|test| node::Filter::is_one_time(test) && !refers_out(test));
-    if !tests.is_empty() {
-        scan.filter = conjunction([&tests[..], parts].concat());
-    }
+    tests
 }
 
 /// Given `column = value`, returns the column's other conditions as tests of the value.

@@ -305,6 +305,10 @@ async fn negations_lists_and_contradictions_read_few_rows() {
             "select id from post where author = 3 and (author, state) in ((1, 'new'), (2, 'done'))",
         ),
         (0, "execute twice(3, 4)"),
+        (
+            20,
+            "select id from (select * from post where id = 5) p where state = 'done' and exists (select from post q where q.state = p.state)",
+        ),
         (0, "execute twice(3, null)"),
         (10, "execute twice(3, 3)"),
         (2, "select id from post where not (id <> 5 and id <> 6)"),
