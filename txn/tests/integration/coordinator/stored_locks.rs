@@ -402,6 +402,8 @@ async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
             cluster.take_work();
             txn.get_for_update(other.into()).await.unwrap();
             *count = cluster.take_work().lookups;
+            txn.rollback();
+            txn.released().await;
         }
         counts
     }
