@@ -437,6 +437,11 @@ impl<P: Protocol> Router<P> {
         }
     }
 
+    /// Records that this node has just served a range as its leaseholder.
+    pub(crate) fn note_own_lease(&self, range: RangeId) {
+        self.state().lease_holders.insert(range, self.0.env.node_id);
+    }
+
     /// Evicts `node` as the range's cached leaseholder.
     fn forget(&self, range: RangeId, node: NodeId) {
         let mut state = self.state();

@@ -154,6 +154,10 @@ impl<P: Protocol> Service<P> {
             self.store.asked(range, from, requests);
         }
         let mut response = response?;
+        if is_statement {
+            // An old hint would send the requests of later statements to a previous leaseholder.
+            self.router.note_own_lease(range);
+        }
         if let Some([nodes, regions]) = P::round_trips(&mut response) {
             [*nodes, *regions] = count;
         }

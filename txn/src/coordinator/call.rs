@@ -114,8 +114,7 @@ impl Txn {
         is_cancelled: &(dyn Fn() -> bool + Sync),
     ) -> Result<(CallOutcome, Bytes), TxnError> {
         self.ensure_open()?;
-        // A poll from the leaseholder may go farther, queues behind that node's own polls, and would
-        // use up the statement's time.
+        // A poll from the leaseholder may go farther, and would use up the statement's time.
         if !may_commit && self.must_end_uncertainty() {
             let moved = Box::pin(self.reduce_uncertainty()).await;
             self.settle(moved)?;
