@@ -6,7 +6,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_rows::{OrSql, from_txn, row};
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
@@ -275,6 +275,14 @@ impl Pending {
         self.contested_held.grow(CONTEST_BYTES + key.len())?;
         self.contested.insert(key, otherwise);
         Ok(())
+    }
+
+    /// Returns the error to report for a row's violation. A duplicate key that came before it goes
+    /// first, as in PostgreSQL.
+    pub(crate) fn first_violation(&self, error: SqlError) -> SqlError {
+        let is_violation = ["21", "23", "44"].iter().any(|it| error.state.as_str().starts_with(it));
+        let yields = is_violation && error.state != SqlState::UNIQUE_VIOLATION;
+        self.contested.values().next().filter(|_| yields).cloned().unwrap_or(error)
     }
 
     /// True if a row has claimed this key and its original holder has not released it.

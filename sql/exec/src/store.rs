@@ -104,13 +104,13 @@ pub(crate) fn keeps_key(
     })
 }
 
-/// Returns the columns that FOR KEY SHARE protects: those that a foreign key could reference.
+/// Returns the columns that FOR KEY SHARE protects: those of unique keys, even deferrable ones.
 pub(crate) fn key_columns(table: &TableDescriptor) -> impl Iterator<Item = usize> {
     let is_visible = |id: ColumnId| table.position(id).is_some_and(|at| !table.columns[at].hidden);
     // Hidden columns stand for the expressions and the predicate of an index.
     let keys = table.indexes.iter().filter(move |index| {
-        index.id == table.primary_id()
-            || index.unique && index.key.iter().all(|it| is_visible(it.0))
+        let is_unique = index.unique || index.is_checked_late() && !index.is_exclusion();
+        index.id == table.primary_id() || is_unique && index.key.iter().all(|it| is_visible(it.0))
     });
     let referenced = table.references.iter().flat_map(|key| key.columns.iter().copied());
     let ids = keys.flat_map(|index| &index.key).map(|(id, _)| *id).chain(referenced);

@@ -162,3 +162,29 @@ async fn the_locks_of_a_failed_statement_are_free_when_its_error_is_reported() {
         assert_eq!(cluster.server().locked_keys(), before, "{prefix}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn for_key_share_waits_for_the_change_of_a_deferrable_key() {
+    let engine = engine(&LocalCluster::new());
+    let [writer, reader] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(writer, "create table t (id int primary key, u int unique deferrable)").await;
+    ok(writer, "insert into t values (1, 1)").await;
+    ok(writer, "begin isolation level read committed; update t set u = 1").await;
+    ok(reader, "select from t for key share nowait").await;
+    ok(writer, "update t set u = null").await;
+    assert_eq!(state(reader, "select from t for key share nowait").await, "55P03");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_duplicate_key_is_reported_before_a_later_violation() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    ok(client, TABLES).await;
+    ok(client, "create view v as select * from p where n = 0 with check option").await;
+    for write in [
+        "update v set id = 2, n = 1 where id = 1",
+        "insert into p values (2), (3) on conflict (id) do update set id = 3",
+    ] {
+        assert_eq!(state(client, write).await, "23505", "{write}");
+    }
+}

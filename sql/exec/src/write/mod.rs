@@ -115,7 +115,8 @@ impl WriteResult {
         }
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
-            self.write(node, row, run).await.map_err(|error| (number, error))?;
+            let written = self.write(node, row, run).await;
+            written.map_err(|error| (number, run.shared.pending.first_violation(error)))?;
         }
         run.lock_rekeyed().await.map_err(|error| (0, error))?;
         run.shared.pending.forget();
