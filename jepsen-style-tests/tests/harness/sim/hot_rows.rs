@@ -22,6 +22,7 @@ const COMMITS: u64 = SESSIONS * ROUNDS;
 const SYNC: Duration = Duration::from_millis(20);
 
 const ADD: &str = "UPDATE branches SET balance = balance + 1 WHERE id = 0";
+const ADD_AND_SHOW: &str = "UPDATE branches SET balance = balance + 1 WHERE id = 0 RETURNING *";
 const TPCB: &[&str] = &[
     "BEGIN",
     "UPDATE accounts SET balance = balance + 1 WHERE id = $id",
@@ -98,7 +99,7 @@ async fn contended_commits_of_one_row_share_syncs() {
         for (nodes, is_split) in [(1, false), (1, true), (3, false)] {
             let cluster = start(nodes, is_split).await;
             for level in ["serializable", "read committed"] {
-                for statements in [&[ADD][..], TPCB] {
+                for statements in [&[ADD][..], &[ADD_AND_SHOW], TPCB] {
                     let syncs = syncs(&cluster, level, statements).await;
                     let case =
                         format!("{nodes} nodes, split {is_split}, {level}, {}", statements[0]);
