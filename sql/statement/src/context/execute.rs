@@ -77,8 +77,13 @@ impl StatementContext<'_> {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<RunResult> {
         self.check_leases().await?;
+        let has_names = plan.columns.iter().any(|column| column.ty.may_show_names());
         for row in &rows {
-            send_row(sink, &plan.columns, row)?;
+            match has_names {
+                true => send_row(sink, &plan.columns, row)?,
+                // An internal plan may have more values than it describes.
+                false => sink.row(row)?,
+            }
             exec::flush_if_full(&mut self.open.txn, sink).await?;
         }
         Ok(RunResult::Count(rows.len() as u64))
