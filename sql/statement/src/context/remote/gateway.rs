@@ -187,7 +187,11 @@ pub fn choose_site(
     let has_blocks = present
         .sequence_node_cache
         .map_or_else(|| session.engine.regions().is_some(), |size| size > 0);
-    if demand.draws && has_blocks && demand.sure_draws.is_empty() {
+    // With regions, a nearby leaseholder's cold caches would cost more than the call saves.
+    if demand.draws
+        && has_blocks
+        && (demand.sure_draws.is_empty() || session.engine.regions().is_some())
+    {
         return Err("the statement draws from this node's block of a sequence");
     }
     let site =
