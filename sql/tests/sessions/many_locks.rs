@@ -188,3 +188,15 @@ async fn a_duplicate_key_is_reported_before_a_later_violation() {
         assert_eq!(state(client, write).await, "23505", "{write}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_key_checks_a_default_that_was_deleted_earlier_at_the_commit() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    let tables = "create table p (id int primary key); insert into p values (1), (3);
+        create table c (p int default 1 references p on delete set default initially deferred)";
+    ok(client, tables).await;
+    ok(client, "insert into c values (3)").await;
+    ok(client, "begin; delete from p").await;
+    assert_eq!(state(client, "commit").await, "23503");
+}

@@ -86,6 +86,14 @@ async fn disturb(fixture: &Fixture, round: Round, gateway: NodeId) {
 
 async fn play(fixture: &Fixture, round: Round) -> Result<()> {
     let [gateway, third] = fixture.others(fixture.range(RIGHT).1);
+    // A block that also loses its anchor takes all locks again, before its commit could check them.
+    let (left, of_anchor) = fixture.range(LEFT);
+    if round.crashes && round.has_rival && !round.locks_row_first && of_anchor != third {
+        let give = |node: Node| async move { node.router().give_lease(&left, third).await };
+        // A refused transfer only makes the drill weaker.
+        let _ = timeout(MAX_WAIT, fixture.start(of_anchor, give)).await;
+        fixture.pause(600, 700).await;
+    }
     let ((locked, has_locked), (resume, resumed)) = (oneshot::channel(), oneshot::channel());
     let outcome = fixture.start(gateway, |node| block(node, round, (locked, resumed)));
     if timeout(MAX_WAIT, has_locked).await.context("a lock hangs")?.is_err() {
