@@ -1,4 +1,4 @@
-//! The global allocator: mimalloc, except for very large buffers and recently freed small blocks.
+//! The global allocator: mimalloc, except for very large buffers.
 //!
 //! mimalloc grows a buffer by copying it, and keeps the freed copy for about a second. A growing
 //! aggregate would thus occupy up to three times the memory that `--sql-memory` counts. The system
@@ -10,19 +10,21 @@
 pub mod counting;
 #[cfg(target_os = "linux")]
 pub mod huge_pages;
-mod recent;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
 use libmimalloc_sys as mi;
 
-use crate::recent::Class;
-
 /// From this size on, glibc gives each allocation a mapping of its own.
 const LARGE_BYTES: usize = 32 << 20;
 
-/// mimalloc, with each thread's recently freed blocks in front of it.
 struct MiMalloc;
+
+/// Plain `malloc` is faster, and aligns a block to its size or to 16 bytes, whichever is less.
+#[inline]
+fn is_plain(layout: Layout) -> bool {
+    layout.align() <= layout.size().min(16)
+}
 
 /// Reallocates by copying.
 ///
@@ -42,49 +44,29 @@ unsafe fn moved(from: &impl GlobalAlloc, block: *mut u8, old: Layout, new: Layou
     }
 }
 
-// SAFETY: a block whose layout has a class always comes from `Class::take`, and keeps that class
-// until it is freed. mimalloc's aligned functions accept every other layout, and `mi_free` accepts
-// a block from any of them.
+// SAFETY: mimalloc's aligned functions accept every layout, and `mi_free` accepts every block.
 unsafe impl GlobalAlloc for MiMalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match Class::of(layout) {
-            Some(class) => class.take(),
-            None => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
+        match is_plain(layout) {
+            true => unsafe { mi::mi_malloc(layout.size()).cast() },
+            false => unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() },
         }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let Some(class) = Class::of(layout) else {
-            return unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() };
-        };
-        let block = class.take();
-        if !block.is_null() {
-            unsafe { block.write_bytes(0, layout.size()) };
-        }
-        block
+        unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() }
     }
 
     #[inline]
-    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        match Class::of(layout) {
-            Some(class) => unsafe { class.give_back(block) },
-            None => unsafe { mi::mi_free(block.cast()) },
-        }
+    unsafe fn dealloc(&self, block: *mut u8, _: Layout) {
+        unsafe { mi::mi_free(block.cast()) }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: the caller guarantees that `size` is valid for this alignment.
-        let new = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
-        match (Class::of(layout), Class::of(new)) {
-            (None, None) => unsafe {
-                mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast()
-            },
-            (before, after) if before == after => block,
-            _ => unsafe { moved(self, block, layout, new) },
-        }
+        unsafe { mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
     }
 }
 
