@@ -427,10 +427,7 @@ impl TxnCatalog {
         level: Level,
     ) -> SqlResult<(Option<Lease>, bool)> {
         // This passes no schema lock, so it need not look for one first.
-        if self.leases_together(txn)
-            && !(txn.is_borrowed() && self.leases.env().regions.are_several())
-            && self.cached_lease(id, Level::Structure).is_none()
-        {
+        if self.leases_together(txn) && self.cached_lease(id, Level::Structure).is_none() {
             self.lease_together(vec![id]).await;
         }
         if txn.is_borrowed() {
@@ -628,7 +625,9 @@ impl TxnCatalog {
         if self.is_dump() {
             return Ok(table);
         }
-        if table.is_some() && self.leases_together(txn) {
+        if table.is_some()
+            && (self.leases_together(txn) || txn.is_borrowed() && self.leases.db().has_peers())
+        {
             self.leases.want_together(self.database, &[id]);
         } else if table.is_some() && held_lock(&mut beside, id).await == Ok(None) {
             self.leases.want(self.place(id));

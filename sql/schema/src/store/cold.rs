@@ -43,6 +43,7 @@ impl TxnCatalog {
     pub fn leases_together(&self, txn: &Txn) -> bool {
         self.is_plain()
             && (!self.statement.is_read_only || self.may_begin_later(txn))
+            && !(txn.is_borrowed() && self.leases.env().regions.are_several())
             && self.leases.db().has_peers()
     }
 

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use jepsen_style_tests::sim::regions::setup::leases;
 use jepsen_style_tests::sim::wan::{REGIONS, nodes_in};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
@@ -101,13 +102,28 @@ async fn visit(wan: &Wan, region: &'static str, commit: u64) -> Vec<String> {
 /// Warms the caches, and then visits all regions after each pause, in which no session is open.
 async fn stays_local(wan: &Wan, commit: u64, pauses: &[u32]) {
     let visit_all = || join_all(REGIONS.map(|region| visit(wan, region, commit)));
-    for _ in 0..2 {
-        visit_all().await;
-        sleep(2 * SECOND).await;
-    }
+    let holders = || -> BTreeSet<_> {
+        leases(&wan.cluster).into_iter().map(|(node, range)| (range.id(), node)).collect()
+    };
+    let (mut warmed_with, mut repeats) = (BTreeSet::new(), 0);
     for &pause in pauses {
-        sleep(pause * SECOND).await;
-        assert_eq!(visit_all().await.concat(), Vec::<String>::new(), "after {pause} s");
+        loop {
+            if warmed_with != holders() {
+                warmed_with = holders();
+                for _ in 0..2 {
+                    visit_all().await;
+                    sleep(2 * SECOND).await;
+                }
+            }
+            sleep(pause * SECOND).await;
+            let costly = visit_all().await.concat();
+            if costly.is_empty() {
+                break;
+            }
+            // The balancer may move a range's lease, which ends its read leases and takes a commit.
+            repeats += 1;
+            assert!(warmed_with != holders() && repeats <= 2, "after {pause} s: {costly:?}");
+        }
     }
 }
 

@@ -388,7 +388,12 @@ impl Host {
         (call, parsed): (&Call, &Arc<Parsed>),
         plans: &mut KeptPlans,
     ) -> Option<(Arc<Plan>, Vec<Datum>)> {
-        if !call.warm_tables.is_empty() && cx.open.catalog.is_near() {
+        // A lease's commit leaves the region, whereas a gateway in this region can run the statement.
+        if !call.warm_tables.is_empty()
+            && cx.session.resources.guest.as_ref().and_then(|guest| guest.region.as_deref())
+                != cx.session.engine.env.regions.own().as_deref()
+            && cx.open.catalog.is_near()
+        {
             let cold = cx.open.catalog.unleased(&mut call.warm_tables.iter().copied().map(TableId));
             cx.open.catalog.lease_together(cold).await;
         }
