@@ -64,7 +64,26 @@ async fn start(goal: &str) -> Wan {
     ];
     let regional = REGIONS.map(|region| REGIONAL.map(|text| text.replace('@', region)));
     statements.extend(regional.iter().flatten().map(String::as_str));
-    Wan::with_database(goal, &statements).await
+    let wan = Wan::with_database(goal, &statements).await;
+    settle_under_load(&wan).await;
+    wan
+}
+
+/// Visits all regions until the balancer has stopped moving leases in response.
+async fn settle_under_load(wan: &Wan) {
+    let (mut before, mut calm_visits) = (leases(&wan.cluster), 0);
+    for _ in 0..30 {
+        join_all(REGIONS.map(|region| visit(wan, region, 0))).await;
+        sleep(2 * SECOND).await;
+        let now = leases(&wan.cluster);
+        calm_visits = if now == before { calm_visits + 1 } else { 0 };
+        // These outlast the window of the load and the cooldown of a lease.
+        if calm_visits == 5 {
+            return;
+        }
+        before = now;
+    }
+    panic!("the leases do not settle");
 }
 
 /// Connects as a plain role.
@@ -102,28 +121,13 @@ async fn visit(wan: &Wan, region: &'static str, commit: u64) -> Vec<String> {
 /// Warms the caches, and then visits all regions after each pause, in which no session is open.
 async fn stays_local(wan: &Wan, commit: u64, pauses: &[u32]) {
     let visit_all = || join_all(REGIONS.map(|region| visit(wan, region, commit)));
-    let holders = || -> BTreeSet<_> {
-        leases(&wan.cluster).into_iter().map(|(node, range)| (range.id(), node)).collect()
-    };
-    let (mut warmed_with, mut repeats) = (BTreeSet::new(), 0);
+    for _ in 0..2 {
+        visit_all().await;
+        sleep(2 * SECOND).await;
+    }
     for &pause in pauses {
-        loop {
-            if warmed_with != holders() {
-                warmed_with = holders();
-                for _ in 0..2 {
-                    visit_all().await;
-                    sleep(2 * SECOND).await;
-                }
-            }
-            sleep(pause * SECOND).await;
-            let costly = visit_all().await.concat();
-            if costly.is_empty() {
-                break;
-            }
-            // The balancer may move a range's lease, which ends its read leases and takes a commit.
-            repeats += 1;
-            assert!(warmed_with != holders() && repeats <= 2, "after {pause} s: {costly:?}");
-        }
+        sleep(pause * SECOND).await;
+        assert_eq!(visit_all().await.concat(), Vec::<String>::new(), "after {pause} s");
     }
 }
 
