@@ -6,7 +6,6 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use jepsen_style_tests::sim::regions::setup::leases;
 use jepsen_style_tests::sim::wan::{REGIONS, nodes_in};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
@@ -65,25 +64,12 @@ async fn start(goal: &str) -> Wan {
     let regional = REGIONS.map(|region| REGIONAL.map(|text| text.replace('@', region)));
     statements.extend(regional.iter().flatten().map(String::as_str));
     let wan = Wan::with_database(goal, &statements).await;
-    settle_under_load(&wan).await;
-    wan
-}
-
-/// Visits all regions until the balancer has stopped moving leases in response.
-async fn settle_under_load(wan: &Wan) {
-    let (mut before, mut calm_visits) = (leases(&wan.cluster), 0);
-    for _ in 0..30 {
-        join_all(REGIONS.map(|region| visit(wan, region, 0))).await;
+    let visit_all = async || {
+        join_all(REGIONS.map(|region| visit(&wan, region, 0))).await;
         sleep(2 * SECOND).await;
-        let now = leases(&wan.cluster);
-        calm_visits = if now == before { calm_visits + 1 } else { 0 };
-        // These outlast the window of the load and the cooldown of a lease.
-        if calm_visits == 5 {
-            return;
-        }
-        before = now;
-    }
-    panic!("the leases do not settle");
+    };
+    wan.settle_under(visit_all).await;
+    wan
 }
 
 /// Connects as a plain role.

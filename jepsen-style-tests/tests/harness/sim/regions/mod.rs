@@ -79,6 +79,23 @@ impl Wan {
         sleep(Duration::from_secs(3)).await;
     }
 
+    /// Repeats `load`, which must last two seconds, until the balancer stops moving leases in
+    /// response. A move ends the range's read leases.
+    async fn settle_under(&self, mut load: impl AsyncFnMut()) {
+        let (mut before, mut calm_rounds) = (setup::leases(&self.cluster), 0);
+        for _ in 0..30 {
+            load().await;
+            let now = setup::leases(&self.cluster);
+            calm_rounds = if now == before { calm_rounds + 1 } else { 0 };
+            // These outlast the window of the load and the cooldown of a lease.
+            if calm_rounds == 5 {
+                return;
+            }
+            before = now;
+        }
+        panic!("the leases do not settle");
+    }
+
     /// Opens a session in [`DATABASE`] on the region's first node.
     async fn connect(&self, region: &str) -> Client {
         self.connect_to(nodes_in(region)[0], DATABASE).await

@@ -34,14 +34,20 @@ const READS: [(&str, &str); 6] = [
 const LEVELS: [&str; 2] = ["serializable", "read committed"];
 /// Longer than the pause after a write, and than the round trip of a grant.
 const WARM_UP: Duration = Duration::from_secs(2);
+const READ_INTERVAL: Duration = Duration::from_millis(430);
 
-async fn check_reads(clients: &mut [Client]) {
-    for client in &mut *clients {
-        for (query, _) in READS {
-            client.run(query).await;
+async fn check_reads(wan: &Wan, clients: &mut [Client]) {
+    let read_all = async || {
+        for _ in 0..5 {
+            for client in clients.iter_mut() {
+                for (query, _) in READS {
+                    client.run(query).await;
+                }
+            }
+            sleep(READ_INTERVAL).await;
         }
-    }
-    sleep(WARM_UP).await;
+    };
+    wan.settle_under(read_all).await;
     for turn in 0..8 {
         for client in &mut *clients {
             let (region, level) = (client.region, LEVELS[turn % 2]);
@@ -55,7 +61,7 @@ async fn check_reads(clients: &mut [Client]) {
                 );
             }
         }
-        sleep(Duration::from_millis(430)).await;
+        sleep(READ_INTERVAL).await;
     }
 }
 
@@ -78,7 +84,7 @@ async fn check_goal(survives: &str, commit_cost: u64) {
     for (zone, region) in REGIONS.into_iter().enumerate() {
         clients.push(wan.connect_to(nodes_in(region)[zone], DATABASE).await);
     }
-    check_reads(&mut clients).await;
+    check_reads(&wan, &mut clients).await;
     for client in &mut clients[..2] {
         check_inserts(client, commit_cost).await;
     }
