@@ -272,9 +272,9 @@ mutants! {
     JointPartsWrittenApart "joint-parts-written-apart" SingleNode 30;
     /// A joint commit's ranges write at different timestamps (breaks SERVER-JOINT-1).
     JointTimestampsDiffer "joint-timestamps-differ" SingleNode 10;
-    /// A carried request's changes are left out of the command (breaks PENDING-EVAL-1).
+    /// A carried request's changes are left out of the command (breaks DEFERRED-1).
     CarriedChangesDropped "carried-changes-dropped" Keys 10;
-    /// A carried request is answered before its carrier commits (breaks PENDING-EVAL-2).
+    /// A carried request is answered before its carrier commits (breaks DEFERRED-2).
     CarriedAnsweredEarly "carried-answered-early" Keys 10;
     /// A write replaces a committed intent without committing it (breaks HANDOFF-3).
     HandoffDropsWrite "handoff-drops-write" Keys 10;

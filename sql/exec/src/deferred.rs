@@ -1,8 +1,8 @@
 //! Loads the large values that a query only passes on after its sorts, joins and limits.
 //!
-//! - DEFERRED-1. A scan yields a *placeholder* for such a value: a datum of the column's type with the
+//! - PLACEHOLDER-1. A scan yields a *placeholder* for such a value: a datum of the column's type with the
 //!   value's place. Nothing but IS NULL looks at it (`column_uses`), and it never leaves the execution.
-//! - DEFERRED-2. A placeholder begins with 128 random bits of its execution, so no user can store one.
+//! - PLACEHOLDER-2. A placeholder begins with 128 random bits of its execution, so no user can store one.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};

@@ -10,16 +10,16 @@
 //! change: it only gets these responses later. It marks the requests that may wait, and defers the
 //! commit of the record only if the leaseholders of all its writes have agreed.
 //!
-//! - PENDING-EVAL-1. A carried request is evaluated under its own latches and the carrier's lease, and
+//! - DEFERRED-1. A carried request is evaluated under its own latches and the carrier's lease, and
 //!   all its changes are in the carrier's command.
-//! - PENDING-EVAL-2. It is answered only after that command has committed. After any other outcome it
+//! - DEFERRED-2. It is answered only after that command has committed. After any other outcome it
 //!   runs alone, which is safe because it is idempotent (SERVER-3).
-//! - PENDING-EVAL-3. No request waits out the delay. A push *demands* the commit of the record, and a
+//! - DEFERRED-3. No request waits out the delay. A push *demands* the commit of the record, and a
 //!   wait for a key also demands that key's resolution. Demanded requests run at once. A
 //!   leaseholder that has agreed pushes at once for its first waiter, which takes the demand to the
 //!   record. A resolution releases its unreplicated locks when it is deferred. Their waiters then
 //!   take a [`super::handoff`], or resolve the intent themselves.
-//! - PENDING-EVAL-4. A deferred request runs within the delay that [`rates`] allows, even if its
+//! - DEFERRED-4. A deferred request runs within the delay that [`rates`] allows, even if its
 //!   gateway has gone.
 
 mod rates;
@@ -72,7 +72,7 @@ struct State {
     requests: Vec<Deferred>,
     next_number: u64,
     /// True if this node has agreed to a deferral, and false once the cleanup is demanded
-    /// (PENDING-EVAL-3).
+    /// (DEFERRED-3).
     agreed: BTreeMap<Bytes, bool>,
     /// Insertion order of `agreed`, for eviction.
     order: VecDeque<Bytes>,
@@ -86,7 +86,7 @@ struct Deferred {
     answer: oneshot::Sender<Vec<Response>>,
 }
 
-/// Runs a deferred request in the background if its caller is dropped (PENDING-EVAL-4).
+/// Runs a deferred request in the background if its caller is dropped (DEFERRED-4).
 struct CancelGuard<'s> {
     server: &'s Arc<ServerState>,
     number: u64,
@@ -106,7 +106,7 @@ pub(super) struct Carrier {
 pub(super) struct Carried(Vec<(oneshot::Sender<Vec<Response>>, Vec<Response>)>);
 
 impl Carried {
-    /// Answers the requests, once the proposal has committed (PENDING-EVAL-2).
+    /// Answers the requests, once the proposal has committed (DEFERRED-2).
     pub(super) fn answer(self) {
         for (answer, responses) in self.0 {
             // The gateway may have gone.
@@ -217,7 +217,7 @@ impl DeferredCleanup {
         Some((number, answered))
     }
 
-    /// Ends the deferral of a transaction's record, and of the resolution of `key` (PENDING-EVAL-3).
+    /// Ends the deferral of a transaction's record, and of the resolution of `key` (DEFERRED-3).
     /// Returns whether this node had agreed to the former, and the requests that waited.
     fn demand(&self, id: &Bytes, key: Option<&Bytes>) -> (bool, Vec<Deferred>) {
         let had_agreed = std::mem::take(self.state().agreement(id, false));
@@ -309,7 +309,7 @@ impl ServerState {
             _ => false,
         };
         // A waiter joins its queue before it demands. Agreeing before looking at the queues
-        // therefore misses none (PENDING-EVAL-3).
+        // therefore misses none (DEFERRED-3).
         self.deferred.is_busy(range, self.env.clock.monotonic())
             && *self.deferred.state().agreement(&txn.id, true)
             && !request.requests.iter().any(is_awaited)
@@ -355,14 +355,14 @@ impl ServerState {
             }
             _ => self.is_awaited(key),
         };
-        // A waiter joins its queue before it demands, so look at the queues last (PENDING-EVAL-3).
+        // A waiter joins its queue before it demands, so look at the queues last (DEFERRED-3).
         if keys.iter().any(is_needed) {
             self.deferred.take(1, &|it| it.number == number);
         }
         Some((number, answered, delay))
     }
 
-    /// Demands the cleanup of a transaction that blocks `key` (PENDING-EVAL-3). Returns whether it may
+    /// Demands the cleanup of a transaction that blocks `key` (DEFERRED-3). Returns whether it may
     /// be deferred on another node, so that the request must push at once.
     pub(super) fn demand_cleanup(&self, id: &Bytes, key: &Bytes) -> bool {
         let (had_agreed, deferred) = self.deferred.demand(id, Some(key));
@@ -417,7 +417,7 @@ impl ServerState {
         }
     }
 
-    /// Evaluates a request and adds it to the carrier (PENDING-EVAL-1). Returns `None` if it must run
+    /// Evaluates a request and adds it to the carrier (DEFERRED-1). Returns `None` if it must run
     /// alone.
     async fn add_to(
         self: &Arc<Self>,

@@ -246,7 +246,7 @@ impl ServerState {
             let mut none = None;
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
             // A holder whose cleanup is deferred at its anchor releases the key only after a push
-            // (PENDING-EVAL-3).
+            // (DEFERRED-3).
             let mut must_push = false;
             for holder in &blocked.holders {
                 must_push |= self.demand_cleanup(&holder.txn.id, blocker.key);
