@@ -38,7 +38,6 @@ impl Evaluation<'_> {
                 match self.one(one).await {
                     Ok(response) => responses.push(response),
                     Err(stop) => {
-                        self.finish_locks(true)?;
                         if let Stop::Conflict(_) = stop {
                             self.keep_writes()?;
                         }
@@ -47,10 +46,10 @@ impl Evaluation<'_> {
                 }
             }
         }
-        self.finish_locks(self.refresh_ts != Timestamp::ZERO)?;
         if self.refresh_ts != Timestamp::ZERO {
             return Err(self.must_refresh(self.refresh_ts, "found a newer or uncertain version"));
         }
+        self.mark_spilled();
         if let Some(txn) = &request.txn {
             self.replace_locks(self.intents.keys().cloned().collect(), &txn.id)?;
         }

@@ -205,8 +205,6 @@ pub(super) struct Spill {
     pub(super) stored: Vec<(Bytes, KeyLocks)>,
     /// Prefetched state for the next locking gets.
     pub(super) rows: Window,
-    /// Replicated locks of one number and strength, which the end of the evaluation grants.
-    pub(super) admitted: Vec<(Bytes, Mode, Timestamp)>,
     /// The first and the last key whose locks the batch spills.
     pub(super) extent: Option<(Bytes, Bytes)>,
 }

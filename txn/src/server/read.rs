@@ -118,9 +118,6 @@ impl Evaluation<'_> {
         mode: Mode,
         since: Timestamp,
     ) -> Result<(), Stop> {
-        if mode.replicated && self.grants_later(key, mode, since)? {
-            return Ok(());
-        }
         let is_bulk = self.locked.len() >= FEW_LOCKS;
         let is_draining = || is_bulk && txn.stores_locks && self.server.is_storing_locks();
         if mode.replicated || self.server.locks.has_room(key, is_bulk) && !is_draining() {
@@ -152,7 +149,7 @@ impl Evaluation<'_> {
     }
 
     /// Returns the start of a lock, if the cluster's version lets it be recorded.
-    pub(super) fn recorded_since(&self, mode: Mode, since: Timestamp) -> Option<Timestamp> {
+    fn recorded_since(&self, mode: Mode, since: Timestamp) -> Option<Timestamp> {
         (mode.is_async || self.server.env.version.is_active(Gate::AsyncLocks)).then_some(since)
     }
 

@@ -17,9 +17,9 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 
 use super::ServerState;
-use super::evaluation::{Effect, Evaluation, Mode, Stop};
-use crate::api::{KeyLocks, LockStrength, NumberedLock, Span};
-use crate::concurrency::{LatchSpan, owned};
+use super::evaluation::{Effect, Evaluation, Stop};
+use crate::api::{KeyLocks, LockStrength, Span};
+use crate::concurrency::LatchSpan;
 use crate::mvcc::{Finished, lock};
 
 /// The fewest keys whose stored locks are looked up together.
@@ -170,54 +170,13 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Leaves the grant of a replicated lock to [`Self::finish_locks`], if it may then bypass the
-    /// table. The key's latch excludes others meanwhile.
-    pub(super) fn grants_later(
-        &mut self,
-        key: &Bytes,
-        mode: Mode,
-        since: Timestamp,
-    ) -> Result<bool, Stop> {
-        // Only the table can combine several locks of a key.
-        let is_alike = |other: Mode| (other.number, other.strength) == (mode.number, mode.strength);
-        let is_later = self.spill.admitted.first().is_none_or(|it| is_alike(it.1))
-            && self.spilled_locks(key, &self.txn()?.id)?.is_none();
-        if is_later {
-            self.spill.admitted.push((key.clone(), mode, since));
-        }
-        Ok(is_later)
-    }
-
-    /// Grants the remaining locks, and marks the spilled ones (SPILLED-1). A batch that `is_stopped`
-    /// stores nothing, so the table must keep its locks for the next attempt (SERVER-READ-2).
-    pub(super) fn finish_locks(&mut self, is_stopped: bool) -> Result<(), Stop> {
+    /// Marks the span whose locks the batch will spill (SPILLED-1).
+    pub(super) fn mark_spilled(&mut self) {
         let (server, range) = (self.server, &self.eval.descriptor);
-        if let Some(&(_, Mode { number, strength, .. }, _)) = self.spill.admitted.first() {
-            let (txn, is_bulk) = (self.txn()?, self.spill.admitted.len() > MIN_GROUP_KEYS);
-            let mut held = KeyLocks {
-                txn: owned(txn),
-                last_active: self.now.raw(),
-                locks: vec![NumberedLock { number, strength: strength as i32 }],
-                held_since: None,
-            };
-            for (key, mode, ts) in std::mem::take(&mut self.spill.admitted) {
-                let since = self.recorded_since(mode, ts);
-                if is_stopped || !server.locks.grant_spilled(&key, txn, (strength, since), is_bulk)
-                {
-                    self.grant(&key, txn, mode, ts)?;
-                    continue;
-                }
-                held.held_since = since.map(Timestamp::raw);
-                self.note_spill(&key);
-                lock::put(&mut self.batch, key, &held);
-                self.batch_ts = self.batch_ts.max(self.now);
-            }
-        }
         if let Some((first, last)) = self.spill.extent.take() {
             let (end, now) = (successor(&last), server.env.clock.monotonic());
             server.locks.mark_spilled(&first..&end, &range.start..&range.end, now);
         }
-        Ok(())
     }
 
     /// Returns the other transactions' spilled locks that conflict with a request.

@@ -10,11 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::clock::Timestamp;
 use kv::keys::successor;
 
 use super::LockTable;
-use crate::api::{LockStrength, TxnMeta};
 use crate::concurrency::span_map::SpanMap;
 use crate::sync::Mutex;
 
@@ -87,25 +85,6 @@ impl LockTable {
                 marks.set(&pair[0].start, &pair[1].end, mark);
             }
         });
-    }
-
-    /// Grants a replicated lock as spilled from the start, and returns true, if the table neither
-    /// knows its key nor has room. One of many (`is_bulk`) leaves half of the room to other locks.
-    pub fn grant_spilled(
-        &self,
-        key: &[u8],
-        txn: &TxnMeta,
-        (strength, since): (LockStrength, Option<Timestamp>),
-        is_bulk: bool,
-    ) -> bool {
-        let limit = if is_bulk { self.bulk_keys() / 2 } else { self.bulk_keys() };
-        self.with(key, |state| {
-            let is_spilled = !state.make_room(limit) && !state.keys.contains_key(key);
-            if is_spilled {
-                state.grants.record(&self.0.tenures, key, txn, strength, since);
-            }
-            is_spilled
-        })
     }
 
     /// Drops a transaction's locks on a key of a marked span, if the range has all of them.

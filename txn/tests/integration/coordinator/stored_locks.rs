@@ -411,7 +411,7 @@ async fn spilled_locks_cost_the_other_keys_of_their_range_nothing() {
     let alone = lookups(&cluster, &db).await;
     let mut large = begin(&db, Isolation::Serializable);
     large.get_many_for_update(&keys(0..400)).await.unwrap();
-    assert!(cluster.server().locked_keys() <= 64, "half of the table stays free");
+    assert!(cluster.server().locked_keys() <= 128);
     assert_eq!(lookups(&cluster, &db).await, alone);
     // The new leaseholder marks all that follows the loaded locks, until its first check.
     cluster.change_lease(&key(0));
