@@ -195,12 +195,16 @@ fn answered(
         RequestKind::Refresh(refresh) => {
             let span = (&refresh.span.start[..], &refresh.span.end[..]);
             let mut follows_proposal = false;
+            // A former leaseholder may answer a duplicate after its transaction has committed at
+            // `ts`. It still has the transaction's own versions as intents.
+            let is_late = !batch.is_current && model.txn(id).fate == Some(Fate::Committed(ts));
+            let until = ts - u64::from(is_late);
             for (key, state) in model.keys.range::<[u8], _>(bounds(span)) {
                 let newest = state.versions.range(..=ts).next_back();
                 let proposed = state.one_phase.range(..=refresh.from_ts).next_back();
                 follows_proposal |= proposed.map(|it| it.0) > newest.map(|it| it.0);
                 require!(
-                    state.changed_until(ts).is_none_or(|written| written <= refresh.from_ts),
+                    state.changed_until(until).is_none_or(|written| written <= refresh.from_ts),
                     "STATE-2",
                     "a refresh missed a write to {}",
                     key.escape_ascii()
