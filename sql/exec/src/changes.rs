@@ -18,7 +18,7 @@ use crate::access::{Access, AccessKey};
 use crate::batch::next_batch;
 use crate::spill::Spool;
 
-/// This many new references or deleted keys move to a spool, which is compact and can spill.
+/// This many changes of a constraint move to a spool, which is compact and can spill.
 const SPOOLED_KEYS: usize = 1_000;
 
 /// The side of a constraint that a write affects. Variants are in processing order: referential
@@ -67,25 +67,40 @@ pub struct ConstraintChanges {
     pub concern: AffectedConstraint,
     /// The changed keys.
     pub changes: Vec<KeyChange>,
-    /// The new references or the deleted keys that precede `changes`.
+    /// The new or the deleted keys that precede `changes`.
     spooled: Option<Arc<Spool>>,
+    /// Likewise the updates of referenced keys, each as its old columns followed by the new ones.
+    spooled_updates: Option<Arc<Spool>>,
+    /// A row may have taken a key that only a later change gives up (WRITE-9).
+    pub has_contested_keys: bool,
     held: Arc<Reservation>,
 }
 
 impl ConstraintChanges {
     /// Collects changes whose memory `held` covers.
     pub fn new(concern: AffectedConstraint, changes: Vec<KeyChange>, held: Reservation) -> Self {
-        ConstraintChanges { concern, changes, spooled: None, held: Arc::new(held) }
+        ConstraintChanges {
+            concern,
+            changes,
+            spooled: None,
+            spooled_updates: None,
+            has_contested_keys: false,
+            held: Arc::new(held),
+        }
     }
 
     /// Returns the number of changes.
     pub fn count(&self) -> usize {
-        self.changes.len() + self.spooled.as_ref().map_or(0, |spool| spool.len())
+        let spools = self.spooled.iter().chain(&self.spooled_updates);
+        self.changes.len() + spools.map(|spool| spool.len()).sum::<usize>()
     }
 
-    /// Returns a block of the keys that precede `changes`, or `None` after the last one.
+    /// Returns a block of the keys that precede `changes`, or `None` after the last one. For
+    /// referenced keys, call it on a result of [`Self::only`]. An update has both its keys in one row.
     pub fn earlier_keys(&self, block: usize) -> SqlResult<Option<Vec<Row>>> {
-        let Some(spool) = &self.spooled else { return Ok(None) };
+        let Some(spool) = self.spooled.as_ref().or(self.spooled_updates.as_ref()) else {
+            return Ok(None);
+        };
         spool.read(block)?.map(|keys| (0..keys.len()).map(|at| keys.row(at)).collect()).transpose()
     }
 
@@ -101,6 +116,8 @@ impl ConstraintChanges {
             concern: self.concern,
             changes: wanted.cloned().collect(),
             spooled: self.spooled.clone().filter(|_| deletions),
+            spooled_updates: self.spooled_updates.clone().filter(|_| !deletions),
+            has_contested_keys: self.has_contested_keys,
             held: self.held.clone(),
         };
         (part.count() > 0).then_some(part)
@@ -188,7 +205,9 @@ pub struct ChangeLog {
 
 struct Inner {
     changes: BTreeMap<AffectedConstraint, Vec<KeyChange>>,
-    spools: BTreeMap<AffectedConstraint, Spool>,
+    /// The flag is set for updates of referenced keys.
+    spools: BTreeMap<(AffectedConstraint, bool), Spool>,
+    has_contested_keys: bool,
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
@@ -214,6 +233,7 @@ impl ChangeLog {
         let inner = Inner {
             changes,
             spools: BTreeMap::new(),
+            has_contested_keys: false,
             held: pool.reserve(),
             calls,
             calls_held: pool.reserve(),
@@ -340,15 +360,28 @@ impl ChangeLog {
 
     /// Returns the key changes, grouped by constraint, and the queued trigger calls.
     pub fn into_parts(self) -> (impl Iterator<Item = ConstraintChanges>, TriggerQueue) {
-        let Inner { changes, mut spools, held, mut calls, calls_held, .. } =
+        let Inner { changes, mut spools, has_contested_keys, held, mut calls, calls_held, .. } =
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = (!changes.is_empty()).then(|| Arc::new(held));
         let noted = move |(concern, changes)| {
-            let spooled = spools.remove(&concern).map(Arc::new);
-            Some(ConstraintChanges { concern, changes, spooled, held: held.clone()? })
+            let spooled = spools.remove(&(concern, false)).map(Arc::new);
+            let spooled_updates = spools.remove(&(concern, true)).map(Arc::new);
+            Some(ConstraintChanges {
+                concern,
+                changes,
+                spooled,
+                spooled_updates,
+                has_contested_keys,
+                held: held.clone()?,
+            })
         };
         (changes.into_iter().filter_map(noted), calls)
+    }
+
+    /// Records that a row has taken a key which another row still has (WRITE-9).
+    pub(crate) fn note_contested(&self) {
+        self.inner().has_contested_keys = true;
     }
 
     /// Records a change of these columns.
@@ -367,23 +400,32 @@ impl ChangeLog {
         }
         held.grow(change.bytes())?;
         changes.push(change);
-        // ON UPDATE CASCADE and the check of a deferrable key need all their keys at once.
+        // An exclusion check sorts all its keys, or it would read the index once for each block.
         if changes.len() != SPOOLED_KEYS
-            || concern.side == Side::Unique
-            || changes.iter().any(|change| change.old.is_some() && change.new.is_some())
+            || table.maintained().any(|index| index.oid == concern.oid && index.is_exclusion())
         {
             return Ok(());
         }
         let places = columns.iter().filter_map(|id| table.position(*id));
         let types: Vec<_> = places.map(|at| table.columns[at].ty).collect();
-        let spool = spools.entry(concern).or_insert_with(|| Spool::new(&types, held.pool()));
         held.shrink(changes.iter().map(KeyChange::bytes).sum());
-        let mut keys =
-            changes.drain(..).filter_map(|change| change.new.or(change.old)).map(Row::from);
-        while let Some(batch) = next_batch(&types, &mut keys, held.pool())? {
-            spool.push(batch)?;
+        let (mut keys, mut updates) = (Vec::<Row>::new(), Vec::<Row>::new());
+        for change in changes.drain(..) {
+            match (change.old, change.new) {
+                (Some(old), Some(new)) => updates.push([&old[..], &new[..]].concat()),
+                (old, new) => keys.extend(old.or(new).map(Row::from)),
+            }
         }
-        spool.flush()
+        for (is_update, rows) in [(false, keys), (true, updates)] {
+            let (types, mut rows) = (types.repeat(1 + usize::from(is_update)), rows.into_iter());
+            while let Some(batch) = next_batch(&types, &mut rows, held.pool())? {
+                let spool = spools.entry((concern, is_update));
+                let spool = spool.or_insert_with(|| Spool::new(&types, held.pool()));
+                spool.push(batch)?;
+                spool.flush()?;
+            }
+        }
+        Ok(())
     }
 
     fn note_referenced(

@@ -115,6 +115,24 @@ async fn spooled_deletions_are_checked_and_cascade() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spooled_updates_are_checked_and_cascade_once() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    let tables = "create table p (id int primary key, u int unique deferrable);
+        insert into p select n, n from generate_series(1, 1002) n;
+        create table c (p int references p on update cascade); insert into c values (1), (1000);
+        create table fixed (p int references p initially deferred); insert into fixed values (1)";
+    ok(client, tables).await;
+    assert_eq!(state(client, "update p set u = -greatest(id, 2)").await, "23505");
+    assert_eq!(state(client, "update p set id = id + 1").await, "23503");
+    ok(client, "drop table fixed").await;
+    for (step, children) in [("+ 1", ["2", "1001"]), ("- 1", ["1", "1000"])] {
+        ok(client, &format!("update p set id = id {step}")).await;
+        assert_eq!(ok(client, "select p from c order by p").await[..2], children);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_block_that_assigns_keys_their_values_admits_references() {
     let engine = engine(&LocalCluster::new());
     let [referrer, writer] = &mut *Box::new([(); 2].map(|()| session(&engine)));

@@ -284,6 +284,7 @@ impl Run<'_> {
                         return Err(error);
                     }
                     self.shared.pending.contest(after.key.clone(), error)?;
+                    self.ctx.changes.note_contested();
                 } else if position == 0 {
                     moves::record_reuse(&after.key, false, self)?;
                 }

@@ -362,7 +362,14 @@ impl StatementContext<'_> {
                 return found
                     .map_or(Ok(()), |it| Err(check.violation(&it, false, &self.key_format())));
             }
-            return self.forbid_twice(&table, index, &keys).await;
+            let mut block = 0;
+            while let Some(rows) = queued.earlier_keys(block)? {
+                let keys: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
+                self.forbid_twice(&table, index, &keys, false).await?;
+                block += 1;
+            }
+            let locks = queued.count() <= MAX_LOCKED_KEYS;
+            return self.forbid_twice(&table, index, &keys, locks).await;
         }
         let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid).cloned() else {
             return Ok(());
@@ -409,16 +416,7 @@ impl StatementContext<'_> {
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
-            let is_safe = self.shut_out_referring(&link).await?;
-            let mut block = 0;
-            while let Some(rows) = part.earlier_keys(block)? {
-                let gone: Vec<&Key> = rows.iter().map(Vec::as_slice).collect();
-                self.enforce_removal(&link, action, &gone, &[], is_safe).await?;
-                block += 1;
-            }
-            let gone: Vec<&Key> = part.changes.iter().filter_map(|c| c.old.as_deref()).collect();
-            let new: Vec<&Key> = part.changes.iter().filter_map(|c| c.new.as_deref()).collect();
-            self.enforce_removal(&link, action, &gone, &new, is_safe).await?;
+            self.enforce_removals(&link, action, &part, is_deleted).await?;
         }
         Ok(())
     }
@@ -757,11 +755,12 @@ impl StatementContext<'_> {
         table: &Arc<TableDescriptor>,
         index: &IndexDescriptor,
         keys: &[&Key],
+        locks: bool,
     ) -> SqlResult<()> {
         let ids = index.key.iter().map(|(id, _)| *id).collect();
         let columns = Columns { table: table.clone(), ids };
         let types = columns.types();
-        if keys.len() <= MAX_LOCKED_KEYS {
+        if locks {
             // The index has no single entry to lock for a key, so this locks their common prefix.
             // A second writer then waits, instead of failing the first at its commit.
             let prefix = index_prefix(table.place(), index.id);

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use sql_catalog::descriptor::foreign_key::ReferentialAction;
+use sql_exec::changes::ConstraintChanges;
+use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
@@ -36,7 +39,43 @@ pub(super) fn conditions(columns: &Columns, keys: &[&Key]) -> Vec<String> {
     (0..keys.len().next_power_of_two()).map(|at| columns.equal(at * width + 1)).collect()
 }
 
+/// Splits spooled rows into their old keys and, for updates, their new ones.
+fn old_and_new(rows: &[Row], width: usize) -> (Vec<&Key>, Vec<&Key>) {
+    let new = rows.iter().map(|row| &row[width..]).filter(|key| !key.is_empty());
+    (rows.iter().map(|row| &row[..width]).collect(), new.collect())
+}
+
 impl StatementContext<'_> {
+    /// Runs the action for either the deletions or the updates of referenced keys, block by block.
+    pub(super) async fn enforce_removals(
+        &mut self,
+        link: &Link,
+        action: ReferentialAction,
+        part: &ConstraintChanges,
+        is_deleted: bool,
+    ) -> SqlResult<()> {
+        let (is_safe, width) = (self.shut_out_referring(link).await?, link.referred.ids.len());
+        // A later block would move the rows again that an earlier one has given a contested key.
+        let needs_all =
+            !is_deleted && action == ReferentialAction::Cascade && part.has_contested_keys;
+        let (mut kept, mut held, mut block) = (Vec::<Row>::new(), None, 0);
+        while let Some(rows) = part.earlier_keys(block)? {
+            if needs_all {
+                let held = held.get_or_insert_with(|| self.memory().reserve());
+                rows.iter().try_for_each(|row| held.grow_row(row))?;
+                kept.extend(rows);
+            } else {
+                let (gone, new) = old_and_new(&rows, width);
+                self.enforce_removal(link, action, &gone, &new, is_safe).await?;
+            }
+            block += 1;
+        }
+        let (mut gone, mut new) = old_and_new(&kept, width);
+        gone.extend(part.changes.iter().filter_map(|change| change.old.as_deref()));
+        new.extend(part.changes.iter().filter_map(|change| change.new.as_deref()));
+        self.enforce_removal(link, action, &gone, &new, is_safe).await
+    }
+
     /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
     /// row is updated twice.
     pub(super) async fn follow(
