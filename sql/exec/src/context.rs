@@ -395,6 +395,7 @@ pub(crate) struct Shared {
     pub(crate) watched_since: Option<txn::Timestamp>,
     /// A locking read has waited (RECHECK-5).
     pub(crate) has_waited: bool,
+    pub(crate) superseded: crate::superseded::Superseded,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
@@ -463,6 +464,7 @@ impl Shared {
             watched: Vec::new(),
             watched_since: None,
             has_waited: false,
+            superseded: Default::default(),
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,

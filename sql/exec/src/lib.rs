@@ -48,6 +48,7 @@ mod lineage;
 mod lookup_cache;
 mod materialized;
 mod row_set;
+mod superseded;
 
 mod result_cache;
 

@@ -218,3 +218,31 @@ async fn a_deferred_key_checks_a_default_that_was_deleted_earlier_at_the_commit(
     ok(client, "begin; delete from p").await;
     assert_eq!(state(client, "commit").await, "23503");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_update_that_would_have_failed_before_its_wait_has_a_serial_result() {
+    let engine = engine(&LocalCluster::new());
+    let [first, second] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(first, "create table t (id int primary key, k int, n int check (n >= 0))").await;
+    for write in [
+        "update t set n = n - 1",
+        "update t set n = n - 1 where k = 1",
+        "update t set n = n - x from (values (1, 1), (7, 7)) s (k, x) where t.k = s.k",
+        "merge into t using (values (1, 1)) s (k, x) on t.k = s.k
+            when matched then update set n = n - x when not matched then insert values (3, 1, 0)",
+    ] {
+        // If the old version passes the check, the new row stays hidden, as in PostgreSQL.
+        for (old, expected) in [(0, "4"), (1, "5")] {
+            ok(first, &format!("delete from t; insert into t values (1, 1, {old})")).await;
+            ok(first, "begin; delete from t; insert into t values (2, 1, 5)").await;
+            ok(second, "begin isolation level read committed").await;
+            let commit = async {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                ok(first, "commit").await;
+            };
+            tokio::join!(Box::pin(ok(second, write)), Box::pin(commit));
+            ok(second, "commit").await;
+            assert_eq!(ok(second, "select n from t where id = 2").await[0], expected, "{write}");
+        }
+    }
+}

@@ -193,6 +193,12 @@ async fn lock(
     let compares = skips && (run.txn.has_snapshot() || run.txn.read_ts() != began);
     let mut parts = vec![Locked::default(); rows.len()];
     for (number, (at, stored)) in places.into_iter().zip(locked).enumerate() {
+        if let Some(old) = seen.get(number)
+            && let Some(version) =
+                run.shared.superseded.note(&keys[number], old.as_deref(), stored.as_deref())
+        {
+            version.joined = rows[at].clone().map(|row| (std::ptr::from_ref(node).addr(), row));
+        }
         // The source row of a MERGE outlives a target row that another transaction has deleted.
         let was_seen = matches!(seen.get(number), Some(Some(_)));
         if node.merge_on.is_some() && stored.is_none() && was_seen {

@@ -28,14 +28,19 @@ pub(super) async fn keys(
     run: &mut Run<'_>,
 ) -> Result<Vec<Option<Bytes>>, TxnError> {
     let lock = store::txn_lock(lock);
+    let mut seen: Vec<Option<Bytes>> = Vec::new();
     if let Some(first) = without_wait(lock, run) {
         match run.txn.get_many_locked(keys, first).await {
-            Err(TxnError::Locked) => drop(run.txn.look_at_many(keys, lock).await?),
+            Err(TxnError::Locked) => seen = run.txn.look_at_many(keys, lock).await?,
             values => return values,
         }
         run.shared.has_waited = true;
     }
-    run.txn.get_many_locked(keys, lock).await
+    let values = run.txn.get_many_locked(keys, lock).await?;
+    for ((old, key), value) in seen.iter().zip(keys).zip(&values) {
+        run.shared.superseded.note(key, old.as_deref(), value.as_deref());
+    }
+    Ok(values)
 }
 
 /// Locks and reads keys that the statement has read at its snapshot.
@@ -69,6 +74,9 @@ pub(crate) async fn span(
     let (seen, last) = with_last(run.txn.look_at_rows(span, order, limit, lock).await?, limit);
     let keys: Vec<Bytes> = seen.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
     let values = run.txn.get_many_locked(&keys, lock).await?;
+    for ((key, old), value) in seen.iter().zip(&values) {
+        run.shared.superseded.note(key, Some(old), value.as_deref());
+    }
     Ok((
         keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect(),
         last,

@@ -225,6 +225,12 @@ impl<'n> Matcher<'n> {
             };
             let is_quiet =
                 run.txn.read_ts() == read_ts && keys.iter().zip(&values).all(is_as_tested);
+            if !is_quiet {
+                for (key, value) in keys.iter().zip(&values) {
+                    let old = self.tested.get(key).map(|(old, _)| &old[..]);
+                    run.shared.superseded.note(key, old, value.as_deref());
+                }
+            }
             if !is_quiet && moves::may_match(self.scan) {
                 moves::check_keys(&keys, &values, self.lock, run).await.or_sql()?;
             }

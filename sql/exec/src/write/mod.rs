@@ -36,6 +36,7 @@ mod leaves;
 mod lock;
 mod merge;
 mod modify;
+mod old_versions;
 mod policy;
 mod prefetch;
 mod row_versions;

@@ -240,6 +240,9 @@ impl Run<'_> {
 
     /// Queues AFTER statement triggers, once all rows are written.
     pub(crate) async fn end_write(&mut self, node: &Node) -> SqlResult<()> {
+        if !self.shared.superseded.0.is_empty() {
+            Box::pin(super::old_versions::check(node, self)).await?;
+        }
         let Some((table, rules, events)) = deeds(node) else { return Ok(()) };
         for event in events.into_iter().rev() {
             for fires in rules.fires.iter().filter(|fires| fires.event == event) {
