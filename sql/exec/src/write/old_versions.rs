@@ -7,11 +7,12 @@
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_plan::node::{self, MergeAction};
 use sql_plan::{Expr, Node, PolicyStage};
-use sql_rows::row;
+use sql_rows::{Row, row};
 use sql_values::error::{SqlResult, SqlState};
 
 use super::policy::Policies;
 use crate::context::Run;
+use crate::eval::Evaluator;
 use crate::superseded::OldVersion;
 use crate::{moves, store};
 
@@ -36,15 +37,20 @@ pub(super) async fn check(node: &Node, run: &mut Run<'_>) -> SqlResult<()> {
     Ok(())
 }
 
-/// True if the rows of the lock node at `address` begin with those of `input`.
-fn is_locked_by(input: &Node, address: usize) -> bool {
-    let is_kept = |(at, expr): (usize, &Expr)| matches!(expr, Expr::Slot(slot, _) if *slot == at);
+/// Returns the row that `input` makes of a row of the lock node at `address`.
+fn input_row(input: &Node, address: usize, joined: Row, run: &Run<'_>) -> Option<Row> {
     match input {
-        Node::LockSources(lock) => std::ptr::from_ref::<node::LockSources>(lock).addr() == address,
-        Node::Project(it) => {
-            it.exprs.iter().enumerate().all(is_kept) && is_locked_by(&it.input, address)
+        Node::LockSources(lock) => {
+            (std::ptr::from_ref::<node::LockSources>(lock).addr() == address).then_some(joined)
         }
-        _ => false,
+        Node::Project(it) if it.exprs.iter().all(Expr::is_pure) => {
+            let row = input_row(&it.input, address, joined, run)?;
+            it.exprs
+                .iter()
+                .map(|expr| Evaluator::new(run.ctx, &[]).value(expr, &row).ok())
+                .collect()
+        }
+        _ => None,
     }
 }
 
@@ -76,8 +82,9 @@ async fn try_update(node: &Node, version: OldVersion, run: &mut Run<'_>) -> SqlR
         return Ok(());
     }
     let mut new = row::decode_row(own, &version.stored)?;
-    let over = match (version.joined, leaf) {
-        (Some((address, joined)), _) if is_locked_by(input, address) => joined,
+    let joined = version.joined.and_then(|(address, row)| input_row(input, address, row, run));
+    let over = match (joined, leaf) {
+        (Some(joined), _) => joined,
         (_, Some(leaf)) => super::shown(leaf, &new, run)?,
         (_, None) => new.clone(),
     };
