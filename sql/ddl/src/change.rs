@@ -15,7 +15,7 @@ use sql_values::error::{SqlError, SqlResult};
 /// A command tag and notices.
 pub(crate) type Done = (String, Vec<Notice>);
 
-/// A change of the schema. One that may process rows implements `Run<WithRows>`.
+/// A change of the schema. `Rights` selects its editor (DDL-4).
 pub(crate) trait Run<Rights: ?Sized = CatalogOnly> {
     /// The statement's name in errors and command tags.
     const NAME: &str;
@@ -59,7 +59,7 @@ pub(crate) async fn check_expressions(
         return Ok(());
     }
     let target = quoted(table);
-    cx.bind_only(&format!("insert into {target} default values")).await
+    cx.bind_text(&format!("insert into {target} default values")).await.map(|_| ())
 }
 
 /// Returns the dry run in progress for `table`, if any.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
-use sql_plan::{Expr, Node, node};
+use sql_plan::Expr;
 use sql_planner::bind::{self, Environment, as_generated};
 use sql_rows::Row;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
@@ -30,15 +30,6 @@ pub(crate) async fn generated_value(
     cx.bind_with(&[], bind).await
 }
 
-/// Rows of a table as the input of a plan.
-pub(crate) fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
-    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
-    let constants = |row: &Row| {
-        row.iter().zip(&types).map(|(value, ty)| Expr::Const(value.clone(), *ty)).collect()
-    };
-    Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
-}
-
 /// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
 /// none.
 pub(crate) async fn computed(
@@ -59,9 +50,8 @@ pub(crate) async fn computed(
             false => None,
         };
         let all = computed.get_or_insert_with(|| rows.to_vec());
-        let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
+        let exprs = vec![as_generated(table, at, value)];
         let role = restriction.as_ref().map(|restriction| restriction.role());
-        let root = Node::Project(node::Project { input, exprs });
         // `now()` in a shadow column is the time of the ALTER TABLE, as it is for writers.
         let transition = table.layout.transition.as_ref();
         let time = transition.and_then(|it| it.time);
@@ -70,7 +60,7 @@ pub(crate) async fn computed(
             let mut cx = cx.as_role(role);
             cx.open.started = time.unwrap_or(started);
             cx.session.statement_time = time.unwrap_or(cx.session.statement_time);
-            Box::pin(cx.rows_of(root)).await
+            Box::pin(cx.project(table, all, exprs)).await
         };
         cx.open.started = started;
         let found = found?;

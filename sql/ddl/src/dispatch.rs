@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use sql_parse::Ddl;
-use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::editor::{CatalogEditor, Editor, QueryEditor, Right};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -12,7 +12,7 @@ use crate::{level, type_users, unpublishing};
 macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
-        pub async fn run(cx: &mut DataEditor<'_>, change: &Ddl) -> SqlResult<Done> {
+        pub async fn run(cx: &mut QueryEditor<'_>, change: &Ddl) -> SqlResult<Done> {
             // The change neither sees a function's variables nor alters its caller's role.
             let cx = &mut cx.as_role(None);
             // The statements of a DO block are checked one by one.
@@ -28,9 +28,9 @@ macro_rules! dispatch {
                     // statement type.
                     fn boxed<'w>(
                         statement: &'w sql_parse::$statement,
-                        cx: &'w mut DataEditor<'_>,
+                        cx: &'w mut QueryEditor<'_>,
                     ) -> BoxFuture<'w, SqlResult<Done>> {
-                        Box::pin(statement.run(cx))
+                        Box::pin(async move { statement.run(&mut editor_for(statement, cx)).await })
                     }
                     let done = boxed(statement, cx).await;
                     done.map_err(|error| without_position(statement, error))
@@ -66,6 +66,14 @@ pub(crate) async fn begin(cx: &mut CatalogEditor<'_>, change: &Ddl, name: &str) 
     let level = Box::pin(level::of(cx, change)).await?;
     cx.open.catalog.set_change_level(level);
     Ok(())
+}
+
+/// Borrows the editor with only the rights that the statement declares.
+fn editor_for<'w, Rights: Right + ?Sized, R: Run<Rights>>(
+    _: &R,
+    cx: &'w mut QueryEditor<'_>,
+) -> Editor<'w, Rights::Owned> {
+    cx.narrow::<Rights>()
 }
 
 fn without_position<Rights: ?Sized, R: Run<Rights>>(_: &R, error: SqlError) -> SqlError {

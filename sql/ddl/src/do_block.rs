@@ -1,15 +1,15 @@
 //! DO.
 
 use sql_parse::DoBlock;
-use sql_statement::context::editor::{DataEditor, WithRows};
+use sql_statement::context::editor::{QueryEditor, WithQuery};
 use sql_values::error::SqlResult;
 
 use crate::change::{Done, Run};
 
-impl Run<WithRows> for DoBlock {
+impl Run<WithQuery> for DoBlock {
     const NAME: &str = "DO";
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
         cx.run_block(&self.0).await?;
         let notices = cx.session.resources.advisory.notices();
         Ok((Self::NAME.into(), notices))

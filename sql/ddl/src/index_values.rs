@@ -17,7 +17,7 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, Node, node};
+use sql_plan::Expr;
 use sql_rows::large::{self, Loader};
 use sql_rows::pages::{self, Pages};
 use sql_rows::{OrSql, Row, row};
@@ -105,10 +105,8 @@ async fn amend_all(
     let loader = Loader::new(table, None);
     while let Some(page) = pages.next_group(&mut cx.open.txn, &loader).await? {
         let rows = page.to_vec().into_iter().map(|row| row.value).collect();
-        let input =
-            computed::values(table, &large::decode_rows(&mut cx.open.txn, table, rows).await?);
-        let root = Node::Project(node::Project { input, exprs: values.to_vec() });
-        let results = cx.rows_of(root).await?;
+        let rows = large::decode_rows(&mut cx.open.txn, table, rows).await?;
+        let results = cx.project(table, &rows, values.to_vec()).await?;
         let mut amends = Vec::with_capacity(results.len());
         for ((key, value), result) in page.iter().zip(results) {
             let amended = row::with_columns(value, stored, &result)?;

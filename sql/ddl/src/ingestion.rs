@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
-use sql_exec::Execution;
 use sql_exec::bulk::{BulkWriter, KeyColumns};
 use sql_plan::Expr;
 use sql_rows::pages::Pages;
@@ -14,6 +13,7 @@ use sql_rows::{OrSql, row};
 use sql_schema::staging::Staging;
 use sql_schema::store::commit_mark::Step;
 use sql_schema::store::concurrent_change;
+use sql_statement::context::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -173,10 +173,9 @@ pub(crate) async fn rewrite(
     let (staging, mut writer) = stage(cx, new, replaced).await?;
     let mut planned = values.clone();
     let index_expressions = IndexExpressions::take(old, new, &mut planned);
-    let plan = rows::plan_of_rewrite(old, planned);
-    let (mut execution, mut count) = (Execution::new(&plan, &cx.memory()).with_short_fetches(), 0);
-    while !execution.is_done() {
-        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+    let (mut scan, mut count) = (TableScan::new(old, planned, &cx.memory()), 0);
+    while !scan.is_done() {
+        let batch = cx.next_rows(&mut scan, sql_exec::MAX_ROWS).await?;
         for row in index_expressions.complete(cx, batch).await? {
             rows::check_not_null(new, &row)?;
             writer.add(&row, count)?;

@@ -13,7 +13,8 @@
 //!   is missed.
 //! - DDL-3. Every expression stored in a descriptor has been bound against its table.
 //! - DDL-4. A change works through a `CatalogEditor`, which cannot run statements. Only one that
-//!   may process rows has a `DataEditor` (`sql_statement::context::editor`).
+//!   may backfill or validate rows has a `DataEditor`, and only one that contains a query or fires
+//!   triggers has a `QueryEditor` (`sql_statement::context::editor`).
 //!
 //! The modules are listed in reading order: catalog access and shared steps, then the statements in
 //! `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a trait

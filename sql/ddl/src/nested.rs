@@ -1,7 +1,7 @@
 //! The entry point for DDL in functions.
 
 use sql_parse::{CreateTableAs, Ddl};
-use sql_statement::context::editor::DataEditor;
+use sql_statement::context::editor::QueryEditor;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
@@ -12,7 +12,7 @@ use crate::{dispatch, type_users};
 
 /// Runs a function's schema change. As in PostgreSQL, only CREATE TABLE AS sees its variables.
 pub async fn run_nested(
-    cx: &mut DataEditor<'_>,
+    cx: &mut QueryEditor<'_>,
     change: &Ddl,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<Done> {

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor,
 };
-use sql_exec::{Execution, bulk, search, store};
-use sql_plan::{Expr, Node, Plan, node};
+use sql_exec::{bulk, search, store};
+use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::{OrSql, Row, pages, row};
 use sql_schema::level::Level;
 use sql_schema::store::commit_mark::Step;
+use sql_statement::context::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -144,10 +145,8 @@ pub(crate) async fn check_constraint(
     let is_set: Vec<_> = names.iter().map(|name| format!("{name} is not null")).collect();
     let (names, is_set) = (names.join(", "), is_set.join(" and "));
     let table_name = quoted(table);
-    let text = format!(
-        "select {names} from only {table_name} where {is_set} group by {names} having count(*) > 1 limit 1"
-    );
-    match cx.query(&text).await?.pop() {
+    let text = format!("only {table_name} where {is_set} group by {names} having count(*) > 1");
+    match cx.first_row(&names, &text).await? {
         Some(values) => Err(duplicated_key(table, index, &values)),
         None => Ok(()),
     }
@@ -242,24 +241,6 @@ pub(crate) async fn rewrite(
     Ok(())
 }
 
-/// Returns a plan that evaluates `values` for every row.
-pub(crate) fn plan_of_rewrite(old: &Table, values: Vec<Expr>) -> Plan {
-    let scan = Node::Scan(node::Scan {
-        table: old.clone(),
-        index: old.primary_id(),
-        spans: Vec::new(),
-        columns: old.columns.iter().map(|column| column.id).collect(),
-        filter: None,
-        lock: None,
-        limit: None,
-        looks: None,
-        search: None,
-        implies_predicate: None,
-        reverse: false,
-    });
-    Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }))
-}
-
 async fn move_rows(
     cx: &mut DataEditor<'_>,
     old: &Table,
@@ -272,13 +253,12 @@ async fn move_rows(
     // Buffered writes would hide the old rows.
     cx.open.txn.write_through([]).await.or_sql()?;
     let index_expressions = IndexExpressions::take(old, new, &mut values);
-    let plan = plan_of_rewrite(old, values);
-    let mut execution = Execution::new(&plan, &cx.memory()).with_short_fetches();
+    let mut scan = TableScan::new(old, values, &cx.memory());
     // A called function resets the statement's snapshot, so restore it for each batch.
     let before = cx.open.txn.suspend();
     loop {
         cx.open.txn.resume(before);
-        let rows = cx.fetch_rows(&plan, &mut execution, &[], BATCH).await?;
+        let rows = cx.next_rows(&mut scan, BATCH).await?;
         if rows.is_empty() {
             return Ok(());
         }
@@ -362,8 +342,12 @@ pub(crate) async fn check_rows(
         dry_run.checks.push(check.name.clone());
         return Ok(());
     }
-    let text = format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
-    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, &check.name)) }
+    let text = format!("only {} where not ({})", quoted(table), check.expr);
+    if cx.first_row("1", &text).await?.is_none() {
+        Ok(())
+    } else {
+        Err(violated(table, &check.name))
+    }
 }
 
 pub(crate) async fn check_no_nulls(
@@ -376,7 +360,6 @@ pub(crate) async fn check_no_nulls(
     }
     let (target, column) = (quoted(table), quote(name));
     // IS NULL would test each field of a composite value.
-    let text =
-        format!("select 1 from only {target} where {column} is not distinct from null limit 1");
-    if cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
+    let text = format!("only {target} where {column} is not distinct from null");
+    if cx.first_row("1", &text).await?.is_none() { Ok(()) } else { Err(contains_null(table, name)) }
 }

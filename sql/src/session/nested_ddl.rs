@@ -49,7 +49,7 @@ impl DdlRunner for NestedDdl {
             let change = plain.as_deref().unwrap_or(change);
             self.audit_log.check_room(cx.session.identity.connected.name())?;
             super::return_reserves(cx.session.engine).await;
-            let done = sql_ddl::run_nested(&mut cx.editor(), change, parameters).await;
+            let done = sql_ddl::run_nested(&mut cx.editor_with(), change, parameters).await;
             self.log(cx, change, &statement.text, done.as_ref().err())?;
             let (tag, notices) = done.map_err(|error| redact::error(error, &statement.text))?;
             let count = tag.strip_prefix("SELECT ").and_then(|count| count.parse().ok());

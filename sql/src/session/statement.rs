@@ -323,14 +323,14 @@ impl Session {
                 let done = match &called {
                     Some((_, arguments)) => {
                         let done = Box::pin(sql_ddl::run(
-                            &mut arguments.hiding_writes(&mut cx).editor(),
+                            &mut arguments.hiding_writes(&mut cx).editor_with(),
                             change,
                         ))
                         .await;
                         arguments.end(&mut cx);
                         done
                     }
-                    None => Box::pin(sql_ddl::run(&mut cx.editor(), change)).await,
+                    None => Box::pin(sql_ddl::run(&mut cx.editor_with(), change)).await,
                 };
                 let (tag, notices) = done?;
                 self.state.validate_reads(false);

@@ -32,7 +32,7 @@ use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Descriptor, IndexDescriptor, TableDescriptor,
 };
 use sql_exec::store;
-use sql_plan::{Expr, Node, node};
+use sql_plan::Expr;
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
@@ -48,7 +48,7 @@ use super::transition;
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::columns::column;
-use crate::computed::{computed, values};
+use crate::computed::computed;
 use crate::rows::{self, contains_null, duplicated, violated};
 use crate::table::{foreign_key, index};
 use crate::{index_values, ingestion};
@@ -222,8 +222,7 @@ async fn all_satisfy(
     rows: &[Row],
 ) -> SqlResult<bool> {
     let condition = cx.bind_condition(condition, table).await?;
-    let (input, predicate) = (values(table, rows), Expr::Not(Box::new(condition)));
-    Ok(cx.rows_of(Node::Filter(node::Filter { input, predicate })).await?.is_empty())
+    Ok(cx.filter(table, rows, Expr::Not(Box::new(condition))).await?.is_empty())
 }
 
 /// Writes the entries of rows that are locked (BACKFILL-3).
@@ -274,8 +273,8 @@ async fn validate_at_once(
         (Constraint::Check(_), Some(column)) => rows::check_no_nulls(cx, table, column).await?,
         (Constraint::Check(at), None) => rows::check_rows(cx, table, &table.checks[at]).await?,
     }
-    let counted = cx.query(&format!("select count(*) from only {}", quoted(table))).await?;
-    let [Datum::Int8(rows)] = counted.concat()[..] else {
+    let counted = cx.first_row("count(*)", &format!("only {}", quoted(table))).await?;
+    let Some(&[Datum::Int8(rows)]) = counted.as_deref() else {
         return Err(SqlError::internal("expected a row count"));
     };
     Ok(Progress { rows: rows.cast_unsigned(), is_through: true, ..job.progress.clone() })

@@ -11,7 +11,7 @@ use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node
 use sql_rows::large::{self, Loader};
 use sql_rows::{OrSql, Row, row};
 use sql_schema::jobs::Progress;
-use sql_statement::context::editor::DataEditor;
+use sql_statement::context::editor::{QueryEditor, WithRows};
 use sql_statement::context::exemption::Exemption;
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult};
@@ -21,14 +21,13 @@ use txn::db::TxnOptions;
 
 use crate::catalog::Catalog;
 use crate::change::Table;
-use crate::computed::values;
 use crate::table::ttl;
 
 /// Examines the rows after `progress` and deletes the expired ones, as DELETE would. Each of the
 /// preceding `failures` halves the batch.
 #[txn::boxed]
 pub async fn expire_batch(
-    cx: &mut DataEditor<'_>,
+    cx: &mut QueryEditor<'_>,
     id: TableId,
     progress: &Progress,
     failures: u32,
@@ -54,7 +53,7 @@ pub async fn expire_batch(
     let found = found.into_iter().map(|row| row.value).collect();
     let rows: Vec<Row> = large::decode_rows(&mut reader, &table, found).await?;
     let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
-    let expired = cx.rows_of(filter(*values(&table, &rows), is_expired.clone())).await?;
+    let expired = cx.narrow::<WithRows>().filter(&table, &rows, is_expired.clone()).await?;
     let deleted = delete(cx, &table, &expired, is_expired).await?;
     Ok(Progress { next: Some(next), rows: progress.rows + deleted, ..Progress::default() })
 }
@@ -79,14 +78,10 @@ async fn next_table(
     Ok(remaining.into_iter().min_by(|a, b| a.0.cmp(&b.0)).map(|(_, table)| table))
 }
 
-fn filter(input: Node, predicate: Expr) -> Node {
-    Node::Filter(node::Filter { input: Box::new(input), predicate })
-}
-
 /// Deletes rows by primary key (EXPIRE-1), which SQL text cannot do for a hidden key. Locked rows
 /// are left to the next run.
 async fn delete(
-    cx: &mut DataEditor<'_>,
+    cx: &mut QueryEditor<'_>,
     table: &Table,
     rows: &[Row],
     mut is_expired: Expr,
@@ -102,22 +97,17 @@ async fn delete(
         IndexSpan { prefix: key.map(value).collect(), bounds: Vec::new() }
     };
     let scan = node::Scan {
-        table: delete.table.clone(),
         index: primary.id,
         spans: rows.iter().map(point).collect(),
         columns: table.columns.iter().map(|column| column.id).collect(),
-        filter: None,
         lock: Some(RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE }),
-        looks: None,
-        search: None,
-        implies_predicate: None,
-        limit: None,
-        reverse: false,
+        ..node::Scan::of(&delete.table)
     };
     if cx.session.engine.env.mutation(Mutant::ExpirationNotRechecked) {
         is_expired = Expr::Const(Datum::Bool(true), sql_values::types::SqlType::Bool);
     }
-    let input = plan.absorb(Plan::of(filter(Node::Scan(scan), is_expired)));
+    let filter = node::Filter { input: Box::new(Node::Scan(scan)), predicate: is_expired };
+    let input = plan.absorb(Plan::of(Node::Filter(filter)));
     if let Node::Delete(delete) = &mut plan.root {
         *delete.input = input;
     }

@@ -117,7 +117,7 @@ async fn create_domain(cx: &mut CatalogEditor<'_>, create: &CreateDomain) -> Sql
 /// Verifies that the domain's checks bind.
 async fn check_domain(cx: &mut CatalogEditor<'_>, ty: UserType) -> SqlResult<()> {
     let name = format!("{}.{}", quote(&ty.schema()), quote(&ty.name()));
-    cx.bind_only(&format!("select null::{name}")).await
+    cx.bind_text(&format!("select null::{name}")).await.map(|_| ())
 }
 
 /// Type-checks a default and returns its stored form.
@@ -273,10 +273,8 @@ async fn check_values(
                 ),
                 None => continue,
             };
-            let text = format!(
-                "select 1 from (select {name} as value from {target}) t where {condition} limit 1"
-            );
-            if !cx.query(&text).await?.is_empty() {
+            let text = format!("(select {name} as value from {target}) t where {condition}");
+            if cx.first_row("1", &text).await?.is_some() {
                 let name = column_name(&table, id);
                 let text = format!("column \"{name}\" of table \"{}\" contains {what}", table.name);
                 return Err(SqlError::new(state, text).about(about(&table, Some(name), None)));

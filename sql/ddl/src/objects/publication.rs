@@ -9,7 +9,7 @@ use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_parse::{AlterPublication, AlterPublicationAction, CreatePublication, DropPublication};
 use sql_schema::store::{MAX_PUBLICATIONS, PublicationLock};
-use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::unscoped;
@@ -19,10 +19,10 @@ use crate::errors::{duplicate_object, skipping, syntax_error, undefined_object};
 use crate::table::storage_parameters::boolean;
 use crate::{publications, rights};
 
-impl Run<WithRows> for CreatePublication {
+impl Run for CreatePublication {
     const NAME: &str = "CREATE PUBLICATION";
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         // Both need CREATE on the database.
         rights::check_may_create_schemas(cx).await?;
         if self.all_tables {
@@ -59,10 +59,10 @@ impl Run<WithRows> for CreatePublication {
     }
 }
 
-impl Run<WithRows> for AlterPublication {
+impl Run for AlterPublication {
     const NAME: &str = "ALTER PUBLICATION";
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let mut publication = lock_own(cx, &self.name).await?;
         match &self.action {
             AlterPublicationAction::Add(objects) => {

@@ -5,7 +5,7 @@ use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::system;
 use sql_parse::{AlterSchema, AlterSchemaAction, CreateSchema, Ddl, DropSchema, RoleSpec};
 use sql_schema::level::Level;
-use sql_statement::context::editor::{DataEditor, WithRows};
+use sql_statement::context::editor::{DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::catalog::Catalog;
@@ -16,10 +16,10 @@ use crate::object_address::ObjectAddress;
 use crate::recursion::Cascade;
 use crate::{dispatch, publications, relocate, rights};
 
-impl Run<WithRows> for CreateSchema {
+impl Run<WithQuery> for CreateSchema {
     const NAME: &str = "CREATE SCHEMA";
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
         let owner = match &self.owner {
             Some(owner) => Some(rights::role_of(cx, owner).await?),
             None => None,
@@ -178,7 +178,7 @@ impl Run<WithRows> for AlterSchema {
 
 /// Runs a change as if this schema were first on the search path.
 fn in_schema<'w>(
-    cx: &'w mut DataEditor<'_>,
+    cx: &'w mut QueryEditor<'_>,
     schema: &'w str,
     change: &'w Ddl,
 ) -> BoxFuture<'w, SqlResult<Done>> {

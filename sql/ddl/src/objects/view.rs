@@ -13,7 +13,7 @@ use sql_parse::{
 use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_planner::bind::Arguments;
 use sql_planner::bind::{Environment, QueryDescription};
-use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
+use sql_statement::context::editor::{CatalogEditor, DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_statement::context::exemption::Exemption;
 use sql_statement::context::{quoted, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -29,11 +29,11 @@ use crate::table::view_options::{check_option, writable};
 use crate::table::{create, drop};
 use crate::{definition, names, rows};
 
-impl Run<WithRows> for CreateView {
+impl Run<WithQuery> for CreateView {
     const NAME: &str = "CREATE VIEW";
     const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
         match self.materialized {
             true => create_materialized_view(cx, self).await,
             false => create_view(cx, self).await,
@@ -41,18 +41,18 @@ impl Run<WithRows> for CreateView {
     }
 }
 
-impl Run<WithRows> for CreateTableAs {
+impl Run<WithQuery> for CreateTableAs {
     const NAME: &str = "CREATE TABLE AS";
     const KEEPS_POSITION: bool = true;
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
         create_table_as(cx, self, None, (&[], &[])).await
     }
 }
 
 /// Runs CREATE TABLE AS. In a function, the query may use variables as its parameters.
 pub(crate) async fn create_table_as(
-    cx: &mut DataEditor<'_>,
+    cx: &mut QueryEditor<'_>,
     create: &CreateTableAs,
     variables: Option<Arc<Arguments>>,
     parameters: (&[SqlType], &[Datum]),
@@ -96,10 +96,10 @@ impl Run<WithRows> for DropView {
     }
 }
 
-impl Run<WithRows> for Refresh {
+impl Run<WithQuery> for Refresh {
     const NAME: &str = "REFRESH MATERIALIZED VIEW";
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
         let found = cx.find_table(&self.name).await?;
         let found = found.ok_or_else(|| undefined(&self.name))?;
         if found.object_kind() != ObjectKind::MaterializedView {
@@ -293,7 +293,10 @@ async fn create_view(cx: &mut CatalogEditor<'_>, create: &CreateView) -> SqlResu
     Ok((tag(), notices))
 }
 
-async fn create_materialized_view(cx: &mut DataEditor<'_>, create: &CreateView) -> SqlResult<Done> {
+async fn create_materialized_view(
+    cx: &mut QueryEditor<'_>,
+    create: &CreateView,
+) -> SqlResult<Done> {
     let skipped = skip_existing(cx, &create.name, create.persistence, create.if_not_exists).await?;
     if let Some(skipped) = skipped {
         return Ok(("CREATE MATERIALIZED VIEW".into(), vec![skipped]));
@@ -334,7 +337,7 @@ async fn create_materialized_view(cx: &mut DataEditor<'_>, create: &CreateView) 
 
 /// Makes a table with these columns.
 async fn create_plain_table(
-    cx: &mut DataEditor<'_>,
+    cx: &mut QueryEditor<'_>,
     name: &Name,
     columns: &[Column],
     persistence_spec: PersistenceSpec,
@@ -357,13 +360,13 @@ async fn create_plain_table(
         not_null: Vec::new(),
         options: parameters.to_vec(),
     };
-    create::create_table(cx, &create).await?;
+    create::create_table(&mut cx.narrow::<WithRows>(), &create).await?;
     cx.stored_table(&name).await
 }
 
 /// Inserts the rows of a query. Returns how many there were.
 async fn fill(
-    cx: &mut DataEditor<'_>,
+    cx: &mut QueryEditor<'_>,
     table: &TableDescriptor,
     query: &str,
     parameters: (&[SqlType], &[Datum]),
@@ -378,7 +381,7 @@ async fn fill(
 }
 
 /// Gives a materialized view the rows of its query, which runs as the view's owner.
-async fn make_rows(cx: &mut DataEditor<'_>, view: &Table) -> SqlResult<()> {
+async fn make_rows(cx: &mut QueryEditor<'_>, view: &Table) -> SqlResult<()> {
     let bind = |environment: &Environment<'_>| sql_planner::rows_of_view(view, environment);
     let restriction = cx.restrict(view.rights.own.owner).await?;
     let mut owner = cx.as_role(Some(restriction.role()));

@@ -7,14 +7,12 @@ use sql_catalog::descriptor::{
 };
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
-use sql_plan::{Node, node};
 use sql_planner::bind::bind_default;
 use sql_rows::row::encode_datum;
 use sql_schema::jobs::{NamedCheck, Task};
 use sql_schema::store::commit_mark::Step;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
-use sql_statement::context::exemption::Exemption;
-use sql_statement::context::{quote, quoted};
+use sql_statement::context::quote;
 use sql_statement::dry_run::Origin;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -744,18 +742,7 @@ async fn fill_column(cx: &mut DataEditor<'_>, table: &Table, name: &str) -> SqlR
     }
     cx.open.catalog.mark_commit(&mut cx.open.txn, table, Step::RewriteInPlace).await?;
     let was_written = cx.open.catalog.statistics.is_written(table.id);
-    let (target, column) = (quoted(table), quote(name));
-    let text = format!("update only {target} set {column} = default");
-    let mut plan = cx.bind_text(&text).await?;
-    if let Node::Update(node::Update { table, rules, .. }) = &mut plan.root {
-        // No other expression reads the new column yet.
-        rules.generated.retain(|(at, _)| table.columns[*at].name == name);
-        rules.fires.clear();
-        rules.shows = None;
-        rules.checks.clear();
-    }
-    plan.refused_writes.clear();
-    cx.write_rows(&plan, Exemption::NamedTables).await?;
+    cx.fill_column(table, name).await?;
     cx.open.catalog.statistics.set_written(table.id, was_written);
     Ok(())
 }

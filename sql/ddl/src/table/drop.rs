@@ -6,7 +6,7 @@ use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_schema::links;
 use sql_schema::store::commit_mark::{Step, Truncation};
-use sql_statement::context::editor::{DataEditor, WithRows};
+use sql_statement::context::editor::{DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};
 
@@ -27,10 +27,10 @@ impl Run<WithRows> for DropTable {
     }
 }
 
-impl Run<WithRows> for Truncate {
+impl Run<WithQuery> for Truncate {
     const NAME: &str = "TRUNCATE TABLE";
 
-    async fn run(&self, cx: &mut DataEditor<'_>) -> SqlResult<Done> {
+    async fn run(&self, cx: &mut QueryEditor<'_>) -> SqlResult<Done> {
         truncate(cx, self).await
     }
 }
@@ -70,7 +70,7 @@ pub(crate) async fn drop_relations(
 }
 
 /// Runs TRUNCATE, by span or as a deletion of all rows.
-async fn truncate(cx: &mut DataEditor<'_>, truncate: &Truncate) -> SqlResult<Done> {
+async fn truncate(cx: &mut QueryEditor<'_>, truncate: &Truncate) -> SqlResult<Done> {
     let mut tables: Vec<Table> = Vec::new();
     for (name, only) in &truncate.tables {
         if cx.find_table(name).await?.is_none() {

@@ -354,8 +354,7 @@ pub(crate) async fn check_foreign_key(
     let equal: Vec<_> = pairs.map(|((a, b), id)| format!("{a} = {b}{}", collate(id))).collect();
     let is_set: Vec<_> = here.iter().map(|column| format!("{column} is not null")).collect();
     let text = format!(
-        "select {} from only {} f left join {}{} p on {} where {} is null and ({}) limit 1",
-        here.join(", "),
+        "only {} f left join {}{} p on {} where {} is null and ({})",
         quoted(table),
         if target.is_partitioned() { "" } else { "only " },
         quoted(&target),
@@ -363,7 +362,7 @@ pub(crate) async fn check_foreign_key(
         there.first().map_or("", String::as_str),
         is_set.join(if key.match_full { " or " } else { " and " })
     );
-    let Some(row) = cx.query(&text).await?.pop() else { return Ok(()) };
+    let Some(row) = cx.first_row(&here.join(", "), &text).await? else { return Ok(()) };
     let name = &key.name;
     let text = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{name}\"",

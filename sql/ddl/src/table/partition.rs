@@ -407,8 +407,8 @@ pub(super) async fn enter_partition(
     {
         let default = Catalog::of(cx).table_by_id(default).await?;
         let default = default.ok_or_else(|| SqlError::internal("partition not found"))?;
-        let text = format!("select 1 from {} where {condition} limit 1", quoted(&default));
-        if !cx.query(&text).await?.is_empty() {
+        let text = format!("{} where {condition}", quoted(&default));
+        if cx.first_row("1", &text).await?.is_some() {
             let text = format!(
                 "updated partition constraint for default partition \"{}\" would be violated by some row",
                 default.name
@@ -515,8 +515,8 @@ async fn check_rows_fit(
         return Ok(());
     }
     let condition = conditions.join(" and ");
-    let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(child));
-    if cx.query(&text).await?.is_empty() {
+    let text = format!("{} where not ({condition})", quoted(child));
+    if cx.first_row("1", &text).await?.is_none() {
         return Ok(());
     }
     let name = &child.name;

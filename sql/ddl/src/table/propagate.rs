@@ -196,7 +196,7 @@ async fn propagate_foreign_keys(
         if part.validated {
             let now = cx.begin_change(id).await?;
             // A removal of a key would not see the partition's rows, and so fail this commit.
-            if !cx.query(&format!("select from only {} limit 1", quoted(&now))).await?.is_empty() {
+            if cx.first_row("1", &format!("only {}", quoted(&now))).await?.is_some() {
                 Box::pin(foreign_key::exclude_writers(cx, part.target)).await?;
             }
             foreign_key::check_foreign_key(cx, &now, &part).await?;
@@ -318,12 +318,8 @@ pub(crate) async fn check_not_referred(cx: &mut DataEditor<'_>, part: &Table) ->
         let equal = equal.collect::<Vec<_>>().join(" and ");
         let shown = reference.columns.iter().map(|id| quote(column_name(part, *id)));
         let shown = shown.map(|name| format!("p.{name}")).collect::<Vec<_>>().join(", ");
-        let text = format!(
-            "select {shown} from {} f join {} p on {equal} limit 1",
-            quoted(&from),
-            quoted(part)
-        );
-        if let Some(row) = cx.query(&text).await?.pop() {
+        let text = format!("{} f join {} p on {equal}", quoted(&from), quoted(part));
+        if let Some(row) = cx.first_row(&shown, &text).await? {
             let (name, fkey) = (&part.name, &key.name);
             let text =
                 format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");

@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, TableId};
-use sql_exec::Execution;
 use sql_exec::bulk;
 use sql_parse::{Reindex, ReindexTarget};
 use sql_plan::Expr;
 use sql_rows::large::Loader;
 use sql_rows::pages::Pages;
 use sql_rows::{OrSql, row};
+use sql_statement::context::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -282,10 +282,9 @@ async fn changed_values(
     if pairs.is_empty() {
         return Ok(None);
     }
-    let plan = rows::plan_of_rewrite(table, pairs);
-    let mut execution = Execution::new(&plan, &cx.memory());
-    while !execution.is_done() {
-        let batch = cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+    let mut scan = TableScan::new(table, pairs, &cx.memory());
+    while !scan.is_done() {
+        let batch = cx.next_rows(&mut scan, sql_exec::MAX_ROWS).await?;
         if batch.iter().any(|row| row.chunks(2).any(|pair| pair[0] != pair[1])) {
             return Ok(Some(values));
         }

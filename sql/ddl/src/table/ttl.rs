@@ -10,7 +10,7 @@ use sql_planner::bind::Usage;
 use sql_schema::schedules;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::SqlType;
 
 use crate::change::Table;
 use crate::columns::{column, plain_spec};
@@ -110,8 +110,8 @@ pub(super) async fn apply(
             .hint("RESET (ttl) removes all TTL parameters.")
     })?;
     if let Some(interval) = parameter(&table.options, EXPIRE_AFTER) {
-        let query = format!("SELECT {} > CURRENT_TIMESTAMP", expiration_after(interval));
-        if cx.query(&query).await? != [[Datum::Bool(true)]] {
+        let query = format!("(SELECT) t WHERE {} > CURRENT_TIMESTAMP", expiration_after(interval));
+        if cx.first_row("1", &query).await?.is_none() {
             return Err(invalid_value(format!("{EXPIRE_AFTER} must be a positive interval")));
         }
     }

@@ -59,6 +59,23 @@ shape! {
 }
 
 impl Scan {
+    /// Returns a plain scan of all rows and columns.
+    pub fn of(table: &Arc<TableDescriptor>) -> Scan {
+        Scan {
+            table: table.clone(),
+            index: table.primary_id(),
+            spans: Vec::new(),
+            columns: table.columns.iter().map(|column| column.id).collect(),
+            filter: None,
+            lock: None,
+            limit: None,
+            looks: None,
+            search: None,
+            implies_predicate: None,
+            reverse: false,
+        }
+    }
+
     /// True if it reads a secondary index whose entries contain all its columns.
     pub fn is_index_only(&self) -> bool {
         self.is_covered(self.index, self.columns.iter().copied())

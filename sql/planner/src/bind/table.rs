@@ -68,25 +68,15 @@ pub(super) fn with_xmin(
 
 /// Builds a full scan of all columns.
 pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node {
-    let columns: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
     match table.kind {
         // `Binder::rows_of` expands views instead.
         RelationKind::Virtual | RelationKind::Sequence(_) | RelationKind::View(_) => {
+            let columns: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
             Node::VirtualScan(node::VirtualScan { table: table.clone(), columns, filter: None })
         }
-        RelationKind::Table | RelationKind::MaterializedView(_) => Node::Scan(node::Scan {
-            table: table.clone(),
-            index: table.primary_id(),
-            spans: Vec::new(),
-            columns,
-            filter: None,
-            lock,
-            limit: None,
-            looks: None,
-            search: None,
-            implies_predicate: None,
-            reverse: false,
-        }),
+        RelationKind::Table | RelationKind::MaterializedView(_) => {
+            Node::Scan(node::Scan { lock, ..node::Scan::of(table) })
+        }
     }
 }
 

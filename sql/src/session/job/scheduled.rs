@@ -236,7 +236,7 @@ async fn expire(engine: &Arc<SqlEngine>, mut job: Job, table: TableId) -> SqlRes
         let (began, deleted) = (clock.monotonic(), job.progress.rows);
         let mut cx = session.statement_context()?;
         job.progress =
-            sql_ddl::expire_batch(&mut cx.editor(), table, &job.progress, failures).await?;
+            sql_ddl::expire_batch(&mut cx.editor_with(), table, &job.progress, failures).await?;
         // A batch without expired rows writes nothing.
         if job.progress.rows > deleted {
             record(&mut cx.open.txn, &job, engine.now()).await?;

@@ -2,8 +2,9 @@
 //!
 //! A [`CatalogEditor`] resolves names, checks privileges, takes schema locks, binds definitions and
 //! writes descriptors. It can neither run a statement nor yield anything that can. A change that may
-//! come to process rows holds a [`DataEditor`], which adds the steps of backfills, of validation and
-//! of statements that contain a query. The statement context behind both is private to this crate.
+//! come to process rows holds a [`DataEditor`], which adds the steps of backfills and of validation.
+//! None of them takes a statement or a plan. Only a statement that contains a query or fires triggers
+//! holds a [`QueryEditor`]. The statement context behind all three is private to this crate.
 
 use std::sync::Arc;
 
@@ -13,10 +14,9 @@ use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{Descriptor, IndexDescriptor, Object, TableDescriptor, TableId};
-use sql_exec::Execution;
 use sql_exec::large_object::LargeObject;
 use sql_parse::{Expression, Maintained, Name, Query};
-use sql_plan::{Expr, Node, Plan, RequiredPrivilege};
+use sql_plan::{Expr, Plan, RequiredPrivilege};
 use sql_planner::bind::{Arguments, Environment};
 use sql_rows::Row;
 use sql_schema::store::SchemaLocks;
@@ -28,6 +28,7 @@ use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 
 use super::authority::{CurrentRole, Definer, SessionIdentity};
+use super::backfill::{self, TableScan};
 use super::exemption::{Exemption, exempt};
 use super::restricted::{self, Restriction};
 use super::routines::{self, Depth};
@@ -42,12 +43,30 @@ use crate::sinks::Collected;
 /// The right to process rows. It is an array because that coerces to the slice [`CatalogOnly`]: a
 /// `&mut DataEditor` serves as a `&mut CatalogEditor`, and nothing converts it back.
 pub type WithRows = [(); 1];
+/// The right to run what a statement contains.
+pub type WithQuery = [(); 2];
 /// No right beyond the catalog.
 pub type CatalogOnly = [()];
 /// An editor that cannot run statements.
 pub type CatalogEditor<'a> = Editor<'a, CatalogOnly>;
 /// An editor that can also process rows.
 pub type DataEditor<'a> = Editor<'a, WithRows>;
+/// An editor that can run statements.
+pub type QueryEditor<'a> = Editor<'a, WithQuery>;
+
+/// What an editor may do.
+pub trait Right {
+    /// The same right for an editor that is held by value.
+    type Owned: Default;
+}
+
+impl Right for CatalogOnly {
+    type Owned = [(); 0];
+}
+
+impl<T: Default> Right for T {
+    type Owned = T;
+}
 
 /// The fields of [`SessionContext`] that a schema change may use. They cannot make a new context.
 #[derive(Clone, Copy)]
@@ -72,7 +91,7 @@ impl<'a> EditorSession<'a> {
     }
 }
 
-/// A [`CatalogEditor`] or a [`DataEditor`].
+/// A [`CatalogEditor`], a [`DataEditor`] or a [`QueryEditor`].
 pub struct Editor<'a, Rights: ?Sized> {
     /// The session that makes the change.
     pub session: EditorSession<'a>,
@@ -89,8 +108,13 @@ pub struct Editor<'a, Rights: ?Sized> {
 }
 
 impl StatementContext<'_> {
-    /// Borrows the context for a schema change.
+    /// Borrows the context for a step of a schema change.
     pub fn editor(&mut self) -> DataEditor<'_> {
+        self.editor_with()
+    }
+
+    /// Like [`Self::editor`], with the rights that the receiver asks for.
+    pub fn editor_with<Rights: Default>(&mut self) -> Editor<'_, Rights> {
         let whole = self.session;
         let session = EditorSession {
             engine: whole.engine,
@@ -111,7 +135,7 @@ impl StatementContext<'_> {
             current_role: self.current_role.clone(),
             arguments: self.arguments.clone(),
             calls: self.calls,
-            _rights: [()],
+            _rights: Rights::default(),
         }
     }
 }
@@ -129,70 +153,63 @@ macro_rules! operations {
 impl DataEditor<'_> {
     operations! {
         // Backfills.
-        StatementContext::fetch_rows(
-            plan: &Plan, execution: &mut Execution, params: &[Datum], max: usize
-        ) -> Vec<Row>;
+        backfill::next_rows(scan: &mut TableScan, max: usize) -> Vec<Row>;
+        backfill::project(table: &TableDescriptor, rows: &[Row], exprs: Vec<Expr>) -> Vec<Row>;
+        backfill::fill_column(table: &TableDescriptor, name: &str) -> u64;
+        StatementContext::values_of(arguments: &[Expression], types: &[SqlType]) -> Vec<Datum>;
+        statistics::analyze(names: &[Maintained]) -> Vec<SqlError>;
         StatementContext::value_of(expr: Expr, ty: SqlType) -> Datum;
 
         // Validation.
-        StatementContext::query(text: &str) -> Vec<Row>;
+        StatementContext::first_row(columns: &str, from: &str) -> Option<Row>;
+        backfill::filter(table: &TableDescriptor, rows: &[Row], predicate: Expr) -> Vec<Row>;
         StatementContext::check_referring(
             table: &Arc<TableDescriptor>, key: &ForeignKeyDescriptor, rows: &[Row], holds: bool
         ) -> ();
         StatementContext::check_exclusion(
             table: &TableDescriptor, index: &IndexDescriptor, keys: &[&[Datum]], is_new: bool
         ) -> ();
+    }
+}
 
-        // What a statement itself contains or implies.
+impl QueryEditor<'_> {
+    operations! {
         fill::fill(table: TableId, text: &str, parameters: (&[SqlType], &[Datum])) -> u64;
-        StatementContext::values_of(arguments: &[Expression], types: &[SqlType]) -> Vec<Datum>;
         StatementContext::run_block(text: &str) -> ();
         StatementContext::fire_statement(table: &TableDescriptor, event: Event, when: Timing) -> ();
-        statistics::analyze(names: &[Maintained]) -> Vec<SqlError>;
     }
 
-    /// Evaluates a filter or a projection over rows that a backfill or a validation has in hand.
-    pub async fn rows_of(&mut self, root: Node) -> SqlResult<Vec<Row>> {
-        let mut rows = Collected::default();
-        self.context().run(&Plan::of(root), &[], &mut rows).await?;
-        Ok(rows.0)
-    }
-
-    /// Runs the plan that fills a column or a view, or deletes expired rows. Returns their number.
+    /// Runs the plan that fills a view or deletes expired rows. Returns their number.
     pub async fn write_rows(&mut self, plan: &Plan, exemption: Exemption) -> SqlResult<u64> {
         exempt(&mut self.context(), exemption).run(plan, &[], &mut Collected::default()).await
     }
 
-    /// Borrows the editor as another role, if one is given.
-    pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> DataEditor<'w> {
-        self.derive(role, self.session.settings)
-    }
-
-    /// Borrows the editor with other settings.
-    pub fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> DataEditor<'w> {
-        self.derive(None, settings)
+    /// Borrows the editor with fewer rights.
+    pub fn narrow<New: Right + ?Sized>(&mut self) -> Editor<'_, New::Owned> {
+        self.derive(None, self.session.settings)
     }
 }
 
-impl CatalogEditor<'_> {
+impl<Rights: Right + ?Sized> Editor<'_, Rights> {
     /// Borrows the editor as another role, if one is given.
-    pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> Editor<'w, [(); 0]> {
+    pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> Editor<'w, Rights::Owned> {
         self.derive(role, self.session.settings)
     }
 
     /// Borrows the editor with other settings.
-    pub fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> Editor<'w, [(); 0]> {
+    pub fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> Editor<'w, Rights::Owned> {
         self.derive(None, settings)
     }
 }
 
 impl<'a, Rights: ?Sized> Editor<'a, Rights> {
-    // None of these may run a plan.
+    // None of these may read a table's rows or run a user's code.
     operations! {
         StatementContext::find_table(name: &Name) -> Option<Arc<TableDescriptor>>;
         StatementContext::find_object(name: &Name) -> Option<Object>;
         StatementContext::stored_table(name: &Name) -> Arc<TableDescriptor>;
         StatementContext::schemas_for(name: &Name) -> Vec<String>;
+        StatementContext::current_schema() -> Option<String>;
 
         StatementContext::roles() -> Option<Descriptor>;
         StatementContext::change_roles<T>(change: impl FnOnce(&mut Roles) -> SqlResult<T>) -> T;
@@ -224,7 +241,6 @@ impl<'a, Rights: ?Sized> Editor<'a, Rights> {
         large_objects::unlink_large_object(object: LargeObject) -> ();
 
         StatementContext::plan(query: &Query, text: &str, parameters: &[SqlType]) -> Arc<Plan>;
-        StatementContext::bind_only(text: &str) -> ();
         StatementContext::bind_text(text: &str) -> Plan;
         StatementContext::bind_condition(text: &str, table: &Arc<TableDescriptor>) -> Expr;
         StatementContext::bind_with<T>(

@@ -1,7 +1,5 @@
 //! Runs the queries that Meridian generates, and evaluates single expressions.
 
-use std::sync::Arc;
-
 use sql_parse::{self as parse, Query, Statement};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::{self, Environment};
@@ -14,21 +12,25 @@ use super::exemption::{Exemption, exempt};
 use crate::sinks::Collected;
 
 impl StatementContext<'_> {
-    /// Runs an internal query and returns its rows. It needs no privilege on the tables that it
-    /// names, so its text must have no subquery of a user. Its calls are checked as usual.
+    /// Returns a row of `SELECT columns FROM from`, if it has any. The query needs no privilege on
+    /// the tables that it names, so it must have no subquery of a user. Its calls are checked.
     #[txn::boxed]
-    pub async fn query(&mut self, text: &str) -> SqlResult<Vec<Row>> {
+    pub(super) async fn first_row(&mut self, columns: &str, from: &str) -> SqlResult<Option<Row>> {
+        let text = &format!("select {columns} from {from} limit 1");
         let mut cx = exempt(self, Exemption::NamedTables);
         // One-off queries are not cached.
         let (plan, mut rows) = (cx.bind(&own_query(text)?, &[]).await?, Collected::default());
         cx.run(&plan, &[], &mut rows).await?;
-        Ok(rows.0)
+        Ok(rows.0.pop())
     }
 
-    /// Binds an internal query only to report errors.
-    #[txn::boxed]
-    pub async fn bind_only(&mut self, text: &str) -> SqlResult<()> {
-        self.bind_text(text).await.map(|_| ())
+    pub(super) async fn current_schema(&mut self) -> SqlResult<Option<String>> {
+        let row = self.first_row("current_schema", "(select) t").await?;
+        Ok(if let Some([Datum::Text(name)]) = row.as_deref() {
+            Some(name.to_string())
+        } else {
+            None
+        })
     }
 
     /// Binds an internal query.
@@ -50,10 +52,16 @@ impl StatementContext<'_> {
         if types.iter().any(|ty| ty.holds_names()) {
             self.open.catalog.browse(&mut self.open.txn).await?;
         }
-        let plan = Plan::of(Node::Values(node::Values { rows: vec![exprs], types }));
+        let mut rows =
+            self.rows_of(Node::Values(node::Values { rows: vec![exprs], types })).await?;
+        rows.pop().ok_or_else(|| SqlError::internal("expressions without values"))
+    }
+
+    #[txn::boxed]
+    pub(super) async fn rows_of(&mut self, root: Node) -> SqlResult<Vec<Row>> {
         let mut rows = Collected::default();
-        self.run(&Arc::new(plan), &[], &mut rows).await?;
-        rows.0.pop().ok_or_else(|| SqlError::internal("expressions without values"))
+        self.run(&Plan::of(root), &[], &mut rows).await?;
+        Ok(rows.0)
     }
 
     /// The values of expressions that read no row, converted to `types`.

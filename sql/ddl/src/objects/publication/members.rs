@@ -6,10 +6,9 @@ use sql_catalog::descriptor::{ColumnId, ObjectKind, Persistence, TableDescriptor
 use sql_catalog::system;
 use sql_parse::{PublishedObjects, PublishedTableSpec};
 use sql_schema::store::PublicationLock;
-use sql_statement::context::editor::{CatalogEditor, DataEditor};
+use sql_statement::context::editor::CatalogEditor;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
 
 use super::row_filter::{self, SYSTEM_COLUMNS};
 use crate::catalog::Catalog;
@@ -22,7 +21,7 @@ const VIA_ROOT: &str = "publish_via_partition_root";
 
 /// Runs ADD, and the FOR clause of CREATE PUBLICATION.
 pub(super) async fn add(
-    cx: &mut DataEditor<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
@@ -61,7 +60,7 @@ pub(super) async fn add(
 
 /// Runs SET, which replaces both the tables and the schemas.
 pub(super) async fn set(
-    cx: &mut DataEditor<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
@@ -76,7 +75,7 @@ pub(super) async fn set(
 
 /// Runs DROP.
 pub(super) async fn remove(
-    cx: &mut DataEditor<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &mut Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<()> {
@@ -141,18 +140,15 @@ fn check_not_all_tables(publication: &Publication, objects: &PublishedObjects) -
 }
 
 /// Resolves the named schemas, each once.
-async fn schemas(cx: &mut DataEditor<'_>, objects: &PublishedObjects) -> SqlResult<Vec<String>> {
+async fn schemas(cx: &mut CatalogEditor<'_>, objects: &PublishedObjects) -> SqlResult<Vec<String>> {
     let mut found = Vec::new();
     for name in &objects.schemas {
         let name = match name {
             Some(name) => name.clone(),
-            None => match cx.query("select current_schema").await?.concat().first() {
-                Some(Datum::Text(name)) => name.to_string(),
-                _ => {
-                    let text = "no schema has been selected for CURRENT_SCHEMA";
-                    return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, text));
-                }
-            },
+            None => cx.current_schema().await?.ok_or_else(|| {
+                let text = "no schema has been selected for CURRENT_SCHEMA";
+                SqlError::new(SqlState::INVALID_SCHEMA_NAME, text)
+            })?,
         };
         Catalog::of(cx).schema(&name).await?.ok_or_else(|| no_schema(&name))?;
         if !found.contains(&name) {
@@ -164,7 +160,7 @@ async fn schemas(cx: &mut DataEditor<'_>, objects: &PublishedObjects) -> SqlResu
 
 /// Like [`schemas`], and checks that they may be added.
 async fn new_schemas(
-    cx: &mut DataEditor<'_>,
+    cx: &mut CatalogEditor<'_>,
     publication: &Publication,
     objects: &PublishedObjects,
 ) -> SqlResult<Vec<String>> {

@@ -114,7 +114,7 @@ pub(crate) async fn check_part(
     check_columns(&child, part)?;
     let own = quoted(&child);
     if parent.family.leaving() == Some(child.id)
-        || cx.query(&format!("select 1 from only {own} limit 1")).await?.is_empty()
+        || cx.first_row("1", &format!("only {own}")).await?.is_none()
     {
         return Ok(());
     }
@@ -126,9 +126,8 @@ pub(crate) async fn check_part(
         let other = Catalog::of(cx).table_by_id(other).await?;
         let Some(other) = other.filter(|other| other.part_of(whole).is_some()) else { continue };
         let other = quoted(&other);
-        let text =
-            format!("select {names} from only {own} a join only {other} b using ({names}) limit 1");
-        if let Some(values) = cx.query(&text).await?.pop() {
+        let text = format!("only {own} a join only {other} b using ({names})");
+        if let Some(values) = cx.first_row(&names, &text).await? {
             return Err(duplicated_key(parent, whole, &values));
         }
     }
