@@ -164,7 +164,7 @@ async fn check_row_sizes(
 }
 
 async fn count_large_rows(source: &mut Connection, table: &Table) -> anyhow::Result<u64> {
-    if table.has_planned_code {
+    if table.may_plan_code() {
         source.open_stream(&table.copy_to_client()).await?;
         let mut count = 0;
         while let Some(line) = source.read_stream().await? {

@@ -191,6 +191,24 @@ impl Connection {
         outcome.map(|()| count).map_err(|failure| convert(self.name, failure))
     }
 
+    /// Passes each row of a query to `each` as it arrives, and returns their number.
+    pub(super) async fn for_each_row(
+        &mut self,
+        sql: &str,
+        mut each: impl FnMut(Row) + Send,
+    ) -> anyhow::Result<u64> {
+        let mut count = 0;
+        let on_event = |event| {
+            if let Event::Row(row) = event {
+                count += 1;
+                each(row);
+            }
+            Ok(())
+        };
+        let outcome = self.client.query(sql, on_event, || Ok(None)).await;
+        outcome.map(|_| count).map_err(|failure| convert(self.name, failure))
+    }
+
     pub(super) async fn nullable_rows(&mut self, sql: &str) -> anyhow::Result<Vec<Row>> {
         Ok(self.query(sql).await?.0)
     }

@@ -128,8 +128,10 @@ async fn checksum(
     conditions: Option<&[String]>,
     mut progress: Option<Progress>,
 ) -> anyhow::Result<Checksum> {
-    // Only a query can read generated columns, and a read-only snapshot cannot run one as the owner.
-    let is_plain = conditions.is_none() && (table.has_planned_code || table.generated.is_empty());
+    // Only a query can read generated columns. Giving its owner access would lock the table throughout.
+    let cannot_scan =
+        table.is_hidden_from_owner || table.has_planned_code && table.plain_owner.is_none();
+    let is_plain = conditions.is_none() && (cannot_scan || table.generated.is_empty());
     let columns: Vec<&Column> =
         if is_plain { table.columns.iter().collect() } else { table.all_columns().collect() };
     let mut numbers: Vec<_> = columns.iter().map(|column| column.numbers).collect();
@@ -141,9 +143,17 @@ async fn checksum(
         Some(conditions) => conditions.iter().map(|it| format!("{all} WHERE {it}")).collect(),
         None => vec![all],
     };
-    let is_staged = server.is_source() && !is_plain && table.has_planned_code;
+    let is_staged = server.is_source() && !is_plain && table.may_plan_code();
+    let mut checksum = Checksum::default();
+    if is_staged && conditions.is_none() {
+        as_owner::scan(server, table, &queries[0], |line| checksum.add(line, &numbers)).await?;
+        return Ok(checksum);
+    }
     let statements = if is_staged {
         server.run("BEGIN").await?;
+        if let (Some(owner), true) = (&table.plain_owner, table.is_hidden_from_owner) {
+            server.run(&format!("GRANT SELECT ON {} TO {owner}", table.name)).await?;
+        }
         let typed = list(columns.iter().map(|it| format!("{} {}", quote(&it.name), it.type_name)));
         as_owner::begin(server, &typed).await?;
         let fill: Vec<_> = queries.iter().map(|it| format!("INSERT INTO {STAGE} {it}")).collect();
@@ -154,7 +164,6 @@ async fn checksum(
     } else {
         queries.iter().map(|query| format!("COPY ({query}) TO STDOUT")).collect()
     };
-    let mut checksum = Checksum::default();
     for statement in &statements {
         server.open_stream(statement).await?;
         while let Some(line) = server.read_stream().await? {

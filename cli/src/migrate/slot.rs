@@ -183,7 +183,7 @@ impl Snapshot {
 }
 
 fn import(snapshot: &str) -> String {
-    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     format!("{begin}; SET TRANSACTION SNAPSHOT {}", literal(snapshot))
 }
 

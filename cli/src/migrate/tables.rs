@@ -57,6 +57,11 @@ pub(super) struct Table {
     pub has_code: bool,
     /// So does planning a query of it in PostgreSQL, which folds the constants of index expressions.
     pub has_planned_code: bool,
+    /// Its owner, if that is a plain role and the migration's is a superuser. The owner can add such
+    /// code at any time.
+    pub plain_owner: Option<String>,
+    /// That owner cannot read all its rows by name.
+    pub is_hidden_from_owner: bool,
     /// Its replica identity, if that does not identify rows.
     pub weak_identity: Option<String>,
     /// The columns that can be written.
@@ -88,6 +93,11 @@ impl Table {
             true => format!("COPY {} TO STDOUT", self.name),
             false => format!("COPY {} ({}) TO STDOUT", self.name, names(&self.columns)),
         }
+    }
+
+    /// True if the source must not plan a query of it with the migration's rights.
+    pub(super) fn may_plan_code(&self) -> bool {
+        self.has_planned_code || self.plain_owner.is_some()
     }
 
     /// Returns a condition that selects the rows with these keys.
@@ -145,6 +155,17 @@ pub(super) async fn read(source: &mut Connection) -> anyhow::Result<Vec<Table>> 
         let oid: u32 = oid.parse()?;
         if let Some(table) = tables.iter_mut().find(|table| table.oid == oid) {
             (table.has_code, table.has_planned_code) = (true, is_planned == "t");
+        }
+    }
+    let sql = "SELECT oid, relowner::regrole, relrowsecurity AND relforcerowsecurity \
+        OR NOT has_table_privilege(relowner, oid, 'SELECT') \
+        OR NOT has_schema_privilege(relowner, relnamespace, 'USAGE') \
+        FROM pg_class WHERE relkind = 'r' AND current_setting('is_superuser') = 'on' \
+        AND NOT pg_has_role(relowner, current_user, 'MEMBER')";
+    for [oid, owner, is_hidden] in source.rows(sql).await? {
+        let oid: u32 = oid.parse()?;
+        if let Some(table) = tables.iter_mut().find(|table| table.oid == oid) {
+            (table.plain_owner, table.is_hidden_from_owner) = (Some(owner), is_hidden == "t");
         }
     }
     Ok(tables)

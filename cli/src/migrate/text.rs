@@ -28,7 +28,7 @@ pub(super) fn shown(text: &str) -> String {
     out
 }
 
-/// Appends a value in COPY's text format.
+/// Appends a value exactly as COPY writes it.
 pub(super) fn write_field(value: &str, out: &mut Vec<u8>) {
     for byte in value.bytes() {
         match byte {
@@ -36,6 +36,9 @@ pub(super) fn write_field(value: &str, out: &mut Vec<u8>) {
             b'\n' => out.extend(b"\\n"),
             b'\r' => out.extend(b"\\r"),
             b'\t' => out.extend(b"\\t"),
+            0x08 => out.extend(b"\\b"),
+            0x0b => out.extend(b"\\v"),
+            0x0c => out.extend(b"\\f"),
             _ => out.push(byte),
         }
     }

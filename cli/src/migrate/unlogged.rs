@@ -47,7 +47,9 @@ pub(super) async fn copy_tables(
     state: Option<&State>,
 ) -> anyhow::Result<()> {
     for table in tables.iter().filter(|table| !table.is_logged) {
-        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+        // Reading as the owner creates objects.
+        let mode = if from.is_source() { "" } else { "READ ONLY" };
+        let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ {mode}");
         from.run(&format!("{begin}; LOCK TABLE ONLY {} IN ACCESS SHARE MODE", table.name)).await?;
         let (expected, found) = rows::checksums(from, to, table, None).await?;
         if expected != found {

@@ -135,13 +135,21 @@ fn the_code_of_a_plain_role_gains_no_rights_in_either_server() {
     }
     psql(&servers.target, "DROP ROLE staff, bob");
 
+    // The pause queries the table before it notices the new index.
+    let late = "UPDATE derived SET a = a; CREATE INDEX late ON derived (a) WHERE probe()";
+    let late = vec![(servers.source.url.clone(), late)];
+    servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(late));
+    let output = servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(1);
+    assert!(output.contains("late was added"), "{output}");
+    servers.in_source("DROP INDEX late");
+
     // These changes arrive by the stream, and the pause verifies them by key.
     let changes = "INSERT INTO keyed VALUES (2); UPDATE keyed SET id = 0 WHERE id = 1; \
-        UPDATE bare SET n = 3 WHERE n = 2; DELETE FROM parted";
+        UPDATE bare SET n = 3 WHERE n = 2; DELETE FROM parted; UPDATE derived SET a = a";
     let changes = vec![(servers.source.url.clone(), changes)];
     servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(changes));
     let output = servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(0);
-    assert!(output.contains("Tables that had any: 3."), "{output}");
+    assert!(output.contains("Tables that had any: 4."), "{output}");
     servers.assert_equal();
 
     psql(&servers.target, "INSERT INTO cache (m) VALUES (2)");

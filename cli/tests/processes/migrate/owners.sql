@@ -23,6 +23,9 @@ CREATE TABLE bare (n checked, mood mood, story text);
 CREATE TABLE parted (n checked PRIMARY KEY CHECK (probe())) PARTITION BY LIST (n);
 CREATE TABLE part PARTITION OF parted FOR VALUES IN (1);
 CREATE UNLOGGED TABLE cache (n int GENERATED ALWAYS AS IDENTITY CHECK (probe()), m checked);
+
+CREATE TABLE derived (id int PRIMARY KEY, a text, b text GENERATED ALWAYS AS (a) STORED);
+INSERT INTO derived VALUES (1, E'\\\b\t\n\013\f\r'), (2, NULL);
 INSERT INTO keyed VALUES (1, repeat('x', 1000000));
 INSERT INTO bare VALUES (1, 'calm', repeat('x', 1000000)), (2, 'calm', '');
 INSERT INTO parted VALUES (1);
