@@ -41,7 +41,7 @@ impl Heartbeater {
             (due, std::mem::replace(&mut queue.is_watched, true))
         };
         if !is_watched {
-            sender.env.tasks.spawn("txn-first-beats", watch(sender.clone()).boxed());
+            sender.env.tasks.spawn("txn-first-beats", watch(sender.clone(), due.0).boxed());
         }
         Heartbeater { first_beats: sender.first_beats.clone(), due, heartbeat_state }
     }
@@ -161,19 +161,12 @@ pub(crate) fn status(response: &BatchResponse) -> Option<TxnStatus> {
 }
 
 /// Spawns heartbeat tasks for transactions that come due. Exits when the queue is empty.
-async fn watch(sender: Sender) {
+async fn watch(sender: Sender, mut next: Duration) {
     let clock = &sender.env.clock;
     loop {
-        let first = {
-            let mut queue = sender.first_beats.queue();
-            let first = queue.waiting.keys().next().copied();
-            // Clear the flag under the queue's lock, so that `Heartbeater::start` either is seen
-            // here or spawns a new task.
-            queue.is_watched = first.is_some();
-            first
-        };
-        let Some((due, _)) = first else { return };
-        clock.sleep(due.saturating_sub(clock.monotonic())).await;
+        // Sleep first. A transaction that never yields has ended before this task starts, and each
+        // would spawn another.
+        clock.sleep(next.saturating_sub(clock.monotonic())).await;
         let now = clock.monotonic();
         let due = {
             let mut queue = sender.first_beats.queue();
@@ -189,5 +182,11 @@ async fn watch(sender: Sender) {
             };
             sender.env.tasks.spawn("txn-heartbeat", beats.boxed());
         }
+        // Clear the flag under the queue's lock, so that `Heartbeater::start` either is seen here or
+        // spawns a new task.
+        let mut queue = sender.first_beats.queue();
+        queue.is_watched = !queue.waiting.is_empty();
+        let Some(&(first, _)) = queue.waiting.keys().next() else { return };
+        next = first;
     }
 }
