@@ -55,7 +55,7 @@ struct Use {
     idle_at: Duration,
     /// The last call, with the size of a full stock.
     call: Option<Request>,
-    /// The node's last refill, with the resulting stamp.
+    /// The node's last refill, with the resulting stamp. One task watches it while it is set.
     refill: Option<Request>,
 }
 
@@ -112,30 +112,38 @@ impl Reserves {
     /// Returns the stock of the state with the request's stamp once no node draws from it.
     pub(crate) fn watch(self: &Arc<Self>, request: Request, policy: Policy) {
         let (own, key) = (self.clone(), (request.database, request.id));
-        self.uses().entry(key).or_default().refill = Some(request);
-        let task = async move {
-            if own.goes_idle(request, policy).await {
-                own.give_back(request).await;
+        match &mut self.uses().entry(key).or_default().refill {
+            Some(last) => {
+                // Refills can be reported out of order.
+                let order = |it: &Request| (it.known.map(|known| known.version), it.stamp);
+                *last = std::cmp::max_by_key(*last, request, order);
+                return;
             }
-            if let Some(used) = own.uses().get_mut(&key) {
-                used.refill.take_if(|last| last.stamp == request.stamp);
-            }
-        };
+            unset => *unset = Some(request),
+        }
+        let task = async move { own.return_when_idle(key, policy).await };
         self.env.tasks.spawn("unused sequence values", Box::pin(task));
     }
 
-    /// Returns false as soon as the stock is used up or replaced.
-    async fn goes_idle(&self, request: Request, policy: Policy) -> bool {
-        let mut left = None;
+    /// Ends when the node's last refill is returned, used up or replaced by another node's.
+    async fn return_when_idle(&self, key: (DatabaseId, TableId), policy: Policy) {
+        let mut previous = None;
         loop {
             self.env.clock.sleep(policy.idle).await;
+            let Some(request) = self.uses().get(&key).and_then(|used| used.refill) else { return };
             let mut txn = self.db.begin(TxnOptions::default());
-            let Ok(Some(found)) = draw(&mut txn, request, 0).await else { return false };
-            if Some(found.stamp) != request.stamp || found.left == 0 {
-                return false;
+            let found = draw(&mut txn, request, 0).await.ok().flatten();
+            if let Some(found) = found.filter(|it| Some(it.stamp) == request.stamp && it.left > 0) {
+                let position = (found.stamp, found.left);
+                if previous.replace(position) != Some(position) {
+                    continue;
+                }
+                self.give_back(request).await;
             }
-            if left.replace(found.left) == Some(found.left) {
-                return true;
+            if let Some(used) = self.uses().get_mut(&key)
+                && used.refill.take_if(|last| last.stamp == request.stamp).is_some()
+            {
+                return;
             }
         }
     }
