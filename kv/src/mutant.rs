@@ -310,6 +310,8 @@ mutants! {
     /// A lease that returns to a node finds its earlier stocks (breaks STOCK-2). Seeds seldom move
     /// a lease back so soon: see `sql/tests/sessions/sequences.rs`.
     StockSurvivesLease "stock-survives-lease" Nowhere 0;
+    /// A draw returns a version that may not be committed (breaks STOCK-3). A coordinator test finds it.
+    DrawPassesProposal "draw-passes-proposal" Nowhere 0;
     /// A response from a read ahead answers a read at a later timestamp (breaks READ-AHEAD-1). Seeds
     /// run no such joins: see `txn/tests/integration/coordinator/one_round.rs`.
     ReadAheadOutlivesView "read-ahead-outlives-view" Nowhere 0;

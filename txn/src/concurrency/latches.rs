@@ -14,7 +14,8 @@
 //!   requests that [pass](Passes) it. It changes under the locks of all its shards, so each of them
 //!   stops counting it exactly once.
 //! - LATCHES-4. A request that meets another has the store apply commits at once, because a
-//!   deferred one keeps its latches (APPLY-SIGNAL-1).
+//!   deferred one keeps its latches (APPLY-SIGNAL-1). A read that passes only commits which it
+//!   already knows does not.
 //!
 //! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
 //! lists instead of comparing all pairs.
@@ -104,7 +105,7 @@ pub struct LatchGuard {
     request: Arc<Request>,
     /// The request met others that it may have passed.
     may_have_passed: bool,
-    /// Set if the request met another (LATCHES-4).
+    /// See LATCHES-4.
     _demand: Option<ApplyDemand>,
 }
 
@@ -202,7 +203,8 @@ impl Latches {
         // Unlock only now, or a blocker could leave before the count and the waker are set.
         drop(held);
         let may_have_passed = has_met && passes != Passes::Nothing;
-        let _demand = has_met.then(|| self.0.apply_signal.demand());
+        let is_urgent = blockers > 0 || has_met && passes == Passes::All;
+        let _demand = is_urgent.then(|| self.0.apply_signal.demand());
         (LatchGuard { latches: self.clone(), request, may_have_passed, _demand }, wait)
     }
 }
@@ -339,6 +341,8 @@ mod tests {
         assert!(commit._demand.is_none() && !demands(span("x", "y", true)));
         assert!(demands(span("a", "c", false)));
         commit.publish(ProposedCommit::default());
+        let known = Passes::UpTo(Timestamp::ZERO);
+        assert!(latches.enter_passing(&span("b", "b\0", false), known).0._demand.is_none());
         let (passing, wait) = latches.enter_passing(&span("b", "b\0", true), Passes::All);
         assert!(wait.is_none() && passing._demand.is_some());
     }

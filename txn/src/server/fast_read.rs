@@ -27,7 +27,7 @@ use crate::api::{
     ContendedLock, Draw, Drawn, FastRead, FastScan, LocalServer, LockMode, LockStrength, Scan,
     TxnMeta,
 };
-use crate::concurrency::LatchSpan;
+use crate::concurrency::{LatchSpan, Passes};
 use crate::mvcc::Reader;
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
@@ -109,15 +109,20 @@ impl LocalServer for ServerState {
     fn fast_draw(&self, draw: &Draw) -> Option<Drawn> {
         let span =
             LatchSpan { start: draw.key.clone(), end: keys::successor(&draw.key), write: false };
-        // A refill's latch excludes draws until its version has replaced the old one.
-        let (_latch, wait) = self.latches.enter(std::slice::from_ref(&span));
+        let passes = match self.env.mutation(Mutant::DrawPassesProposal) {
+            true => Passes::All,
+            false => self.stocks.passes(&draw.key),
+        };
+        let (latch, wait) = self.latches.enter_passing(std::slice::from_ref(&span), passes);
         if wait.is_some() || !self.env.tasks.is_running() {
             return None;
         }
+        // The snapshot follows, so it has every commit that is missing here.
+        let passed = latch.predecessors();
         let access = Access::read((&span.start, &span.end), self.env.clock.now());
         let eval = self.admit(self.ranges.begin_here(&access)?)?;
         // The fallback batch meets the same error and stops the store.
-        self.stocks.serve(draw, &eval.snapshot, eval.has_intents).ok()?
+        self.stocks.serve(draw, &eval.snapshot, eval.has_intents, &passed).ok()?
     }
 
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {

@@ -67,6 +67,10 @@ pub(super) fn urgency_of(request: &BatchRequest) -> Urgency {
     }
 }
 
+fn refills_stock(effects: &[Effect]) -> bool {
+    effects.iter().any(|effect| matches!(effect, Effect::Restock(_)))
+}
+
 impl ProposalCallbacks for PendingProposal {
     fn urgency(&self) -> Urgency {
         self.urgency
@@ -79,7 +83,9 @@ impl ProposalCallbacks for PendingProposal {
     fn appended(&mut self, term: u64) {
         // The latches of a batch's keys come first.
         if let (Some(release), Some(keys)) = (self.succession.release.take(), self.guards.first()) {
-            self.has_successors = release.part_appended(&self.inner, (self.range, term), keys);
+            let sees_locks = release.part_appended(&self.inner, (self.range, term), keys);
+            // The holders of those locks often await the refill, and so cannot share its sync.
+            self.has_successors = sees_locks && !refills_stock(&self.effects);
         }
     }
 
@@ -187,8 +193,10 @@ impl ServerState {
             self.intents.note(range, false);
         }
         let inner = self.clone();
-        // Only a small one-phase commit has a release. Requests soon follow any other batch.
-        let may_defer_apply = succession.release.is_some() && watchers.is_empty();
+        // Only a small one-phase commit has a release. Requests soon follow any other batch, and
+        // the next refill follows a refill.
+        let may_defer_apply =
+            succession.release.is_some() && watchers.is_empty() && !refills_stock(&effects);
         let hanging = PendingProposal {
             patched,
             inner,

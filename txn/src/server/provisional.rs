@@ -12,10 +12,10 @@
 //!
 //! - SERVER-PROVISIONAL-1. A commit is released only after every part of it is appended and certain
 //!   to apply (CERTAIN-1). It then unlocks the keys that it has written.
-//! - SERVER-PROVISIONAL-2. Four kinds of request pass the latches: a small one-phase commit, a
+//! - SERVER-PROVISIONAL-2. Five kinds of request pass the latches: a small one-phase commit, a
 //!   locking read that asks to (`coordinator::provisional`), a refresh that starts at or above the
-//!   commit's timestamp, and a read with SKIP LOCKED. All others wait until it is applied, and
-//!   later requests queue behind them.
+//!   commit's timestamp, a read with SKIP LOCKED, and a draw (STOCK-3). All others wait until it is
+//!   applied, and later requests queue behind them.
 //! - SERVER-PROVISIONAL-3. A request that passes takes the provisional version for the key's
 //!   newest. A refresh does not need to, because the version is outside its interval.
 //! - SERVER-PROVISIONAL-4. A dependent writes each key whose provisional version it uses, on the

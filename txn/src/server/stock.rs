@@ -6,6 +6,8 @@
 //! - STOCK-1. A stock belongs to one version of its key. Any other write of the key voids it.
 //! - STOCK-2. A new lease starts with only the stocks that its transfer carries. No unit is
 //!   therefore drawn twice, and a failover skips the remaining ones.
+//! - STOCK-3. A stock exists only once its version is committed. A draw may therefore pass the
+//!   latches of that commit, but not those of a later one.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +17,7 @@ use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
 use crate::api::{Draw, Drawn};
+use crate::concurrency::{Passes, Predecessor};
 use crate::mvcc::{self, intent};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -57,22 +60,33 @@ impl Stocks {
         }
     }
 
+    /// Returns the commits that a draw need not wait for (STOCK-3).
+    pub(super) fn passes(&self, key: &Bytes) -> Passes {
+        let version = self.all().get(key).map(|stock| Timestamp::from_raw(stock.version));
+        version.map_or(Passes::Nothing, Passes::UpTo)
+    }
+
     /// Answers a draw. The caller holds a latch on its key, and an evaluation under the lease.
     pub(super) fn serve(
         &self,
         draw: &Draw,
         snapshot: &RangeSnapshot,
         has_intents: bool,
+        passed: &[Predecessor],
     ) -> Result<Option<Drawn>, EngineError> {
         // The intent may be committed already, which voids the stock (STOCK-1).
         if has_intents && intent::get(snapshot, &draw.key)?.is_some() {
             return Ok(None);
         }
         let erased_at = mvcc::erased_at(snapshot, &draw.key)?;
-        let newest = mvcc::newest(snapshot, &draw.key)?.filter(|it| it.ts > erased_at);
-        Ok(newest.and_then(|version| {
-            let value = version.value?;
-            Some(Drawn { value, stock: self.draw(&draw.key, version.ts, draw.label, draw.count)? })
+        let stored = mvcc::newest(snapshot, &draw.key)?.map(|it| (it.ts, it.value));
+        let commits = passed.iter().map(Predecessor::commit);
+        let unapplied =
+            commits.filter_map(|it| Some((it.ts, it.write_of(&draw.key)?.value.clone())));
+        let newest = unapplied.chain(stored).max_by_key(|(ts, _)| *ts);
+        Ok(newest.filter(|(ts, _)| *ts > erased_at).and_then(|(ts, value)| {
+            let value = value?;
+            Some(Drawn { value, stock: self.draw(&draw.key, ts, draw.label, draw.count)? })
         }))
     }
 

@@ -285,6 +285,7 @@ pub struct LocalCluster {
     applied: Arc<AtomicU64>,
     apply_delay_ms: AtomicU64,
     answers_first: AtomicBool,
+    releases_early: AtomicBool,
     fates: Mutex<Vec<ProposalFault>>,
     lose_answers: AtomicU64,
     deliver_twice: AtomicBool,
@@ -406,6 +407,7 @@ impl LocalCluster {
             applied: Arc::default(),
             apply_delay_ms: AtomicU64::new(0),
             answers_first: AtomicBool::new(false),
+            releases_early: AtomicBool::new(false),
             fates: Mutex::default(),
             lose_answers: AtomicU64::new(0),
             deliver_twice: AtomicBool::new(false),
@@ -447,6 +449,11 @@ impl LocalCluster {
     /// Acknowledges subsequent batches before they apply.
     pub fn answer_first(&self) {
         self.answers_first.store(true, Ordering::Relaxed);
+    }
+
+    /// Tells proposals that they are appended, so that requests can pass their latches.
+    pub fn release_early(&self) {
+        self.releases_early.store(true, Ordering::Relaxed);
     }
 
     /// Injects an outcome for the next proposal. Repeated calls queue up.
@@ -805,6 +812,9 @@ impl Ranges for LocalCluster {
         let (size, growth) = (self.size.clone(), batch.growth());
         let applied = self.applied.clone();
         let answers_first = self.answers_first.load(Ordering::Relaxed) && fate.is_none();
+        if self.releases_early.load(Ordering::Relaxed) {
+            callbacks.appended(1);
+        }
         if answers_first {
             callbacks.certain();
         }

@@ -19,7 +19,7 @@ impl Command for Draw {
         let (server, eval) = (evaluation.server, &evaluation.eval);
         let readable = server.env.version.check_readable(Gate::OneRoundCommits);
         readable.map_err(|why| error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()))?;
-        let drawn = server.stocks.serve(self, &eval.snapshot, eval.has_intents)?.map(Box::new);
+        let drawn = server.stocks.serve(self, &eval.snapshot, eval.has_intents, &[])?.map(Box::new);
         Ok(Response { drawn, ..Response::default() })
     }
 }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use txn::Mutant;
+use txn::api::{Draw, Drawn, Restock};
 use txn::db::{Db, Isolation, Txn, TxnOptions};
 use txn_testing::LocalCluster;
 
@@ -218,5 +220,30 @@ async fn fast_read_of_ranges_without_intents_agrees_with_requests_at_every_times
             assert_eq!(cluster.sent().len(), sent);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draw_passes_only_the_commit_of_its_stock() {
+    for mutant in [None, Some(Mutant::DrawPassesProposal)] {
+        let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);
+        let gateway = beside(&cluster);
+        let begin = || gateway.begin(TxnOptions::default());
+        cluster.answer_first();
+        cluster.set_apply_delay(Duration::from_millis(50));
+        cluster.release_early();
+        // Both commits are acknowledged before they are applied. The second voids the stock.
+        for (value, stock, waits) in [(10, 5, false), (20, 0, mutant.is_none())] {
+            let mut txn = begin();
+            write(&mut txn, value).await;
+            if stock > 0 {
+                txn.restock_at_commit(Restock { key: KEY, count: stock, ..Restock::default() });
+            }
+            txn.commit().await.expect("committed");
+            let sent = cluster.sent().len();
+            let drawn = begin().draw(Draw { key: KEY, count: 1, label: None }).await;
+            assert_eq!(drawn, Ok(Some(Drawn { value: bytes(value), stock })));
+            assert_eq!(cluster.sent().len() > sent, waits, "{mutant:?} at {value}");
+        }
     }
 }
