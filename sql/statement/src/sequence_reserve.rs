@@ -11,12 +11,16 @@ use std::time::Duration;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
+use sql_system::settings::cluster::SEQUENCE_BUSY_AFTER;
 use txn::db::{Db, TxnOptions};
 
 use crate::sequence_steps::{Request, draw, return_stock, top_up};
 
-/// A sequence is busy after this many calls on one node without a pause.
-const BUSY_STREAK: u64 = 8;
+/// By default, a sequence is busy after this many calls on one node without a pause. Until then, a
+/// failover skips no value.
+const BUSY_STREAK: u64 = 500;
+/// That number on a cluster's only node.
+const SINGLE_NODE_STREAK: u64 = 8;
 /// In a cluster, the call that brings a stock down to this size has it refilled in the background.
 pub(crate) const LOW_STOCK: u64 = 6;
 /// The most values that a crash skips, as in PostgreSQL.
@@ -29,16 +33,21 @@ const MAX_SHARING: usize = 15;
 pub(crate) struct Policy {
     pub(crate) size: u64,
     idle: Duration,
+    is_single_node: bool,
 }
 
 impl Policy {
     pub(crate) fn new(is_single_node: bool, definition: &SequenceDescriptor) -> Policy {
         if is_single_node {
-            return Policy { size: MAX_STOCK, idle: Duration::from_millis(100) };
+            return Policy { size: MAX_STOCK, idle: Duration::from_millis(100), is_single_node };
         }
         // A failover must not use up a short sequence.
         let values = definition.max.abs_diff(definition.min) / definition.increment.unsigned_abs();
-        Policy { size: (values / 1_000).min(MAX_STOCK), idle: Duration::from_secs(2) }
+        Policy {
+            size: (values / 1_000).min(MAX_STOCK),
+            idle: Duration::from_secs(2),
+            is_single_node,
+        }
     }
 }
 
@@ -46,6 +55,7 @@ impl Policy {
 pub(crate) struct Reserves {
     db: Db,
     env: txn::Env,
+    default_streak: u64,
     uses: Mutex<BTreeMap<(DatabaseId, TableId), Use>>,
 }
 
@@ -61,7 +71,11 @@ struct Use {
 
 impl Reserves {
     pub(crate) fn new(db: Db, env: txn::Env) -> Arc<Self> {
-        Arc::new(Reserves { db, env, uses: Mutex::default() })
+        // The simulator's nodes come with a lower default.
+        let given = db.settings().default_of(SEQUENCE_BUSY_AFTER.name());
+        let default_streak = given.and_then(|it| it.parse().ok()).unwrap_or(BUSY_STREAK);
+        SEQUENCE_BUSY_AFTER.show_default(db.settings(), default_streak);
+        Arc::new(Reserves { db, env, default_streak, uses: Mutex::default() })
     }
 
     fn uses(&self) -> MutexGuard<'_, BTreeMap<(DatabaseId, TableId), Use>> {
@@ -71,6 +85,10 @@ impl Reserves {
     /// Counts a call, and returns whether its sequence is busy.
     pub(crate) fn note_call(&self, request: &Request, policy: Policy) -> bool {
         let (key, now) = ((request.database, request.id), self.env.clock.monotonic());
+        let busy_after = match policy.is_single_node {
+            true => Some(SINGLE_NODE_STREAK),
+            false => SEQUENCE_BUSY_AFTER.number(&self.db.settings().values()),
+        };
         let mut uses = self.uses();
         if !uses.contains_key(&key) {
             uses.retain(|_, used| now < used.idle_at || used.refill.is_some());
@@ -79,7 +97,7 @@ impl Reserves {
         used.streak = if now < used.idle_at { used.streak + 1 } else { 0 };
         used.idle_at = now + policy.idle;
         used.call = Some(Request { ahead: policy.size, stamp: None, ..*request });
-        used.streak >= BUSY_STREAK
+        used.streak >= busy_after.unwrap_or(self.default_streak)
     }
 
     /// Returns the last calls of the other sequences that are in use in a request's database.

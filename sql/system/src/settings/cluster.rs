@@ -64,6 +64,8 @@ node_settings! {
         "How far a replication slot may fall behind before it is lost";
     SCRUB_PERIOD = "scrub.period", Kind::Amount(Unit::Seconds, 0),
         "How often each node verifies its files and compares replicas; 0 disables the scrub";
+    SEQUENCE_BUSY_AFTER = "sequence.busy_after", Kind::Integer(1, 1_000_000_000),
+        "Calls in a row through one node after which a cluster reserves a sequence's values ahead";
     SNAPSHOT_RATE = "snapshot.rate", Kind::Amount(Unit::Memory, 1 << 10),
         "Data per second that a node sends to new replicas";
     SQL_MEMORY = "sql.memory", Kind::Amount(Unit::Memory, 16 << 10),
