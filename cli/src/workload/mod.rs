@@ -93,7 +93,7 @@ async fn load(server: &Server, init: &Init) -> anyhow::Result<()> {
     }
     if splits && kind == Kind::Web {
         for [index, table, column] in web::INDEXES {
-            split::index(&mut db, index, table, column, init.split).await?;
+            split::divide(&mut db, ["INDEX", index], table, column, init.split).await?;
         }
     }
     // Written last, so that `run` refuses a partial load.

@@ -2,6 +2,7 @@
 //! throughput, for several cluster sizes.
 
 use std::io::Write;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -9,12 +10,12 @@ use clap::ValueEnum;
 use fastrand::Rng;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
-use super::connection::{Connection, Rows, Server, is_retryable};
+use super::connection::{Connection, Rows, Server};
 use super::options::{Kind, Operation, Scale, ScaleWorkload, Target, scaled};
 use super::processes::Processes;
+use super::throughput::{Driver, Worker, round};
 use super::{oltp, tenants};
 
 const CLIENTS_PER_NODE: u32 = 4;
@@ -209,7 +210,9 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
     load(&mut db, data, options).await?;
     let mut clients = Vec::new();
     for number in 0..size * CLIENTS_PER_NODE {
-        clients.push((server.connect_client(number).await?, Rng::with_seed(number.into())));
+        let db = server.connect_client(number).await?;
+        // Each workload sets its own driver.
+        clients.push(Worker::new(Driver::SerialInsert, db, Rng::with_seed(number.into())));
     }
     let mut costs = Vec::new();
     for (&workload, &rate) in options.workloads.iter().zip(options.rate.iter().cycle()) {
@@ -217,29 +220,39 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         if size > 1 && options.warm_up > 0 {
             settle(&mut db).await?;
         }
-        if matches!(workload, ScaleWorkload::Tenants) {
-            tenants::load(&mut db).await?;
-            costs.push(Box::pin(measure_tenants(options, &server, &nodes)).await?);
-            continue;
-        }
         let statements = if matches!(workload, ScaleWorkload::Tpcb) { TPCB_STATEMENTS } else { 1 };
         let period = Duration::from_secs((CLIENTS_PER_NODE * statements).into()) / rate;
-        let job = job_of(workload, &nodes);
+        let (job, driver) = (job_of(workload, &nodes), driver_of(workload, data).map(Arc::new));
+        if let Some(driver) = &driver {
+            for (number, client) in (0_u32..).zip(&mut clients) {
+                client.driver = driver.clone();
+                // Clients that start together would share more batches than real ones.
+                client.pace = Some((period * number / (size * CLIENTS_PER_NODE), period));
+            }
+        }
+        let mut unpaced = None;
         match job {
             Some(_) if options.warm_up == 0 => {}
             Some(_) if size > 1 && costs.is_empty() => {
                 wait_until_idle(&nodes, FIRST_IDLE_INTERVALS).await?;
             }
             Some(_) => wait_until_idle(&nodes, 1).await?,
-            None => _ = round(&mut clients, workload, data, period, options.warm_up).await?,
+            None if driver.is_some() => _ = round(&mut clients, options.warm_up).await?,
+            // Tenants run under full load, whatever `--rate` says, on their leaseholders.
+            None => {
+                tenants::load(&mut db).await?;
+                round(&mut workers_of(tenants::anywhere(&server).await?), options.warm_up).await?;
+                unpaced = Some(workers_of(tenants::at_leaseholders(&server).await?));
+            }
         }
+        let workers = unpaced.as_mut().unwrap_or(&mut clients);
         let (before, start) = (nodes.cpu_seconds()?, Instant::now());
         let count = match &job {
             Some(statement) => {
                 db.query(statement).await?;
                 scaled(oltp::ROWS, data.scale) as f64
             }
-            None => round(&mut clients, workload, data, period, options.seconds).await? as f64,
+            None => round(workers, options.seconds).await?.count() as f64,
         };
         ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
         let rate_per_node = count / start.elapsed().as_secs_f64() / f64::from(size);
@@ -253,30 +266,28 @@ async fn measure(options: &Scale, size: u32) -> anyhow::Result<Vec<Cost>> {
         costs.push(Cost {
             busiest_micros: used.into_iter().fold(0.0, f64::max) * 1e6 / count,
             rate_per_node,
-            is_saturated: job.is_none() && rate_per_node < MIN_RATE_SHARE * requested,
+            is_saturated: driver.is_some() && rate_per_node < MIN_RATE_SHARE * requested,
         });
     }
     Ok(costs)
 }
 
-/// Measures under full load, whatever `--rate` says, with clients on their leaseholders.
-async fn measure_tenants(
-    options: &Scale,
-    server: &Server,
-    nodes: &Processes,
-) -> anyhow::Result<Cost> {
-    tenants::run(tenants::anywhere(server).await?, options.warm_up).await?;
-    let clients = tenants::at_leaseholders(server).await?;
-    let (before, start) = (nodes.cpu_seconds()?, Instant::now());
-    let count = tenants::run(clients, options.seconds).await? as f64;
-    ensure!(count > 0.0, "no transaction committed in {} s", options.seconds);
-    let used = used_since(nodes, before)?;
-    eprintln!("  CPU seconds of each node: {used:.2?}");
-    Ok(Cost {
-        rate_per_node: count / start.elapsed().as_secs_f64() / used.len() as f64,
-        busiest_micros: used.into_iter().fold(0.0, f64::max) * 1e6 / count,
-        is_saturated: false,
-    })
+fn workers_of(clients: Vec<tenants::Client>) -> Vec<Worker> {
+    let worker = |(seed, tenants::Client(db, own))| {
+        Worker::new(Driver::Tenant(own), db, Rng::with_seed(seed))
+    };
+    (0_u64..).zip(clients).map(worker).collect()
+}
+
+/// Returns the transactions of a workload that `--rate` paces.
+fn driver_of(workload: ScaleWorkload, Data { scale, branches }: Data) -> Option<Driver> {
+    match workload {
+        ScaleWorkload::PointRead => Some(Driver::Oltp { scale, operation: Operation::PointRead }),
+        ScaleWorkload::Update => Some(Driver::Oltp { scale, operation: Operation::Update }),
+        ScaleWorkload::Tpcb => Some(Driver::Tpcb { scale, branches }),
+        ScaleWorkload::SerialInsert => Some(Driver::SerialInsert),
+        ScaleWorkload::Backup | ScaleWorkload::IndexBuild | ScaleWorkload::Tenants => None,
+    }
 }
 
 /// Returns the statement of a workload that is one job, whose cost is reported per account.
@@ -289,61 +300,4 @@ fn job_of(workload: ScaleWorkload, nodes: &Processes) -> Option<String> {
         ScaleWorkload::IndexBuild => Some("CREATE INDEX ON accounts (shuffled)".to_owned()),
         _ => None,
     }
-}
-
-async fn transaction(
-    db: &mut Connection,
-    rng: &mut Rng,
-    workload: ScaleWorkload,
-    data: Data,
-) -> anyhow::Result<()> {
-    match workload {
-        ScaleWorkload::PointRead => oltp::run(db, rng, data.scale, Operation::PointRead).await,
-        ScaleWorkload::Update => oltp::run(db, rng, data.scale, Operation::Update).await,
-        ScaleWorkload::Tpcb => {
-            let account = rng.u64(1..=scaled(oltp::ROWS, data.scale));
-            oltp::tpcb(db, rng, account, data.branches).await
-        }
-        ScaleWorkload::SerialInsert => {
-            db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(drop)
-        }
-        ScaleWorkload::Backup | ScaleWorkload::IndexBuild | ScaleWorkload::Tenants => {
-            bail!("the workload has no paced transactions")
-        }
-    }
-}
-
-/// Lets each client start a transaction every `period`. Returns the number of commits.
-async fn round(
-    clients: &mut Vec<(Connection, Rng)>,
-    workload: ScaleWorkload,
-    data: Data,
-    period: Duration,
-    seconds: u32,
-) -> anyhow::Result<u64> {
-    let (start, mut tasks) = (Instant::now(), JoinSet::new());
-    let (end, count) = (start + Duration::from_secs(seconds.into()), clients.len() as u32);
-    for (number, (mut db, mut rng)) in (0_u32..).zip(clients.drain(..)) {
-        tasks.spawn(async move {
-            // Clients that start together would share more batches than real ones.
-            let (mut due, mut commits) = (start + period * number / count, 0_u64);
-            while due.max(Instant::now()) < end {
-                sleep_until(due).await;
-                match transaction(&mut db, &mut rng, workload, data).await {
-                    Ok(()) => (due, commits) = (due + period, commits + 1),
-                    Err(error) if is_retryable(&error) => db.roll_back().await?,
-                    Err(error) => return Err(error),
-                }
-            }
-            anyhow::Ok(((db, rng), commits))
-        });
-    }
-    let mut total = 0;
-    while let Some(outcome) = tasks.join_next().await {
-        let (client, commits) = outcome??;
-        clients.push(client);
-        total += commits;
-    }
-    sleep_until(end).await;
-    Ok(total)
 }

@@ -16,18 +16,8 @@ pub(super) async fn table(db: &mut Connection, table: &str, ranges: u64) -> anyh
     divide(db, ["TABLE", table], table, key, ranges).await
 }
 
-/// Splits an index by its first column, unless its table is small.
-pub(super) async fn index(
-    db: &mut Connection,
-    index: &str,
-    table: &str,
-    column: &str,
-    ranges: u64,
-) -> anyhow::Result<()> {
-    divide(db, ["INDEX", index], table, column, ranges).await
-}
-
-async fn divide(
+/// Splits a table or an index by `key`, unless the table is small.
+pub(super) async fn divide(
     db: &mut Connection,
     [kind, name]: [&str; 2],
     table: &str,

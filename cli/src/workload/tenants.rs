@@ -1,13 +1,9 @@
 //! TPC-B for tenants whose partitions are colocated, under full load.
 
-use std::time::Duration;
-
 use anyhow::Context;
 use fastrand::Rng;
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use super::connection::{Connection, Server, is_retryable};
+use super::connection::{Connection, Server};
 
 const TENANTS: u32 = 12;
 const CLIENTS_PER_TENANT: u32 = 2;
@@ -15,7 +11,7 @@ const CLIENTS_PER_TENANT: u32 = 2;
 const BALANCES: [(&str, u32); 3] = [("accounts", 2_000), ("tellers", 100), ("branches", 10)];
 
 /// A session, and its tenant. Without one, it serves all.
-pub(super) struct Client(Connection, Option<u32>);
+pub(super) struct Client(pub Connection, pub Option<u32>);
 
 pub(super) async fn load(db: &mut Connection) -> anyhow::Result<()> {
     for (name, rows) in BALANCES.into_iter().chain([("history", 0)]) {
@@ -65,7 +61,12 @@ pub(super) async fn at_leaseholders(server: &Server) -> anyhow::Result<Vec<Clien
     Ok(clients)
 }
 
-async fn transaction(db: &mut Connection, rng: &mut Rng, tenant: u32) -> anyhow::Result<()> {
+pub(super) async fn transaction(
+    db: &mut Connection,
+    rng: &mut Rng,
+    own: Option<u32>,
+) -> anyhow::Result<()> {
+    let tenant = own.unwrap_or_else(|| rng.u32(..TENANTS));
     let delta = rng.i32(-5_000..=5_000);
     db.execute("BEGIN", &[]).await?;
     for (name, rows) in BALANCES {
@@ -76,24 +77,4 @@ async fn transaction(db: &mut Connection, rng: &mut Rng, tenant: u32) -> anyhow:
     }
     db.execute("INSERT INTO tenant_history VALUES ($1, 0, $2)", &[&tenant, &delta]).await?;
     db.execute("COMMIT", &[]).await.map(drop)
-}
-
-/// Runs transactions without pauses. Returns the number of commits.
-pub(super) async fn run(clients: Vec<Client>, seconds: u32) -> anyhow::Result<u64> {
-    let (end, mut tasks) = (Instant::now() + Duration::from_secs(seconds.into()), JoinSet::new());
-    for (seed, Client(mut db, own)) in (0..).zip(clients) {
-        tasks.spawn(async move {
-            let (mut rng, mut commits) = (Rng::with_seed(seed), 0_u64);
-            while Instant::now() < end {
-                let tenant = own.unwrap_or_else(|| rng.u32(..TENANTS));
-                match transaction(&mut db, &mut rng, tenant).await {
-                    Ok(()) => commits += 1,
-                    Err(error) if is_retryable(&error) => db.roll_back().await?,
-                    Err(error) => return Err(error),
-                }
-            }
-            anyhow::Ok(commits)
-        });
-    }
-    tasks.join_all().await.into_iter().sum()
 }

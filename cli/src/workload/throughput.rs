@@ -13,15 +13,15 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::connection::{Connection, Server, is_retryable};
-use super::options::{Kind, Operation, Request, Run};
+use super::options::{Kind, Operation, Request, Run, scaled};
 use super::ycsb::Ycsb;
-use super::{kv, oltp, tpcc, vector, web};
+use super::{kv, oltp, tenants, tpcc, vector, web};
 
 /// The servers alternate, and progress is printed, after this many seconds.
 const ROUND_SECONDS: u32 = 2;
 const QUANTILES: [f64; 4] = [0.5, 0.95, 0.99, 1.0];
 
-enum Driver {
+pub(super) enum Driver {
     Kv {
         scale: f64,
         read_percent: u32,
@@ -34,6 +34,14 @@ enum Driver {
         scale: f64,
         operation: Operation,
     },
+    /// TPC-B with a chosen number of branches.
+    Tpcb {
+        scale: f64,
+        branches: u64,
+    },
+    SerialInsert,
+    /// TPC-B for one tenant, or for all.
+    Tenant(Option<u32>),
     Vector,
     Web {
         scale: f64,
@@ -50,7 +58,7 @@ enum Driver {
 
 /// Operation counts and latencies.
 #[derive(Default)]
-struct Tally {
+pub(super) struct Tally {
     /// Microseconds, by operation.
     latencies: BTreeMap<&'static str, Histogram<u64>>,
     retries: u64,
@@ -76,7 +84,7 @@ impl Tally {
         }
     }
 
-    fn count(&self) -> u64 {
+    pub(super) fn count(&self) -> u64 {
         self.latencies.values().map(Histogram::len).sum()
     }
 
@@ -89,15 +97,19 @@ fn percentiles_ms(latencies: &Histogram<u64>) -> [f64; 4] {
     QUANTILES.map(|quantile| latencies.value_at_quantile(quantile) as f64 / 1e3)
 }
 
-struct Worker {
-    driver: Arc<Driver>,
+pub(super) struct Worker {
+    pub driver: Arc<Driver>,
     db: Connection,
     rng: Rng,
     /// The delay of its first operation in a round, and the interval between the starts of two.
-    pace: Option<(Duration, Duration)>,
+    pub pace: Option<(Duration, Duration)>,
 }
 
 impl Worker {
+    pub(super) fn new(driver: Driver, db: Connection, rng: Rng) -> Worker {
+        Worker { driver: Arc::new(driver), db, rng, pace: None }
+    }
+
     /// Runs the operation that `rng` selects, so a retry with a copy of it repeats the operation.
     async fn attempt(&mut self, mut rng: Rng) -> anyhow::Result<&'static str> {
         let (db, rng) = (&mut self.db, &mut rng);
@@ -110,6 +122,14 @@ impl Worker {
             Driver::Oltp { scale, operation } => {
                 oltp::run(db, rng, *scale, *operation).await.map(|()| "operation")
             }
+            Driver::Tpcb { scale, branches } => {
+                let account = rng.u64(1..=scaled(oltp::ROWS, *scale));
+                oltp::tpcb(db, rng, account, *branches).await.map(|()| "tpcb")
+            }
+            Driver::SerialInsert => {
+                db.execute("INSERT INTO events (value) VALUES (1)", &[]).await.map(|_| "insert")
+            }
+            Driver::Tenant(own) => tenants::transaction(db, rng, *own).await.map(|()| "tpcb"),
             Driver::Web { scale, request } => web::run(db, rng, *scale, *request).await,
             Driver::Vector => vector::search(db, rng).await.map(|()| "search"),
             Driver::Churn { scale, percent } => {
@@ -176,16 +196,15 @@ async fn connect(server: &Server, scale: f64, run: &Run) -> anyhow::Result<Vec<W
         background.extend((0..run.beside_clients).map(|_| Driver::Beside(script.clone())));
     }
     for driver in background {
-        let db = server.connect().await?;
-        workers.push(Worker { driver: Arc::new(driver), db, rng: rng.fork(), pace: None });
+        workers.push(Worker::new(driver, server.connect().await?, rng.fork()));
     }
     Ok(workers)
 }
 
-async fn round(workers: &mut Vec<Worker>, length: Duration) -> anyhow::Result<Tally> {
+pub(super) async fn round(workers: &mut Vec<Worker>, seconds: u32) -> anyhow::Result<Tally> {
     let (start, mut total) = (Instant::now(), Tally::default());
-    let mut tasks: JoinSet<_> =
-        workers.drain(..).map(|worker| worker.run_until(start + length)).collect();
+    let end = start + Duration::from_secs(seconds.into());
+    let mut tasks: JoinSet<_> = workers.drain(..).map(|worker| worker.run_until(end)).collect();
     while let Some(outcome) = tasks.join_next().await {
         let (worker, tally) = outcome??;
         // A background statement may outlast the round, which must not lower the rate.
@@ -209,8 +228,7 @@ pub(super) async fn run(servers: &[Server], scale: f64, run: &Run) -> anyhow::Re
     for done in (0..run.seconds).step_by(ROUND_SECONDS as usize) {
         let seconds = ROUND_SECONDS.min(run.seconds - done);
         for (label, workers, total) in &mut sides {
-            let tally =
-                round(workers, Duration::from_secs(seconds.into())).await.context(*label)?;
+            let tally = round(workers, seconds).await.context(*label)?;
             eprintln!(
                 "{:>4}/{} s {label:<6} {:>9.1} ops/s",
                 done + seconds,
