@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::function::EvalContext;
 use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
@@ -28,7 +27,7 @@ use super::plan_writes::{inserted, needing_children, verb, writes_itself};
 use super::reached::{self, Reached};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
-use super::session_view::SessionView;
+use super::session_view::{SessionView, next_time};
 use super::snapshots::{self, SnapshotSource};
 use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted, short,
@@ -265,20 +264,7 @@ impl StatementContext<'_> {
         let clock = || next_time(&last_time, engine.now());
         let random = || engine.env.rng.next_u64();
         let context = ExecContext {
-            eval: EvalContext {
-                statement_time: session.statement_time,
-                transaction_time: outer.started,
-                clock: &clock,
-                random: &random,
-                time_zone: &present.time_zone,
-                style: present.style,
-                catalog: &view,
-                functions: sql_functions::registry(),
-                session: &state,
-                backend_pid: pid,
-                interrupt: session.interrupt,
-                memory: &memory,
-            },
+            eval: state.eval(&view, &clock, &random, &memory),
             params,
             virtual_tables: &tables,
             sequences: &sequences,
@@ -468,12 +454,4 @@ async fn run_as(
             })
         }
     }
-}
-
-/// Returns a strictly increasing time in microseconds, so that row IDs ascend.
-fn next_time(last: &AtomicI64, now: i64) -> i64 {
-    let next = |before: i64| now.max(before.saturating_add(1));
-    let before =
-        last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
-    before.map_or(now, next)
 }

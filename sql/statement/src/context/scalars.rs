@@ -1,17 +1,16 @@
 //! Evaluates simple expressions without running a statement.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::AtomicI64;
 use std::sync::{Mutex, OnceLock};
 
-use sql_catalog::function::EvalContext;
 use sql_exec::changes::ChangeLog;
 use sql_exec::scalar::Scalars;
 use sql_system::settings::Settings;
 use sql_system::view::StatementCatalog;
 use sql_values::memory::Pool;
 
-use super::session_view::SessionView;
+use super::session_view::{SessionView, next_time};
 use super::{SessionContext, StatementContext};
 
 /// Lends `run` an evaluator for plans that the caller has authorized. `settings` is the result of
@@ -39,26 +38,9 @@ pub(crate) fn with_scalars<T>(
         locks: OnceLock::new(),
         notes: Mutex::new(notes),
     };
-    let clock = || {
-        let time = engine.now().max(last_time.load(Ordering::Relaxed).saturating_add(1));
-        last_time.store(time, Ordering::Relaxed);
-        time
-    };
+    let clock = || next_time(last_time, engine.now());
     let random = || engine.env.rng.next_u64();
-    let eval = EvalContext {
-        statement_time: session.statement_time,
-        transaction_time: outer.started,
-        clock: &clock,
-        random: &random,
-        time_zone: &present.time_zone,
-        style: present.style,
-        catalog: &view,
-        functions: sql_functions::registry(),
-        session: &state,
-        backend_pid: session.connection_id,
-        interrupt: session.interrupt,
-        memory,
-    };
+    let eval = state.eval(&view, &clock, &random, memory);
     let changes = ChangeLog::new(memory);
     run(&Scalars::new(eval, &changes))
 }

@@ -1,12 +1,15 @@
 //! The session as built-in functions see it.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::function::{
-    Addresses, Generator, MonitorRequest, PendingRows, PendingValue, SessionState, SlotCall,
+    Addresses, EvalContext, Generator, MonitorRequest, PendingRows, PendingValue, SessionState,
+    SlotCall,
 };
 use sql_monitoring::Snapshot;
+use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use txn::Timestamp;
@@ -29,6 +32,42 @@ pub(super) struct SessionView<'a> {
     pub(super) notices: Mutex<Vec<String>>,
     /// The cluster's locks, which a statement gathers at most once.
     pub(super) locks: OnceLock<Arc<Snapshot>>,
+}
+
+impl SessionView<'_> {
+    /// Returns the environment of the statement's function calls.
+    #[inline]
+    pub(super) fn eval<'e>(
+        &'e self,
+        catalog: &'e StatementCatalog<'_>,
+        clock: &'e (dyn Fn() -> i64 + Sync),
+        random: &'e (dyn Fn() -> u64 + Sync),
+        memory: &'e Pool,
+    ) -> EvalContext<'e> {
+        let present = self.session.settings.present();
+        EvalContext {
+            statement_time: self.session.statement_time,
+            transaction_time: self.outer.started,
+            clock,
+            random,
+            time_zone: &present.time_zone,
+            style: present.style,
+            catalog,
+            functions: sql_functions::registry(),
+            session: self,
+            backend_pid: self.session.connection_id,
+            interrupt: self.session.interrupt,
+            memory,
+        }
+    }
+}
+
+/// Returns a strictly increasing time in microseconds, so that row IDs ascend.
+pub(super) fn next_time(last: &AtomicI64, now: i64) -> i64 {
+    let next = |before: i64| now.max(before.saturating_add(1));
+    let before =
+        last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
+    before.map_or(now, next)
 }
 
 impl SessionState for SessionView<'_> {

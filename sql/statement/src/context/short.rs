@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::function::EvalContext;
 use sql_exec::changes::ChangeLog;
 use sql_exec::{ExecContext, Inputs, MAX_SHORT_BYTES, RowList, ShortQuery};
 use sql_plan::Plan;
@@ -129,20 +128,7 @@ pub(super) async fn run_in_context(
         notes: Mutex::new(notes),
     };
     let (clock, random) = (|| engine.now(), || engine.env.rng.next_u64());
-    let eval = EvalContext {
-        statement_time: session.statement_time,
-        transaction_time: outer.started,
-        clock: &clock,
-        random: &random,
-        time_zone: &present.time_zone,
-        style: present.style,
-        catalog: &view,
-        functions: sql_functions::registry(),
-        session: &state,
-        backend_pid: pid,
-        interrupt: session.interrupt,
-        memory: &memory,
-    };
+    let eval = state.eval(&view, &clock, &random, &memory);
     let changes = ChangeLog::new(&memory);
     let context = ExecContext { params, ..ExecContext::without_session(eval, &changes) };
     let inputs = Inputs { params, interrupt: session.interrupt, context: Some(&context) };
