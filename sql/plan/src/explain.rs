@@ -5,7 +5,7 @@ use sql_catalog::function::Registry;
 use sql_values::stack::grow_stack;
 
 use super::display::ExprFormatter;
-use super::{Expr, Node, Plan};
+use super::{Node, Plan};
 
 /// Formats a plan with one line per operator.
 pub fn explain(plan: &Plan, functions: &Registry) -> Vec<String> {
@@ -16,11 +16,6 @@ pub fn explain(plan: &Plan, functions: &Registry) -> Vec<String> {
         printer.node(cte, 1);
     }
     printer.lines
-}
-
-/// An expression as text.
-pub fn expression(expr: &Expr, functions: &Registry) -> String {
-    ExprFormatter::new(functions).expr(expr)
 }
 
 struct Printer {
