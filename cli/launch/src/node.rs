@@ -31,7 +31,13 @@ pub struct Node {
 
 impl Node {
     /// Describes a node. `program` runs the binary, and has no arguments for it yet.
-    pub fn new(mut program: Command, role: Role<'_>, store: &Path) -> Node {
+    pub fn new(program: Command, role: Role<'_>, store: &Path) -> Node {
+        Node::without_store(program, role, store.with_extension("log"))
+            .flags([Path::new("--store"), store])
+    }
+
+    /// As [`Node::new`], for a node whose flags say where its data is.
+    pub fn without_store(mut program: Command, role: Role<'_>, log: PathBuf) -> Node {
         program.stdin(Stdio::null()).stdout(Stdio::null());
         match role {
             Role::Single => program.arg("start-single-node"),
@@ -42,8 +48,7 @@ impl Node {
                 program.args(["demo", "--nodes", &nodes.to_string()]).stdin(Stdio::piped())
             }
         };
-        program.arg("--store").arg(store);
-        Node { command: program, process: None, log: store.with_extension("log") }
+        Node { command: program, process: None, log }
     }
 
     /// Sets the addresses for clients and for other nodes.

@@ -16,9 +16,8 @@ pub(crate) fn backup(node: &Node, directory: &Path, arguments: &[&str]) -> Resul
 /// Starts a single node and waits until it serves.
 pub(crate) fn start(directory: &Path, flags: &[&str]) -> Node {
     let ([sql, rpc, http], store) = (free(), directory.join("store"));
-    let mut command = meridian(&["start-single-node", "--insecure", "--sql-addr", &sql]);
-    command.args(["--rpc-addr", &rpc, "--http-addr", &http]).args(flags).arg("--store").arg(&store);
-    let node = Node::spawn(command, &sql, &store);
+    let node = launch::Node::new(meridian(&[]), launch::Role::Single, &store);
+    let node = Node::launch(node.flags(["--http-addr", &http]).flags(flags), &sql, &rpc);
     node.sql("SELECT 1");
     node
 }

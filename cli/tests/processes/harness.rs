@@ -76,15 +76,20 @@ impl Drop for Node {
 }
 
 impl Node {
-    /// Spawns a node with its log file next to the store.
+    /// Spawns another kind of server, with its log file next to `store`.
     pub(crate) fn spawn(mut command: Command, sql: &str, store: &Path) -> Node {
         let process = Service::spawn(command.stdin(Stdio::null()), &store.with_extension("log"));
         Node { process: process.unwrap(), sql: sql.to_owned(), _temporary: None }
     }
 
-    fn launch(node: launch::Node, sql: &str, rpc: &str) -> Node {
-        let process = node.at(sql, rpc).flags(["--insecure"]).take().unwrap();
-        Node { process, sql: sql.to_owned(), _temporary: None }
+    /// Starts a node. Does not wait until it serves.
+    pub(crate) fn of(mut node: launch::Node, sql: &str) -> Node {
+        Node { process: node.take().unwrap(), sql: sql.to_owned(), _temporary: None }
+    }
+
+    /// As [`Node::of`], without TLS.
+    pub(crate) fn launch(node: launch::Node, sql: &str, rpc: &str) -> Node {
+        Node::of(node.at(sql, rpc).flags(["--insecure"]), sql)
     }
 
     /// Starts a single node whose store is deleted on drop.

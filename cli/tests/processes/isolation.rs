@@ -11,9 +11,8 @@ fn a_single_node_and_the_demo_start_with_the_chosen_level() {
     let (directory, [sql]) = (tempfile::tempdir().unwrap(), free());
     let store = directory.path().join("store");
     let start = |level: &str| {
-        let mut command = meridian(&["start-single-node", "--insecure", "--sql-addr", &sql]);
-        command.args(["--default-isolation", level, "--store", path(&store)]);
-        Node::spawn(command, &sql, &store)
+        let node = launch::Node::new(meridian(&[]), launch::Role::Single, &store);
+        Node::of(node.flags(["--insecure", "--sql-addr", &sql, "--default-isolation", level]), &sql)
     };
     let node = start("read-committed");
     assert_eq!(node.sql(SHOW), "read committed\n");

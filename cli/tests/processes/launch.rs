@@ -12,10 +12,12 @@ use crate::harness::{Node, eventually, meridian, run, text, wait_until};
 fn spawn(directory: &Path, flags: &[&str]) -> Node {
     let url = directory.join("url");
     let _ = fs::remove_file(&url);
-    let mut command = meridian(&["start-single-node", "--insecure", "--exit-with-parent"]);
-    command.args(flags).arg("--url-file").arg(&url);
+    let node =
+        launch::Node::without_store(meridian(&[]), launch::Role::Single, url.with_extension("log"));
+    let node =
+        node.flags(flags).flags(["--insecure", "--exit-with-parent", "--url-file"]).flags([url]);
     // The node must outlive the thread that has started it.
-    std::thread::spawn(move || Node::spawn(command, "a socket", &url)).join().unwrap()
+    std::thread::spawn(move || Node::of(node, "a socket")).join().unwrap()
 }
 
 fn line_of(file: &Path) -> String {

@@ -74,12 +74,13 @@ impl SecureCluster {
         self.kill(index);
         let ([sql, rpc, http], store) = (&self.addresses[index], self.store(index));
         std::fs::write(store.with_extension("log"), "").unwrap();
-        let mut command = meridian(&["start", "--sql-addr", sql, "--rpc-addr", rpc]);
-        command.args(["--http-addr", http, "--store"]).arg(&store).args(&self.flags).args(flags);
-        command.envs(self.variables.iter().copied()).stdout(
+        let node = launch::Node::new(meridian(&[]), launch::Role::Member(&[]), &store);
+        let mut node =
+            node.at(sql, rpc).flags(["--http-addr", http]).flags(&self.flags).flags(flags);
+        node.command.envs(self.variables.iter().copied()).stdout(
             File::options().create(true).append(true).open(store.with_extension("out")).unwrap(),
         );
-        self.nodes[index] = Some(Node::spawn(command, sql, &store));
+        self.nodes[index] = Some(Node::of(node, sql));
     }
 
     /// Starts a node that joins through another. Does not wait.
