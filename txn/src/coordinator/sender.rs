@@ -313,7 +313,11 @@ impl Sender {
             }
             // After a failure, send no more batches but await those already sent, so that none runs
             // on without the caller's knowledge.
-            let done: Vec<_> = futures::stream::iter(sends).buffered(FAN_OUT).collect().await;
+            let done: Vec<_> = match sends.len() <= FAN_OUT {
+                // A buffered stream wakes its own task, for which the runtime wakes another thread.
+                true => futures::future::join_all(sends).await,
+                false => futures::stream::iter(sends).buffered(FAN_OUT).collect().await,
+            };
             pending = Vec::new();
             let mut failure = None;
             for (division, answer) in done {

@@ -5,11 +5,11 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
+use futures::FutureExt;
 use kv::api::Leaseholders;
 use kv::keys::successor;
 use kv::mutant::Mutant;
@@ -255,7 +255,7 @@ impl Txn {
         order.sort_by_key(|at| &spans[*at].start);
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let deadline = self.op_deadline().min(self.sender.deadline_in(TIMEOUT));
-        let (mut sends, mut done, wait) = (FuturesUnordered::new(), 0, LockWait::default());
+        let (mut sends, mut done, wait) = (Vec::new(), 0, LockWait::default());
         let (mut found, mut bytes) = (vec![None; spans.len()], 0);
         while done < order.len() && sends.len() < MAX_BATCHES {
             let Ok(range) = self.sender.lookup(&starts[done], deadline).await else { break };
@@ -278,11 +278,11 @@ impl Txn {
             let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.fixed_batch(scans) };
             let batch = Arc::new(wait.complete(batch, self.wait_budget(&wait)?));
             let (sender, range_id, end) = (self.sender.clone(), range.range_id, range.end.clone());
-            sends.push(async move {
+            sends.push(Box::pin(async move {
                 (places, range_id, end, sender.send(range, batch, true, deadline).await)
-            });
+            }));
         }
-        while let Some((places, range_id, end, answer)) = sends.next().await {
+        while let Some((places, range_id, end, answer)) = next_done(&mut sends).await {
             let Ok(answer) = answer else { continue };
             self.state.learn(&answer);
             // An aborted transaction may miss its own writes (TXN-READ-3).
@@ -338,6 +338,21 @@ impl Txn {
         let Some(covered) = covered(asked, &response.resume, order) else { return Ok(None) };
         Ok(Some(self.page_of(rows_of(response)?, covered, span, order, limit)))
     }
+}
+
+/// Removes the first future that completes. `FuturesUnordered` would wake its own task whenever all
+/// are pending, for which the runtime wakes another thread.
+async fn next_done<F: Future + Unpin>(pending: &mut Vec<F>) -> Option<F::Output> {
+    std::future::poll_fn(|context| {
+        for (at, future) in pending.iter_mut().enumerate() {
+            if let Poll::Ready(output) = future.poll_unpin(context) {
+                drop(pending.remove(at));
+                return Poll::Ready(Some(output));
+            }
+        }
+        if pending.is_empty() { Poll::Ready(None) } else { Poll::Pending }
+    })
+    .await
 }
 
 fn page_of_key(key: &Bytes, value: Option<Bytes>) -> SpanPage {
