@@ -11,6 +11,7 @@
 //! HAZARD: tokio catches task panics, so a broken invariant ends only the task that found it. The
 //! scope's owner must check [`ScopeHandle::panicked`].
 
+pub(crate) mod after_poll;
 mod call;
 pub(crate) mod thread_timers;
 
@@ -183,7 +184,8 @@ impl ScopeHandle {
     ) {
         // The simulation is single-threaded.
         let Some(runtime) = self.inner.runtime.clone() else { return self.spawn(name, task) };
-        let Some((_, tracked)) = self.track(name, task) else { return };
+        let Some((_, mut tracked)) = self.track(name, task) else { return };
+        tracked.may_block = true;
         let scope = self.clone();
         let run = move || {
             let ended = std::panic::AssertUnwindSafe(|| {
@@ -216,7 +218,7 @@ impl ScopeHandle {
         state.live.insert(id, None);
         drop(state);
         let entry = Entry { scope: self.inner.clone(), id, name };
-        Some((id, Tracked { task, entry }))
+        Some((id, Tracked { task, entry, may_block: false }))
     }
 }
 
@@ -302,6 +304,8 @@ impl Inner {
 struct Tracked {
     task: BoxFuture<'static, ()>,
     entry: Entry,
+    /// It has its own thread, so nothing may wait for the end of a poll.
+    may_block: bool,
 }
 
 impl Future for Tracked {
@@ -316,6 +320,7 @@ impl Future for Tracked {
                 return Poll::Pending;
             }
         }
+        let _polling = (!self.may_block).then(after_poll::Polling::begin);
         self.task.as_mut().poll(cx)
     }
 }

@@ -3,6 +3,8 @@
 //! Responses without an entry in the pending table are ignored. A call removes its entry when its
 //! future completes or is dropped, so the number of callers bounds the table.
 //!
+//! The small calls that a task makes before it waits, as to several ranges, share one frame.
+//!
 //! A silent peer closes the link ([`crate::liveness`]) and fails all calls. Without an open link,
 //! calls fail immediately instead of waiting for a dial.
 
@@ -19,11 +21,15 @@ use super::dialer::LinkHandler;
 use super::proto::{Call, Frame, Outcome, Reply};
 use super::writer::FrameWriter;
 use super::{Shared, frame};
+use crate::scope::after_poll;
 
 /// Maximum in-flight calls per link.
 pub(super) const MAX_CALLS: usize = 4_096;
 /// Limit on queued request bytes. A single request may exceed it.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
+/// The most calls in one frame, and the largest request that shares one.
+const MAX_GATHERED: usize = 16;
+const MAX_GATHERED_BYTES: usize = 8 << 10;
 
 /// The callers' end of the link.
 #[derive(Clone, Default)]
@@ -35,11 +41,13 @@ struct Table {
     frame_writer: Option<Arc<FrameWriter>>,
     next_id: u64,
     pending: BTreeMap<u64, Pending>,
+    /// The calls of the next shared frame.
+    gathered: Vec<Call>,
 }
 
 struct Pending {
     /// The frame number, used to decide whether the request may have been sent.
-    frame: u64,
+    frame: Option<u64>,
     answer: oneshot::Sender<Result<RpcResponse, RpcError>>,
 }
 
@@ -50,10 +58,10 @@ impl CallLink {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends a request immediately, before the returned future is polled.
+    /// Sends a request by the end of the caller's poll, even if the returned future is not polled.
     pub(super) fn call(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         peer: NodeId,
         request: RpcRequest,
     ) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send + use<> {
@@ -69,7 +77,7 @@ impl CallLink {
 
     fn begin(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         peer: NodeId,
         request: RpcRequest,
     ) -> Result<(PendingCall, Answer), RpcError> {
@@ -78,27 +86,62 @@ impl CallLink {
             tracing::error!(bytes, "request too large");
             return Err(RpcError::NotSent);
         }
-        let (id, frame_writer) = {
-            let mut table = self.table();
-            table.next_id += 1;
-            (table.next_id, table.frame_writer.clone().ok_or(RpcError::NotSent)?)
-        };
-        let may_wait = !request.is_urgent();
-        let calls = vec![Call { id, request: Some(request) }];
-        let frame =
-            frame::encode(&Frame { header: shared.header(peer), calls, ..Frame::default() });
         let (sender, answer) = oneshot::channel();
         let mut table = self.table();
-        if table.pending.len() >= MAX_CALLS {
+        if table.frame_writer.is_none() || table.pending.len() >= MAX_CALLS {
             return Err(RpcError::NotSent);
         }
-        // Queue under the lock: a closing link first rejects frames and then drains the table.
-        let frame = frame_writer.queue(frame).map_err(|_| RpcError::NotSent)?;
-        table.pending.insert(id, Pending { frame, answer: sender });
-        let others = table.pending.len() - 1;
-        drop(table);
-        frame_writer.write_among(if may_wait { others } else { 0 });
+        table.next_id += 1;
+        let (id, is_urgent) = (table.next_id, request.is_urgent());
+        table.pending.insert(id, Pending { frame: None, answer: sender });
+        let call = Call { id, request: Some(request) };
+        if is_urgent || bytes > MAX_GATHERED_BYTES || table.gathered.len() >= MAX_GATHERED {
+            self.send(table, shared, peer, vec![call], is_urgent);
+        } else {
+            table.gathered.push(call);
+            drop(table);
+            // Every caller does this, so that none waits for the poll of another thread.
+            let (link, shared) = (self.clone(), shared.clone());
+            after_poll::run(move || {
+                let mut table = link.table();
+                let calls = std::mem::take(&mut table.gathered);
+                if !calls.is_empty() {
+                    link.send(table, &shared, peer, calls, false);
+                }
+            });
+        }
         Ok((PendingCall { link: self.clone(), id }, answer))
+    }
+
+    /// Sends calls in one frame, on the connection under which `table` has listed them. A later one
+    /// must not carry them, because they have then failed as unsent (TRANSPORT-2).
+    fn send(
+        &self,
+        table: MutexGuard<'_, Table>,
+        shared: &Shared,
+        peer: NodeId,
+        calls: Vec<Call>,
+        is_urgent: bool,
+    ) {
+        let Some(frame_writer) = table.frame_writer.clone() else { return };
+        drop(table);
+        let message = Frame { header: shared.header(peer), calls, ..Frame::default() };
+        let encoded = frame::encode(&message);
+        // Queue under the lock: a closing link first rejects frames and then drains the table.
+        let mut table = self.table();
+        let Ok(number) = frame_writer.queue(encoded) else {
+            for pending in message.calls.iter().filter_map(|call| table.pending.remove(&call.id)) {
+                // The caller may be gone.
+                let _ = pending.answer.send(Err(RpcError::NotSent));
+            }
+            return;
+        };
+        for call in &message.calls {
+            table.pending.entry(call.id).and_modify(|pending| pending.frame = Some(number));
+        }
+        let others = table.pending.len().saturating_sub(message.calls.len());
+        drop(table);
+        frame_writer.write_among(if is_urgent { 0 } else { others });
     }
 }
 
@@ -146,10 +189,12 @@ impl LinkHandler for CallLink {
         let pending = {
             let mut table = self.table();
             table.frame_writer = None;
+            table.gathered.clear();
             std::mem::take(&mut table.pending)
         };
         for call in pending.into_values() {
-            let error = if call.frame < unsent { RpcError::Unknown } else { RpcError::NotSent };
+            let was_sent = call.frame.is_some_and(|frame| frame < unsent);
+            let error = if was_sent { RpcError::Unknown } else { RpcError::NotSent };
             // The caller may be gone.
             let _ = call.answer.send(Err(error));
         }

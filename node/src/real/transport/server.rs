@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use kv::env::TaskScope;
 use kv::ids::NodeId;
 use kv::rpc::{MAX_MESSAGE_BYTES, RpcResponse};
@@ -22,7 +23,7 @@ use crate::real::PROTOCOL;
 use crate::real::guard::{self, MAX_IDLE};
 use crate::real::rpc::{Caller, Connection};
 use crate::real::setup::{Access, MemberSetup, VersionedSetup};
-use crate::scope::ScopeHandle;
+use crate::scope::{ScopeHandle, after_poll};
 
 /// Permits for requests from all peers. A request takes one per started 16 KiB and is rejected if
 /// too few remain, which bounds memory at 256 MiB.
@@ -74,6 +75,23 @@ fn setup_service(shared: Arc<Shared>, access: Access) -> VersionedSetup {
 struct Executor {
     scope: ScopeHandle,
     places: Arc<Semaphore>,
+}
+
+impl Executor {
+    /// Serves the requests of one frame. Those that need not wait share a task, and a write.
+    fn spawn(&self, mut requests: Vec<BoxFuture<'static, ()>>) {
+        let Some(last) = requests.pop() else { return };
+        let scope = self.scope.clone();
+        let serve = async move {
+            for mut request in requests {
+                if request.as_mut().now_or_never().is_none() {
+                    scope.spawn("rpc.serve", request);
+                }
+            }
+            last.await;
+        };
+        self.scope.spawn("rpc.serve", Box::pin(serve));
+    }
 }
 
 /// State for handling accepted connections.
@@ -232,9 +250,8 @@ impl Acceptor {
         // Each request that is being served holds a reference.
         let serving = (purpose == Purpose::Calls).then(Arc::<()>::default);
         let take = |frame: Frame, admitted| {
-            for call in frame.calls {
-                self.take(executor, peer, call, admitted, &writer, serving.clone());
-            }
+            let take = |call| self.take(executor, peer, call, admitted, &writer, serving.clone());
+            executor.spawn(frame.calls.into_iter().map(take).collect());
         };
         tokio::select! {
             biased;
@@ -244,7 +261,7 @@ impl Acceptor {
         }
     }
 
-    /// Begins to serve a request. With `serving`, its reply may wait for others.
+    /// Returns the work of serving a request. With `serving`, its reply may wait for others.
     fn take(
         &self,
         executor: &Executor,
@@ -253,7 +270,7 @@ impl Acceptor {
         admitted: bool,
         frame_writer: &Arc<FrameWriter>,
         serving: Option<Arc<()>>,
-    ) {
+    ) -> BoxFuture<'static, ()> {
         let Call { id, request } = call;
         let inbound = self.shared.slot.get().filter(|_| admitted);
         let places = request.as_ref().map_or(0, |request| request.encoded_len() / PLACE_BYTES) + 1;
@@ -274,10 +291,10 @@ impl Acceptor {
             // If the link has closed, the caller detects that itself.
             if frame_writer.queue_when_ready(frame).await {
                 let others = serving.map_or(0, |count| Arc::strong_count(&count).saturating_sub(2));
-                frame_writer.write_among(others);
+                after_poll::run(move || frame_writer.write_among(others));
             }
         };
-        executor.scope.spawn("rpc.serve", Box::pin(serve));
+        Box::pin(serve)
     }
 }
 

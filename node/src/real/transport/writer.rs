@@ -119,6 +119,10 @@ impl FrameWriter {
     /// Writes queued frames, at once or with the next batch. `others` is the number of other calls
     /// in flight on the link.
     pub(super) fn write_among(&self, others: usize) {
+        // An earlier write may have taken the caller's frame along.
+        if self.state().frames.is_empty() {
+            return;
+        }
         match others >= MIN_CONCURRENT && self.continues_burst(Instant::now()) {
             true => self.batch_begun.notify_one(),
             false => self.write(),
