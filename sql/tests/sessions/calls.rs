@@ -788,3 +788,20 @@ async fn only_temporary_objects_keep_a_statement_on_the_gateway() {
     assert_eq!(first(&mut client, INCREMENT).await, "8");
     assert!(place(&mut client, INCREMENT).await.contains("temporary"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unsent_or_declined_call_has_a_known_outcome_during_an_outage() {
+    for fate in [SendFault::Unreachable, SendFault::Late(50)] {
+        let (nodes, mut client, mut other) = Nodes::start(None).await;
+        ok(&mut other, &format!("begin; {INCREMENT}")).await;
+        fail(&nodes.cluster, "call", fate);
+        fail(&nodes.cluster, "query", SendFault::Silent);
+        ok(&mut client, "set statement_timeout = 5000").await;
+        let interrupt = client.interrupt();
+        let cancel = async {
+            pause(10).await;
+            interrupt.raise(sql_values::interrupt::Reason::User);
+        };
+        assert_eq!(futures::join!(cancel, state(&mut client, INCREMENT)).1, "57014");
+    }
+}

@@ -7,13 +7,13 @@
 //! - CALL-3. A cancelled call that may commit ends only with its outcome, even if that needs a new
 //!   leaseholder. As for any commit, the outcome is unknown after the operation timeout.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, Either, FutureExt, select};
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::ids::NodeId;
@@ -64,6 +64,14 @@ impl InFlight {
             Ok((response, _)) => response.reply.map(|reply| *reply),
             Err(SendError::Unknown) => None,
             Err(_) => Some(CallReply::default()),
+        }
+    }
+
+    /// Completes only with a reply that tells whether the call has committed.
+    async fn outcome(&mut self) -> CallReply {
+        match self.reply().await {
+            Some(reply) if !reply.is_in_doubt => reply,
+            _ => pending().await,
         }
     }
 }
@@ -121,7 +129,9 @@ impl Txn {
         }
         let sender = self.sender.clone();
         let deadline = sender.deadline_in(CALL_TIMEOUT);
-        let Some(Ok(range)) = sender.lookup(&home.start, deadline).now_or_never() else {
+        let known = sender.lookup(&home.start, deadline).now_or_never();
+        // A statement that is already cancelled must not risk an unknown outcome.
+        let Some(Ok(range)) = known.filter(|_| !is_cancelled()) else {
             return Ok((CallOutcome::Declined(Decline::Unavailable), Bytes::new()));
         };
         let mut txn = self.export(0);
@@ -145,15 +155,24 @@ impl Txn {
         let response = Some(sender.routing().send(range, Arc::new(batch), false, deadline));
         let mut flight = InFlight { response, sender: sender.clone(), numbers };
         let reply = unless(is_cancelled, flight.reply()).await.flatten();
-        let is_lost = reply.is_none() && flight.response.is_none();
-        drop(flight);
+        let mut is_lost = reply.is_none();
         let reply = match (reply.filter(|reply| !reply.is_in_doubt), &receipt) {
             (Some(reply), _) => reply,
             (None, Some(receipt)) if !self.mutation(Mutant::CallSentAgain) => {
-                Box::pin(settle(&sender, &lent, receipt)).await.ok_or(TxnError::Ambiguous)?
+                // A cancelled call may still be refused or declined, while its range is unavailable.
+                let settled = Box::pin(settle(&sender, &lent, receipt));
+                match select(Box::pin(flight.outcome()), settled).await {
+                    Either::Left((reply, _)) => {
+                        is_lost = false;
+                        reply
+                    }
+                    Either::Right((reply, _)) => reply.ok_or(TxnError::Ambiguous)?,
+                }
             }
             (None, _) => CallReply::default(),
         };
+        is_lost &= flight.response.is_none();
+        drop(flight);
         sender.free_receipt(receipt);
         if is_lost && reply.commit_ts == 0 {
             // The statement must not meet the locks of its first run, whose keys are unknown.
