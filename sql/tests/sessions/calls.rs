@@ -702,7 +702,8 @@ async fn deferred_checks_travel_both_ways() {
                 code,
                 "{level}: {statements:?}"
             );
-            assert!(statements[0].starts_with("delete") || nodes.calls() == before + 1);
+            // The deletion of a child adds no second check.
+            assert!(statements[1].starts_with("delete from c") || nodes.calls() == before + 1);
         }
         assert_eq!(rows(&mut client, "table c").await, ["4,2"]);
     }
@@ -803,5 +804,26 @@ async fn an_unsent_or_declined_call_has_a_known_outcome_during_an_outage() {
             interrupt.raise(sql_values::interrupt::Reason::User);
         };
         assert_eq!(futures::join!(cancel, state(&mut client, INCREMENT)).1, "57014");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_with_intents_goes_on_calling() {
+    for (end, expected) in [("commit", "1=7 2=2"), ("rollback", "1=0 2=0 3=0")] {
+        let (nodes, mut client, mut other) = Nodes::start(None).await;
+        let all = "select string_agg(k || '=' || v, ' ' order by k) from t";
+        ok(&mut client, "create table c (k int references t)").await;
+        ok(&mut client, "update t set v = 0").await;
+        ok(&mut client, "begin isolation level read committed").await;
+        ok(&mut client, "update t set v = 1 where k = 2; delete from t where k <> 2").await;
+        ok(&mut client, "savepoint s; delete from t; rollback to s").await;
+        assert_eq!(place(&mut client, "update t set v = v + 1").await, "node 1");
+        assert_eq!(place(&mut client, "insert into t values (1, 6)").await, "node 1");
+        // Releasing the locks of a lost call must leave the intents.
+        fail(&nodes.cluster, "call", SendFault::Unanswered);
+        assert_eq!(first(&mut client, INCREMENT).await, "7");
+        assert_eq!(first(&mut client, all).await, "1=7 2=2");
+        ok(&mut client, end).await;
+        assert_eq!(first(&mut other, all).await, expected);
     }
 }

@@ -166,6 +166,9 @@ pub struct Loan {
     pub(crate) repeats: u32,
     #[prost(fixed64, optional, tag = "26")]
     pub(crate) deadline: Option<u64>,
+    /// Set if the transaction has intents, to the time before which they cannot expire.
+    #[prost(fixed64, optional, tag = "27")]
+    pub(crate) intents_until: Option<u64>,
 }
 
 /// The numbers of a key's locks.

@@ -47,9 +47,18 @@ fn set_of(spans: Vec<Span>) -> SpanSet {
 }
 
 impl Txn {
-    /// True if all of the transaction's writes and locks are listed in memory.
+    /// True if a loan can describe the transaction. Any node can read its confirmed intents, but only
+    /// the gateway knows where they are, so a borrower must have added none (LOAN-1).
     fn is_self_contained(&self) -> bool {
-        self.phase.is_open() && !self.flushed && self.erased.is_empty() && !self.locks.was_refused
+        let has_sent =
+            |terms: &LoanTerms| self.flushed != terms.has_intents || !self.sent_spans.is_empty();
+        self.phase.is_open()
+            && self.erased.is_empty()
+            && self.flight.is_none()
+            && self.inserts.is_none()
+            && !self.locks.was_refused
+            && !self.locks.are_stored
+            && !self.sender.loan.as_deref().is_some_and(has_sent)
     }
 
     /// Returns why the next statement cannot run on another node, if it cannot.
@@ -61,7 +70,7 @@ impl Txn {
         } else if self.replication() == Replication::Sync {
             Some("the transaction replicates each lock")
         } else if !self.is_self_contained() || self.may_have_lost_locks() {
-            Some("the transaction has intents, or may have lost locks")
+            Some("the transaction is writing in bulk, or may have lost locks")
         } else if items > MAX_LENT_ITEMS
             || self.buffer.bytes() > MAX_LENT_BYTES
             || self.locks.numbers.current() > u32::MAX / 2
@@ -93,6 +102,9 @@ impl Txn {
             newest_read: self.snapshots.newest.raw(),
             repeats: self.repeats,
             deadline: self.commit.deadline().map(Timestamp::raw),
+            intents_until: self
+                .flushed
+                .then(|| self.heartbeater.as_ref().map_or(0, |it| it.lasts().get().raw())),
             ..Loan::default()
         };
         self.state.export(&mut loan);
@@ -120,6 +132,12 @@ impl Txn {
     fn import(&mut self, mut loan: Loan) -> Result<(), TxnError> {
         self.state.import(&loan);
         self.certainty.import(&loan);
+        // Reads on either node must notice if an abort has removed the intents (TXN-READ-3).
+        if let Some(until) = loan.intents_until {
+            self.flushed = true;
+            self.hold(&loan.meta.anchor);
+            self.heartbeater.iter().for_each(|it| it.lasts().extend(Timestamp::from_raw(until)));
+        }
         self.locks.import(&mut loan);
         self.locks.early = None;
         self.state.reads = set_of(loan.reads);
@@ -140,6 +158,7 @@ impl Txn {
             id: loan.meta.id.clone(),
             sequence: loan.sequence,
             is_sole_holder: receipt.is_some() || loan.meta.anchor.is_empty(),
+            has_intents: loan.intents_until.is_some(),
             receipt,
             ..LoanTerms::default()
         });

@@ -16,6 +16,8 @@ pub struct LoanTerms {
     pub(super) sequence: u32,
     /// The gateway holds nothing under this ID, and can go on without it.
     pub(super) is_sole_holder: bool,
+    /// The gateway has written intents.
+    pub(super) has_intents: bool,
     pub(super) receipt: Option<Receipt>,
     pub(super) is_ending: AtomicBool,
     pub(super) declined: OnceLock<Decline>,

@@ -294,6 +294,11 @@ pub async fn send_checks(
     else {
         return Ok(());
     };
+    // At READ COMMITTED, a removed key needs an intent (CONSTRAINTS-4), which a host cannot write.
+    let removes = cx.open.constraints.later.iter().any(|it| it.concern.side == Side::Referenced);
+    if removes && cx.open.is_read_committed() {
+        cx.open.txn.write_through([]).await.or_sql()?;
+    }
     let state = describe_state(
         cx,
         history.identity(&cx.session),
@@ -314,10 +319,12 @@ fn site_of_checks(cx: &mut StatementContext<'_>) -> Option<Site> {
     let (session, open) = (&cx.session, &mut *cx.open);
     let checks = &open.constraints.later;
     let keys: usize = checks.iter().map(|check| check.changes.len()).sum();
-    // At READ COMMITTED, a removed key needs an intent (CONSTRAINTS-4).
-    let needs_intents =
-        open.is_read_committed() && checks.iter().any(|it| it.concern.side == Side::Referenced);
-    if checks.len() < 2 || keys > MAX_CHECKED_KEYS || needs_intents {
+    // Intents must not precede the locks of earlier checks, which could cause new deadlocks.
+    let first_removal = checks.iter().position(|it| it.concern.side == Side::Referenced);
+    if checks.len() < 2
+        || keys > MAX_CHECKED_KEYS
+        || open.is_read_committed() && first_removal > Some(0)
+    {
         return None;
     }
     let mut tables = Vec::new();
