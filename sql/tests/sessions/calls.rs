@@ -827,3 +827,22 @@ async fn a_block_with_intents_goes_on_calling() {
         assert_eq!(first(&mut other, all).await, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_security_definer_function_needs_no_further_request() {
+    let mut counts = Vec::new();
+    for kind in ["invoker", "definer"] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        let head = "create function f() returns int language sql set search_path = public";
+        ok(&mut client, &format!("{head} security {kind} as '{INCREMENT}'")).await;
+        for _ in 0..3 {
+            ok(&mut client, "select f()").await;
+        }
+        let before = nodes.cluster.sent().len();
+        // The gateway sends a request for every read.
+        ok(&mut client, "set remote_execution = off").await;
+        assert_eq!(first(&mut client, "select f()").await, "4");
+        counts.push(nodes.cluster.sent().len() - before);
+    }
+    assert_eq!(counts[0], counts[1]);
+}

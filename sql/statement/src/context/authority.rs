@@ -278,7 +278,7 @@ impl SessionIdentity<'_> {
     /// Returns whether only the bootstrap role is involved (AUTHORITY-3).
     pub(crate) fn is_first(&self, present: &ParsedSettings) -> bool {
         self.connected.role == BOOTSTRAP_ROLE
-            && self.definer.is_none()
+            && self.definer.is_none_or(|it| it.role == BOOTSTRAP_ROLE && !it.is_restricted)
             && present.role.is_none()
             && present.session_role.is_none()
     }
@@ -484,7 +484,9 @@ impl StatementContext<'_> {
     /// Returns the identity for statements that run with the privileges of `role`.
     #[txn::boxed]
     pub async fn definer(&mut self, role: u32) -> SqlResult<Definer> {
-        let table = self.roles().await?;
+        // A cluster without other roles has no descriptor to lease, so each read is a request.
+        let is_first = self.session.identity.is_first(self.session.settings.present());
+        let table = if is_first && role == BOOTSTRAP_ROLE { None } else { self.roles().await? };
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
         let is_restricted = self.session.identity.definer.is_some_and(|outer| outer.is_restricted);
