@@ -63,9 +63,16 @@ pub(super) async fn run(
             procedure::start_block(&mut session.statement_context()?, &block.0).await?
         }
         (None, Statement::Query(query)) => {
-            let mut cx = session.statement_context()?;
-            let plan = cx.plan(query, &parsed.text, mode.types).await?;
-            match procedure::start_call(&mut cx, &plan, mode.params).await? {
+            let plan = session.statement_context()?.plan(query, &parsed.text, mode.types).await?;
+            if session.may_call()
+                && session.call_procedure((query, &parsed.text, &plan), mode, sink).await?
+            {
+                return Ok("CALL".into());
+            }
+            let started =
+                procedure::start_call(&mut session.statement_context()?, &plan, mode.params)
+                    .await?;
+            match started {
                 Some(progress) => progress,
                 None => return Box::pin(session.run_query(query, &parsed.text, mode, sink)).await,
             }

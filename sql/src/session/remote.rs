@@ -5,6 +5,7 @@ use sql_parse::Query;
 use sql_plan::Plan;
 use sql_statement::context::remote::{self, Request, Sent};
 use sql_statement::context::transaction::State;
+use sql_statement::sinks::Collected;
 use sql_values::encoding::Encoding;
 use sql_values::error::SqlResult;
 
@@ -42,7 +43,7 @@ impl Session {
         matches!(&self.state, State::Open(open) if open.txn.is_optimistic())
     }
 
-    /// Describes a statement for a call. `last` marks a portal's SELECT that is its whole transaction.
+    /// Describes a statement for a call. `last` marks a CALL or a portal's SELECT that is its whole transaction.
     pub(super) fn request<'a>(
         &self,
         (query, text, plan): (&'a Query, &'a str, &'a Plan),
@@ -89,6 +90,25 @@ impl Session {
             remote::send(&mut self.statement_context()?, &mut history, &request, site, sink).await;
         self.calls = history;
         sent
+    }
+
+    /// Returns whether a leaseholder has run a CALL outside a block. It declines one that reaches
+    /// COMMIT or ROLLBACK.
+    pub(super) async fn call_procedure(
+        &mut self,
+        (query, text, plan): (&Query, &str, &Plan),
+        mode: Mode<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<bool> {
+        let last = mode.last && self.retry.was_alone;
+        let request = self.request((query, text, plan), Mode { last, ..mode }, sink);
+        let mut rows = Collected::default();
+        let has_run = self.call(request, &mut rows).await?.is_ok();
+        if let Some(outputs) = rows.0.first() {
+            sink.columns(&plan.columns)?;
+            sink.row(outputs)?;
+        }
+        Ok(has_run)
     }
 
     /// Runs all deferred checks and triggers, the checks at their leaseholder if possible.

@@ -433,14 +433,16 @@ impl Session {
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
         self.spare_lock(&plan, sink);
+        let mut called = None;
         if self.may_call() {
             let request =
                 self.request((query, text, &plan), Mode { types, params, last: false }, sink);
-            if let Ok(affected) = self.call(request, sink).await? {
-                return Ok(sql_exec::tag(&plan, affected));
-            }
+            called = self.call(request, sink).await?.ok();
         }
-        let affected = self.statement_context()?.run(&plan, params, sink).await?;
+        let affected = match called {
+            Some(affected) => affected,
+            None => self.statement_context()?.run(&plan, params, sink).await?,
+        };
         self.apply_loads(false).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),

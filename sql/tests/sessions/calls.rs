@@ -846,3 +846,23 @@ async fn a_security_definer_function_needs_no_further_request() {
     }
     assert_eq!(counts[0], counts[1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_procedure_is_one_call_unless_it_ends_its_transaction() {
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    let procedures = format!(
+        "create procedure bump(inout n int) language plpgsql as $$ begin {INCREMENT} into n; end $$;
+        create procedure twice(undoes bool) language plpgsql as $$ declare n int;
+            begin call bump(n); if undoes then rollback; end if; call bump(n); end $$"
+    );
+    ok(&mut client, &procedures).await;
+    ok(&mut client, "call twice(false)").await;
+    let before = (nodes.calls(), nodes.commits());
+    assert_eq!(ok(&mut client, "call bump(0)").await, ["3", "CALL"]);
+    assert_eq!(prepared(&mut client, "call twice($1)", &["f"]).await, ["CALL"]);
+    assert_eq!((nodes.calls() - before.0, nodes.commits() - before.1), (2, 2));
+    ok(&mut client, "call twice(true)").await;
+    ok(&mut client, "begin").await;
+    assert_eq!(ok(&mut client, "call bump(0)").await, ["7", "CALL"]);
+    assert_eq!(state(&mut client, "call twice(true)").await, "2D000");
+}

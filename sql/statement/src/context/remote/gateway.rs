@@ -211,8 +211,7 @@ pub fn choose_site(
     {
         return Err("the statement may use temporary objects");
     }
-    if query.kind == QueryKind::Call
-        || map.current_of().is_some()
+    if map.current_of().is_some()
         || has_fixed_literals(session, query)
         || demand.runs_code && (request.has_cursors || open.has_function_cursors())
     {
@@ -430,7 +429,10 @@ fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -
     let (state, mut params) = (describe_state(cx, identity, request.timeout), BytesMut::new());
     wire::append_values(&mut params, request.params)?;
     Ok(Call {
-        may_end: request.is_whole && !request.plan.writes && state.may_queue,
+        may_end: request.is_whole
+            && request.query.kind != QueryKind::Call
+            && !request.plan.writes
+            && state.may_queue,
         max_rows: request.max_rows.filter(|_| !request.plan.writes),
         text: literals.map_or(request.text, |literals| &literals.source).to_owned(),
         has_template: literals.is_some(),
