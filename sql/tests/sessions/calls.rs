@@ -866,3 +866,18 @@ async fn a_procedure_is_one_call_unless_it_ends_its_transaction() {
     assert_eq!(ok(&mut client, "call bump(0)").await, ["7", "CALL"]);
     assert_eq!(state(&mut client, "call twice(true)").await, "2D000");
 }
+
+#[tokio::test(start_paused = true)]
+async fn untyped_records_come_back_from_a_call() {
+    let statements = [
+        "select (a, s, (n, l)), array(select (id, note) from p order by id) from w order by a",
+        "select x from p left join (select a, p from w) x on x.p = id order by id",
+        "select (a, m) from w order by a",
+        "select (id, 'p'::regclass) from p order by id",
+    ];
+    assert_eq!(compare(TABLES, &statements, "table p").await, "");
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    let before = nodes.commits();
+    assert_eq!(first(&mut client, "delete from t where k = 1 returning row(k)").await, "(1)");
+    assert_eq!(nodes.commits(), before + 1);
+}

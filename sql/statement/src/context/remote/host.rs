@@ -1,5 +1,6 @@
 //! Runs the statements of other nodes' sessions.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -223,6 +224,7 @@ impl StandIn {
             Some(Err(_)) => return None,
         };
         let mut sink = Collector::new(None, &absent.0);
+        sink.describe(&plan);
         (0..rows.len()).try_for_each(|at| sink.row(rows.row(at))).ok()?;
         let mut output = Output { count: rows.len() as u64, ..sink.finish() };
         output.notices.extend(notices.into_iter().map(Into::into));
@@ -471,6 +473,7 @@ impl Host {
                 .into_iter()
                 .try_for_each(|row| sink.row(&[row]))?;
         } else {
+            sink.describe(&plan);
             count = cx.run(&plan, &params, sink).await?;
         }
         if let Some(kept) = plans.find(parsed, call).filter(|_| wants_permit)
@@ -554,6 +557,8 @@ struct Collector<'a> {
     output: Output,
     values: BytesMut,
     bytes: usize,
+    /// The positions of the columns of untyped records.
+    untyped: Vec<usize>,
     max_rows: Option<u64>,
     terms: &'a LoanTerms,
 }
@@ -561,7 +566,33 @@ struct Collector<'a> {
 impl<'a> Collector<'a> {
     fn new(max_rows: Option<u64>, terms: &'a LoanTerms) -> Self {
         let values = BytesMut::with_capacity(256);
-        Collector { output: Output::default(), values, bytes: 0, max_rows, terms }
+        Collector {
+            output: Output::default(),
+            values,
+            bytes: 0,
+            untyped: Vec::new(),
+            max_rows,
+            terms,
+        }
+    }
+
+    fn describe(&mut self, plan: &Plan) {
+        let is_untyped = |at: &usize| wire::is_untyped(plan.columns[*at].ty);
+        self.untyped = (0..plan.columns.len()).filter(is_untyped).collect();
+    }
+
+    fn append(&mut self, row: &[Datum]) -> Result<(), Decline> {
+        // Count first, because a value that shares its parts can be far larger when encoded.
+        self.bytes += sql_values::memory::row_bytes(row);
+        if self.bytes > MAX_OUTPUT_BYTES || self.max_rows == Some(self.output.rows) {
+            return Err(Decline::TooLarge);
+        }
+        let mut row = Cow::Borrowed(row);
+        for &at in &self.untyped {
+            let packed = wire::pack_untyped(&row[at]).ok_or(Decline::Session)?;
+            row.to_mut()[at] = packed;
+        }
+        wire::append_values(&mut self.values, &row).map_err(|_| Decline::TooLarge)
     }
 
     fn finish(self) -> Output {
@@ -570,12 +601,14 @@ impl<'a> Collector<'a> {
 }
 
 impl ResultSink for Collector<'_> {
+    /// Keeps OIDs from becoming names, because only the gateway knows the client's formats.
+    fn is_binary(&self, _: usize) -> bool {
+        true
+    }
+
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
-        // Count first, because a value that shares its parts can be far larger when encoded.
-        self.bytes += sql_values::memory::row_bytes(row);
-        let fits = self.bytes <= MAX_OUTPUT_BYTES && self.max_rows != Some(self.output.rows);
-        if !fits || wire::append_values(&mut self.values, row).is_err() {
-            self.terms.decline(Decline::TooLarge);
+        if let Err(reason) = self.append(row) {
+            self.terms.decline(reason);
             return Err(SqlError::internal("the result does not fit in a reply"));
         }
         self.output.rows += 1;
@@ -592,7 +625,8 @@ impl ResultSink for Collector<'_> {
     }
 
     fn discard(&mut self) {
-        *self = Collector::new(self.max_rows, self.terms);
+        (self.output, self.bytes) = (Output::default(), 0);
+        self.values.clear();
     }
 }
 

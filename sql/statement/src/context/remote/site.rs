@@ -15,7 +15,7 @@ use sql_values::types::{Datum, SqlType};
 use txn::NodeId;
 use txn::db::Leaseholders;
 
-use super::wire::fingerprint;
+use super::wire::{fingerprint, is_untyped};
 use crate::context::SessionContext;
 use crate::context::transaction::runs_code;
 
@@ -114,12 +114,12 @@ impl Demand {
             let all = values.rows.iter().flatten().filter_map(sequence_of);
             demand.sure_draws = all.filter(|id| owner(*id) == Some(insert.table.id)).collect();
         }
-        let results = plan.columns.iter().map(|column| &column.ty);
+        let results = plan.columns.iter().map(|column| &column.ty).filter(|ty| !is_untyped(**ty));
         if plan.tables.iter().any(|(id, _)| id.0 < FIRST_USER_OID) {
             demand.obstacle = Some("the statement reads a system table");
         } else if results.chain(&plan.parameters).any(|ty| ty.may_show_names()) {
             demand.obstacle =
-                Some("a parameter or column is an untyped record or an object's name");
+                Some("a value is an object's name, or a parameter is an untyped record");
         } else if demand.accesses.is_empty() && !runs_code {
             demand.obstacle = Some(NO_TABLE);
         }
