@@ -487,11 +487,13 @@ async fn a_new_leaseholder_reports_the_result_of_a_lost_call() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
-    for millis in [100, 5_000] {
+    for millis in [100, 5_000, 10_000] {
         let (nodes, mut client, _) = Nodes::start(None).await;
         ok(&mut client, &format!("set statement_timeout = {millis}")).await;
-        let silence =
-            || ["call", "lock"].map(|request| fail(&nodes.cluster, request, SendFault::Silent));
+        let silence = || {
+            ["call", "lock", "query"]
+                .map(|request| fail(&nodes.cluster, request, SendFault::Silent))
+        };
         silence();
         assert_eq!(state(&mut client, INCREMENT).await, "57014");
         silence();
@@ -601,10 +603,18 @@ async fn a_timeout_awaits_the_outcome_of_a_lost_call() {
         [(SendFault::Silent, "57014", "0"), (SendFault::Unanswered, "00000", "1")]
     {
         let (nodes, mut client, _) = Nodes::start(None).await;
-        ok(&mut client, "set statement_timeout = 4000").await;
+        ok(&mut client, "set statement_timeout = 11000").await;
         fail(&nodes.cluster, "call", fate);
-        fail(&nodes.cluster, "query", SendFault::Late(6_000));
-        assert_eq!(outcome(&mut client, INCREMENT, 20_000).await, code);
+        fail(&nodes.cluster, "query", SendFault::Late(9_000));
+        let interrupt = client.interrupt();
+        let expire = async {
+            // A lost reply is noticed at once, so its inquiry would end before the timeout.
+            if value == "1" {
+                pause(4_000).await;
+                interrupt.raise(sql_values::interrupt::Reason::Timeout);
+            }
+        };
+        assert_eq!(futures::join!(expire, outcome(&mut client, INCREMENT, 20_000)).1, code);
         assert_eq!(first(&mut client, "select v from t where k = 1").await, value);
     }
 }
@@ -797,7 +807,7 @@ async fn an_unsent_or_declined_call_has_a_known_outcome_during_an_outage() {
         ok(&mut other, &format!("begin; {INCREMENT}")).await;
         fail(&nodes.cluster, "call", fate);
         fail(&nodes.cluster, "query", SendFault::Silent);
-        ok(&mut client, "set statement_timeout = 5000").await;
+        ok(&mut client, "set statement_timeout = 11000").await;
         let interrupt = client.interrupt();
         let cancel = async {
             pause(10).await;

@@ -35,9 +35,9 @@ use crate::context::{SessionContext, StatementContext, variants};
 
 /// The time that a host gives a statement before its commit. No message cancels it there.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
-/// With a shorter timeout the gateway commits. A lost call would otherwise overrun the timeout, while
-/// it waits for a new leaseholder to report its outcome.
-const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(4);
+/// With a shorter timeout the gateway commits, so that a silent range gives 57014 in time. The outcome
+/// of a lost call can take the whole operation timeout, and then be unknown.
+const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(11);
 /// The most bytes of a statement's text and parameters.
 const MAX_INPUT_BYTES: usize = 256 << 10;
 /// The most keys whose deferred checks go to a leaseholder.
