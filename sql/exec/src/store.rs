@@ -2,12 +2,34 @@
 //! indexes alike.
 
 use bytes::Bytes;
+use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_rows::row;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 use txn::version::{Gate, NodeVersion};
+
+/// Returns the key of the row that `values` of a foreign key reference, if that is known without a
+/// read or a cast.
+pub fn parent_key<'v>(
+    table: &TableDescriptor,
+    key: &ForeignKeyDescriptor,
+    parent: &TableDescriptor,
+    mut values: impl Iterator<Item = &'v Datum>,
+) -> Option<Bytes> {
+    let primary = parent.primary().filter(|index| index.oid == key.target_index)?;
+    primary.key.iter().all(|(id, _)| key.target_columns.contains(id)).then_some(())?;
+    let mut referenced = vec![Datum::Null; parent.columns.len()];
+    for (own, target) in key.columns.iter().zip(&key.target_columns) {
+        let (from, to) = (table.position(*own)?, parent.position(*target)?);
+        let types = [table.columns[from].ty.base(), parent.columns[to].ty.base()];
+        let is_alike = types[0] == types[1]
+            || types.iter().all(|ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8));
+        referenced[to] = values.next().filter(|value| is_alike && !value.is_null())?.clone();
+    }
+    row::primary_key(parent, primary, &referenced).ok()
+}
 
 /// Converts a plan's row lock to the transaction layer's type.
 pub(crate) fn txn_lock(lock: RowLock) -> txn::db::RowLock {

@@ -265,3 +265,19 @@ async fn every_change_reaches_a_statement_whose_checks_have_passed() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reference_to_a_primary_key_costs_less_than_its_query() {
+    let (_cluster, engine) = node().await;
+    let client = &mut session(&engine);
+    ok(client, "create table free (t bigint); create table child (t bigint references t)").await;
+    assert_eq!(super::state(client, "insert into child values (1), (601)").await, "23503");
+    assert_eq!(super::state(client, "insert into child values (4294967297)").await, "23503");
+    ok(client, "begin isolation level read committed").await;
+    let plain = allocations(client, "insert into free values ($1)").await;
+    let query = allocations(client, "select 1 from t where id = $1 + 10 for key share").await;
+    let checked = allocations(client, "insert into child values ($1)").await;
+    assert!(checked < plain + query, "{checked} against {plain} and {query}");
+    let lock = "select 1 from t where id = 20 for update nowait";
+    assert_eq!(super::state(&mut session(&engine), lock).await, "55P03");
+}

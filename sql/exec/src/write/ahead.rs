@@ -2,10 +2,9 @@
 //! one round trip however many ranges they involve. This only predicts: the checks run as usual.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, trigger};
 use sql_plan::node;
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use txn::db::{LockStrength, RowLock};
@@ -88,25 +87,10 @@ fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes
     for key in table.foreign_keys.iter().filter(|key| changes.enforces(table, key.oid)) {
         let is_known = |oid: u32| oid == key.oid || Some(oid) == key.parent;
         if let Some((_, parent)) = changes.parents.iter().find(|(oid, _)| is_known(*oid)) {
-            wanted.extend(parent_key(table, row, key, parent).map(|key| (key, KEY_SHARE)));
+            let values = key.columns.iter().map_while(|id| row.get(table.position(*id)?));
+            wanted
+                .extend(store::parent_key(table, key, parent, values).map(|key| (key, KEY_SHARE)));
         }
     }
     wanted
-}
-
-/// Returns the key of the row that `child` references, if that is known without a read.
-fn parent_key(
-    table: &TableDescriptor,
-    child: &[Datum],
-    key: &ForeignKeyDescriptor,
-    parent: &TableDescriptor,
-) -> Option<Bytes> {
-    let primary = parent.primary().filter(|index| index.oid == key.target_index)?;
-    let mut values = vec![Datum::Null; parent.columns.len()];
-    for (own, referenced) in key.columns.iter().zip(&key.target_columns) {
-        let (from, to) = (table.position(*own)?, parent.position(*referenced)?);
-        let is_alike = table.columns[from].ty.base() == parent.columns[to].ty.base();
-        values[to] = child.get(from).filter(|value| is_alike && !value.is_null())?.clone();
-    }
-    row::primary_key(parent, primary, &values).ok()
 }

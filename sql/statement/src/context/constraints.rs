@@ -609,6 +609,10 @@ impl StatementContext<'_> {
         checked: &mut CheckedKeys,
         holds: bool,
     ) -> SqlResult<()> {
+        let sides = (&*link.referring.table, &link.key, &*link.referred.table);
+        if holds && super::parents::lock(self, sides, keys).await? {
+            return Ok(());
+        }
         let types = link.referring.types();
         let mut distinct = Vec::new();
         for key in keys {

@@ -123,7 +123,7 @@ impl StatementContext<'_> {
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
         }
-        snapshots::note_locality(self.session.engine, self.open, plan);
+        self.open.note_locality(self.session.engine, &plan.tables);
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
             let tables = needing_children(plan);
@@ -248,7 +248,11 @@ impl StatementContext<'_> {
         let is_replica = session.settings.is_replica();
         let mut changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
         if plan.writes && txn.may_lock_ahead() {
-            changes.parents = super::parents::of(engine, outer.constraints, plan);
+            changes.parents = super::parents::of(
+                engine,
+                |key| outer.constraints.is_deferred(key.oid, key.deferral),
+                plan,
+            );
         }
         let absent = BTreeSet::new();
         let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);

@@ -1,19 +1,85 @@
-//! Predicts the tables in which an INSERT's foreign key checks will lock rows.
+//! Locks the rows that foreign keys reference, if their primary keys follow from the references.
 
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::locality::TableLocality;
+use sql_exec::access::{Access, AccessKey};
+use sql_exec::store::parent_key;
 use sql_plan::{Effects, Node, Plan};
+use sql_rows::OrSql;
+use sql_values::error::SqlResult;
 use txn::Mutant;
+use txn::db::{LockStrength, RowLock};
 
-use super::constraints::Constraints;
+use super::StatementContext;
+use super::constraint_keys::Key;
 use crate::engine::SqlEngine;
 
-/// Returns those whose descriptors the node has at hand, by the foreign key's OID.
+/// More keys share the cost of a query, which also charges their rows to the statement's memory.
+const MAX_KEYS: usize = 32;
+const KEY_SHARE: RowLock = RowLock { strength: LockStrength::KeyShare, ..RowLock::UPDATE };
+
+/// Returns true after protecting the rows that all `references` name (CONSTRAINTS-2). Otherwise a
+/// query must decide.
+pub(super) async fn lock(
+    cx: &mut StatementContext<'_>,
+    (table, key, parent): (&TableDescriptor, &ForeignKeyDescriptor, &TableDescriptor),
+    references: &[&Key],
+) -> SqlResult<bool> {
+    let (engine, open) = (cx.session.engine, &mut *cx.open);
+    if !(1..=MAX_KEYS).contains(&references.len())
+        || !is_locked_by_key(engine, parent)
+        || !open.catalog.staged.loads.is_empty()
+    {
+        return Ok(false);
+    }
+    let keys = references.iter().map(|values| parent_key(table, key, parent, values.iter()));
+    let Some(mut keys) = keys.collect::<Option<Vec<_>>>() else { return Ok(false) };
+    keys.sort_unstable();
+    keys.dedup();
+    if open.catalog.may_bar_row_locks(parent.id) {
+        open.catalog.prepare_row_locks(&mut open.txn, parent.id).await?;
+    }
+    let tables = [(parent.id, parent.version)];
+    // The table may have changed during a wait for that lease.
+    if open.catalog.known_by_id(parent.id).is_none_or(|it| it.version != parent.version)
+        || open.catalog.may_bar_row_locks(parent.id)
+        || open.catalog.note_access(&tables)
+    {
+        return Ok(false);
+    }
+    open.note_locality(engine, &tables);
+    open.show_unwritten_in(&tables, false)?;
+    let may_repeat = open.alone && open.restarts == 0;
+    let are_found = match &keys[..] {
+        [only] if may_repeat && open.txn.get_unlocked(only).or_sql()?.flatten().is_some() => {
+            open.txn.keep_unlocked(only.clone());
+            true
+        }
+        [only] => open.txn.get_locked(only.clone(), KEY_SHARE).await.or_sql()?.is_some(),
+        all => open.txn.get_many_locked(all, KEY_SHARE).await.or_sql()?.iter().all(Option::is_some),
+    };
+    if are_found {
+        let index = AccessKey { table: parent.id, index: key.target_index };
+        let access = Access { scans: 1, rows_read: keys.len() as u64, ..Access::default() };
+        engine.monitor.count_access(cx.session.connection_id, engine.database, index, access);
+    }
+    Ok(are_found)
+}
+
+fn is_locked_by_key(engine: &SqlEngine, parent: &TableDescriptor) -> bool {
+    !parent.is_partitioned()
+        && parent.locality() != TableLocality::Global
+        && !engine.env.mutation(Mutant::ReferredKeyUnlocked)
+}
+
+/// Predicts the tables in which an INSERT's checks will lock rows. Returns those whose descriptors
+/// the node has at hand, by the foreign key's OID.
 pub(super) fn of(
     engine: &SqlEngine,
-    constraints: &Constraints,
+    is_deferred: impl Fn(&ForeignKeyDescriptor) -> bool,
     plan: &Plan,
 ) -> Vec<(u32, Arc<TableDescriptor>)> {
     let mut parents = Vec::new();
@@ -27,12 +93,10 @@ pub(super) fn of(
         _ => None,
     });
     for key in inserted.flat_map(|table| &table.foreign_keys) {
-        if !constraints.is_deferred(key.oid, key.deferral)
+        if !is_deferred(key)
             && let Some(parent) = engine.leases.peek(engine.database.place(key.target))
             && let Some(parent) = parent.into_relation()
-            && !parent.is_partitioned()
-            && parent.locality() != TableLocality::Global
-            && !engine.env.mutation(Mutant::ReferredKeyUnlocked)
+            && is_locked_by_key(engine, &parent)
         {
             parents.push((key.oid, parent));
         }

@@ -1,6 +1,7 @@
 //! Chooses the snapshot at which a statement reads its tables (`coordinator::snapshot` and
 //! `coordinator::certainty` of `txn`).
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::locality::TableLocality;
 use sql_exec::Execution;
 use sql_plan::{Node, Plan};
@@ -110,20 +111,22 @@ fn is_full_scan(node: &Node) -> bool {
     !(is_narrowed || scan.is_locking() || is_quiet())
 }
 
-/// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
-/// nodes it polls before it sends rows (CERTAINTY-3).
-pub(super) fn note_locality(engine: &SqlEngine, open: &mut OpenTxn, plan: &Plan) {
-    let Some(regions) = engine.regions() else { return };
-    let (own, catalog) = (engine.env.regions.own(), &open.catalog);
-    let accessed = plan.tables.iter().filter(|(id, _)| !catalog.is_glanced(*id));
-    let mut objects = accessed.filter_map(|(id, _)| catalog.known_by_id(*id));
-    let are_local = objects.all(|object| match object.relation() {
-        Some(table) if table.is_stored() && !table.is_partitioned() => {
-            matches!(table.locality(), TableLocality::Global)
-                || own.as_deref() == Some(regions.home(table.locality().region()))
-        }
-        // A function may read any table.
-        _ => !object.is_routine_group(),
-    });
-    open.txn.expect_local_reads(are_local);
+impl OpenTxn {
+    /// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
+    /// nodes it polls before it sends rows (CERTAINTY-3).
+    pub(super) fn note_locality(&mut self, engine: &SqlEngine, tables: &[(TableId, u64)]) {
+        let Some(regions) = engine.regions() else { return };
+        let (own, catalog) = (engine.env.regions.own(), &self.catalog);
+        let accessed = tables.iter().filter(|(id, _)| !catalog.is_glanced(*id));
+        let mut objects = accessed.filter_map(|(id, _)| catalog.known_by_id(*id));
+        let are_local = objects.all(|object| match object.relation() {
+            Some(table) if table.is_stored() && !table.is_partitioned() => {
+                matches!(table.locality(), TableLocality::Global)
+                    || own.as_deref() == Some(regions.home(table.locality().region()))
+            }
+            // A function may read any table.
+            _ => !object.is_routine_group(),
+        });
+        self.txn.expect_local_reads(are_local);
+    }
 }

@@ -332,12 +332,21 @@ impl OpenTxn {
     /// Flushes the calling statement's buffered writes if they could interact with the nested
     /// `plan`.
     pub(crate) fn show_unwritten(&mut self, plan: &Plan) -> SqlResult<()> {
+        self.show_unwritten_in(&plan.tables, plan.writes)
+    }
+
+    /// Like [`Self::show_unwritten`], for any access to these tables.
+    pub(super) fn show_unwritten_in(
+        &mut self,
+        tables: &[(TableId, u64)],
+        writes: bool,
+    ) -> SqlResult<()> {
         let Some(unwritten) = &mut self.unwritten else { return Ok(()) };
         let database = self.catalog.database();
         let concerns = |id: TableId| {
-            unwritten.concerns(database.place(id), plan.writes) || runs_code(&self.catalog, id)
+            unwritten.concerns(database.place(id), writes) || runs_code(&self.catalog, id)
         };
-        if plan.tables.iter().any(|(id, _)| concerns(*id)) {
+        if tables.iter().any(|(id, _)| concerns(*id)) {
             unwritten.give(&mut self.txn)?;
         }
         Ok(())
