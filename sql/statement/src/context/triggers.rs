@@ -144,11 +144,16 @@ impl StatementContext<'_> {
     pub(super) fn prepare_after_triggers(&mut self, plan: &Plan) {
         let catalog = &self.open.catalog;
         let tables = plan.tables.iter().filter_map(|(id, _)| catalog.known_by_id(*id)?.relation());
-        let may_be_stable = tables.flat_map(|table| &table.triggers).any(|trigger| {
+        let triggers = tables.flat_map(|table| &table.triggers);
+        let mut after = triggers.filter(|trigger| trigger.timing == Timing::After).peekable();
+        // The statements of triggers would otherwise have to refresh the rows that this one locks.
+        if after.peek().is_some() && self.open.is_read_committed() {
+            self.open.txn.expect_more_statements();
+        }
+        let may_be_stable = after.any(|trigger| {
             let group = catalog.known_by_id(TableId(trigger.function.group));
             let routine = group.and_then(|group| group.routine(trigger.function.oid));
-            trigger.timing == Timing::After
-                && routine.is_none_or(|routine| routine.volatility != Volatility::Volatile)
+            routine.is_none_or(|routine| routine.volatility != Volatility::Volatile)
         });
         // The triggers that a referential action will reach are not known yet.
         let is_needed = may_be_stable
