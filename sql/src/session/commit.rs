@@ -217,14 +217,10 @@ impl Session {
     /// Checks deferred constraints. At READ COMMITTED this acts as a statement, with a new snapshot
     /// and its own retries.
     async fn check_deferred(&mut self) -> SqlResult<()> {
-        let waiting = match &mut self.state {
-            State::Open(open) if open.is_read_committed() => {
-                let waiting = open.constraints.clone();
-                open.begin_statement().await?;
-                waiting
-            }
+        match &mut self.state {
+            State::Open(open) if open.is_read_committed() => open.begin_statement().await?,
             _ => return self.settle_deferred().await,
-        };
+        }
         let mut attempts = Attempts::new(self);
         loop {
             let Err(error) = self.settle_deferred().await else { break };
@@ -232,7 +228,6 @@ impl Session {
             if !attempts.may_repeat_step(open, &error) {
                 return Err(error);
             }
-            open.constraints = waiting.clone();
             open.repeat_statement().await?;
             attempts.back_off(&self.engine.env).await;
         }

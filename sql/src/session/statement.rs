@@ -86,7 +86,14 @@ impl Session {
             super::return_reserves(&self.engine).await;
         }
         let mut attempts = Attempts::for_statement(self, &parsed.statement);
-        if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
+        let takes_snapshot = match &parsed.statement {
+            Statement::Control(sql_parse::Control::SetConstraints(_)) => {
+                matches!(&self.state, State::Open(open) if open.constraints.are_waiting())
+            }
+            Statement::Control(_) | Statement::Fetch { .. } => false,
+            _ => true,
+        };
+        if takes_snapshot {
             self.begin_statement(None).await?;
         } else if let State::Open(open) = &mut self.state {
             // SET ROLE and LOCK TABLE check current privileges too.

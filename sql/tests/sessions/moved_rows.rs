@@ -48,3 +48,41 @@ async fn backups_copies_and_truncation_ignore_markers() {
     let copy = &mut session_in(&node, "e").await;
     assert_eq!(ok(copy, "table t union all table u").await, ["3", "SELECT 1"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_statement_fires_each_deferred_trigger_once() {
+    let node = engine(&LocalCluster::new());
+    let (a, b) = (&mut session(&node), &mut session(&node));
+    let schema = "create table t (n int); create table log (n int);
+        create table u (id int primary key, v int); insert into u values (1, 0);
+        create function note() returns trigger language plpgsql as
+            $$ begin insert into log values (new.n); return null; end $$;
+        create function bump() returns trigger language plpgsql as
+            $$ begin update u set v = v + 1 where v >= 0; return null; end $$;
+        create constraint trigger a after insert on t initially deferred
+            for each row execute function note();
+        create constraint trigger b after insert on t deferrable
+            for each row execute function bump()";
+    ok(a, schema).await;
+    let deferring = "set constraints all deferred; insert into t values (1)";
+    for (before, restarted) in [
+        ("select 1", "insert into t values (1)"),
+        ("select 1", "do $$ begin insert into t values (1); end $$"),
+        (deferring, "set constraints all immediate"),
+        (deferring, "do $$ begin set constraints all immediate; end $$"),
+        (deferring, "commit and chain"),
+    ] {
+        ok(a, "delete from log; update u set v = 0").await;
+        ok(a, "begin; update u set id = id + 1").await;
+        ok(b, "begin isolation level read committed").await;
+        ok(b, before).await;
+        let commit = async {
+            pause(200).await;
+            ok(a, "commit").await
+        };
+        tokio::join!(ok(b, restarted), commit);
+        ok(b, "commit").await;
+        assert_eq!(first(b, "select count(*) from log").await, "1", "{restarted}");
+        assert_eq!(first(b, "select v from u").await, "1", "{restarted}");
+    }
+}

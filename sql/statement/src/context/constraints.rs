@@ -22,17 +22,14 @@
 //!   locality waits for the table's readers, so both sides agree on the method.
 
 mod actions;
+pub(super) mod queue;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::locality::TableLocality;
-use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{
-    ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor, TableId,
-};
-use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
+use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, IndexDescriptor, TableDescriptor};
+use sql_exec::changes::{AffectedConstraint, ConstraintChanges, Side};
 use sql_exec::exclusion::ExclusionCheck;
 use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
@@ -48,7 +45,6 @@ use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
 use super::removals::is_easy_to_validate;
-use super::triggers::PendingTriggers;
 use super::{RunMode, StatementContext, by_id, quote};
 use crate::plan_cache::Shape;
 use crate::sinks::Collected;
@@ -59,109 +55,6 @@ const BATCH_ROWS: usize = 1_000;
 const MAX_LOCKED_KEYS: usize = 100;
 /// Attempts of a statement after which a reference that outlasts its action counts as a violation.
 const MAX_ACTION_ATTEMPTS: u32 = 5;
-
-/// A transaction's pending checks and their timing.
-#[derive(Clone, Default)]
-pub struct Constraints {
-    now: VecDeque<Arc<ConstraintChanges>>,
-    pub(super) later: Vec<Arc<ConstraintChanges>>,
-    /// Exclusion checks to repeat before the commit, each with its table as it was then.
-    unconfirmed: Vec<(Arc<TableDescriptor>, Arc<ConstraintChanges>)>,
-    /// The mode from SET CONSTRAINTS ALL; true means deferred.
-    all: Option<bool>,
-    /// Later per-constraint overrides, by OID.
-    each: BTreeMap<u32, bool>,
-    /// In a function: the caller has deferred checks, which the function cannot run.
-    pub(crate) caller_has_deferred: bool,
-    /// The table of a running COPY whose rows cannot be queried yet (`loads`).
-    pub(crate) loading: Option<TableId>,
-    /// Triggers that are still to fire.
-    pub(crate) triggers: PendingTriggers,
-}
-
-impl Constraints {
-    /// Queues a statement's recorded changes.
-    pub(crate) fn take(&mut self, log: ChangeLog) {
-        let (queued, calls) = log.into_parts();
-        self.now.extend(queued.map(Arc::new));
-        self.triggers.take(calls);
-    }
-
-    /// Returns the table and event pairs that the current statement has started.
-    pub(crate) fn begun(&self) -> &BTreeSet<(TableId, Event)> {
-        self.triggers.begun()
-    }
-
-    /// Creates the state for nested statements, which inherit SET CONSTRAINTS.
-    pub(crate) fn fork(&self) -> Constraints {
-        let caller_has_deferred = self.caller_has_deferred || self.has_deferred();
-        Constraints {
-            all: self.all,
-            each: self.each.clone(),
-            caller_has_deferred,
-            triggers: self.triggers.fork(),
-            ..Constraints::default()
-        }
-    }
-
-    /// Merges the deferred work of nested statements.
-    pub(crate) fn join(&mut self, other: Constraints) {
-        (self.all, self.each) = (other.all, other.each);
-        self.later.extend(other.later);
-        self.unconfirmed.extend(other.unconfirmed);
-        self.triggers.join(other.triggers);
-    }
-
-    pub(crate) fn is_deferred(&self, oid: u32, deferral: Deferral) -> bool {
-        let setting = self.each.get(&oid).copied().or(self.all);
-        match deferral {
-            Deferral::Never => false,
-            Deferral::Allowed => setting.unwrap_or(false),
-            Deferral::Initially => setting.unwrap_or(true),
-        }
-    }
-
-    /// Applies SET CONSTRAINTS and requeues deferred work.
-    pub(crate) fn set(&mut self, which: Option<&[u32]>, deferred: bool) {
-        match which {
-            None => {
-                self.all = Some(deferred);
-                self.each.clear();
-            }
-            Some(oids) => self.each.extend(oids.iter().map(|oid| (*oid, deferred))),
-        }
-        self.now.extend(self.later.drain(..));
-        self.triggers.wake();
-    }
-
-    /// Returns the effects of SET CONSTRAINTS.
-    pub(super) fn modes(&self) -> (Option<bool>, BTreeMap<u32, bool>) {
-        (self.all, self.each.clone())
-    }
-
-    pub(super) fn restore_modes(&mut self, modes: (Option<bool>, BTreeMap<u32, bool>)) {
-        (self.all, self.each) = modes;
-    }
-
-    /// Counts the deferred checks and triggers.
-    pub(super) fn count_deferred(&self) -> usize {
-        self.later.len() + self.triggers.count_later()
-    }
-
-    /// Returns whether any work is deferred to the commit.
-    pub fn are_waiting(&self) -> bool {
-        self.has_deferred() || !self.unconfirmed.is_empty()
-    }
-
-    /// True if the commit has deferred triggers to fire, or exclusions to confirm.
-    pub(super) fn waits_for_more_than_keys(&self) -> bool {
-        self.triggers.count_later() > 0 || !self.unconfirmed.is_empty()
-    }
-
-    fn has_deferred(&self) -> bool {
-        !self.later.is_empty() || self.triggers.count_later() > 0
-    }
-}
 
 /// Columns of a table.
 struct Columns {
@@ -270,7 +163,8 @@ impl StatementContext<'_> {
         }
         // A deferred trigger may defer further checks.
         loop {
-            self.open.constraints.set(None, false);
+            let may_rewind = self.open.is_read_committed();
+            self.open.constraints.set(None, false, may_rewind);
             self.settle().await?;
             if !self.open.constraints.has_deferred() {
                 return Box::pin(self.confirm_exclusions()).await;
@@ -288,7 +182,8 @@ impl StatementContext<'_> {
         for name in names.unwrap_or_default() {
             self.find_constraints(name, &mut oids).await?;
         }
-        self.open.constraints.set(names.is_some().then_some(&oids), deferred);
+        let may_rewind = self.open.is_read_committed();
+        self.open.constraints.set(names.is_some().then_some(&oids), deferred, may_rewind);
         self.settle().await
     }
 

@@ -31,7 +31,7 @@ use txn::{Mutant, Timestamp};
 
 use super::SessionContext;
 use super::advisory::StatementAdvisory;
-use super::constraints::Constraints;
+use super::constraints::queue::{ConstraintMark, Constraints};
 use crate::call_state::CallState;
 use crate::dry_run::DryRun;
 use crate::engine::SqlEngine;
@@ -184,8 +184,8 @@ pub struct OpenTxn {
     /// The tables that the calling statements are reading or writing.
     pub(crate) active_tables: Vec<TableId>,
     savepoints: Vec<Mark>,
-    /// At READ COMMITTED, the savepoint, notification count and role changes at statement start.
-    mark: Option<(Savepoint, usize, RoleChanges)>,
+    /// At READ COMMITTED, the state at statement start, with the number of notifications.
+    mark: Option<(Savepoint, usize, RoleChanges, ConstraintMark)>,
     past: Option<HistoricalRead>,
     ending: bool,
     pub(super) committing: bool,
@@ -453,8 +453,8 @@ impl OpenTxn {
 
     /// Sets the point from which a READ COMMITTED statement can run again.
     pub(super) fn mark_statement(&mut self) -> SqlResult<()> {
-        self.mark =
-            Some((self.txn.savepoint().or_sql()?, self.notes.len(), self.catalog.role_changes()));
+        let (savepoint, roles) = (self.txn.savepoint().or_sql()?, self.catalog.role_changes());
+        self.mark = Some((savepoint, self.notes.len(), roles, self.constraints.mark()));
         Ok(())
     }
 
@@ -484,7 +484,8 @@ impl OpenTxn {
     /// Rolls back to the statement's start, keeping its locks.
     #[txn::boxed]
     pub async fn repeat_statement(&mut self) -> SqlResult<()> {
-        let Some((mark, notes, roles)) = self.mark.clone() else { return Ok(()) };
+        let Some((mark, notes, roles, constraints)) = self.mark.clone() else { return Ok(()) };
+        self.constraints.rewind(constraints);
         self.catalog.restore_role_changes(roles);
         self.catalog.forget_read();
         self.assignments.replace(Vec::new());

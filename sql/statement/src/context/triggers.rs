@@ -108,6 +108,15 @@ impl PendingTriggers {
         self.next();
     }
 
+    /// Discards all but the first `count` deferred triggers.
+    pub(super) fn rewind(&mut self, count: usize) {
+        if self.later.len() > count {
+            self.later.truncate(count);
+            self.deferred_tables = self.later.iter().map(|it| it.fired.table).collect();
+        }
+        self.forget();
+    }
+
     /// Requeues deferred triggers.
     pub(crate) fn wake(&mut self) {
         self.now.extend(self.later.drain(..));

@@ -19,22 +19,13 @@ const SAVEPOINT: &str = "\0";
 impl Interpreter<'_, '_> {
     /// Runs the program until it ends, or asks to end the transaction.
     pub(super) async fn body(&mut self) -> SqlResult<Option<Suspension>> {
-        // A top-level block queues deferred work in the transaction itself, where it would outlive
-        // a repetition of the statement.
-        let may_repeat = !self.cx.calls.is_nested() && self.cx.open.is_read_committed();
-        let deferred = may_repeat.then(|| Box::new(self.cx.open.constraints.clone()));
         let program = self.instance.program.clone();
         loop {
             let error = match self.advance_program(&program).await {
                 Ok(suspension) => return Ok(suspension),
                 Err(error) => self.locate(error),
             };
-            if let Err(error) = Box::pin(self.catch(&program, error)).await {
-                if let Some(deferred) = deferred {
-                    self.cx.open.constraints = *deferred;
-                }
-                return Err(error);
-            }
+            Box::pin(self.catch(&program, error)).await?;
         }
     }
 

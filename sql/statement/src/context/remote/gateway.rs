@@ -310,7 +310,10 @@ pub async fn send_checks(
     if !accept(cx, *loan, &output).await? {
         return Ok(());
     }
-    cx.open.constraints.later.clear();
+    // Another attempt needs the checks again.
+    if output.error.is_none() {
+        cx.open.constraints.later.clear();
+    }
     output.error.map_or(Ok(()), |error| Err(error.into()))
 }
 

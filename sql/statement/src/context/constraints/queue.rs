@@ -1,0 +1,150 @@
+//! The checks and triggers that wait for the end of a statement, or for the commit.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use sql_catalog::descriptor::trigger::Event;
+use sql_catalog::descriptor::{Deferral, TableDescriptor, TableId};
+use sql_exec::changes::{ChangeLog, ConstraintChanges};
+
+use crate::context::triggers::PendingTriggers;
+
+/// A transaction's pending checks and their timing.
+#[derive(Clone, Default)]
+pub struct Constraints {
+    pub(super) now: VecDeque<Arc<ConstraintChanges>>,
+    pub(crate) later: Vec<Arc<ConstraintChanges>>,
+    /// Exclusion checks to repeat before the commit, each with its table as it was then.
+    pub(super) unconfirmed: Vec<(Arc<TableDescriptor>, Arc<ConstraintChanges>)>,
+    /// The mode from SET CONSTRAINTS ALL; true means deferred.
+    all: Option<bool>,
+    /// Later per-constraint overrides, by OID.
+    each: BTreeMap<u32, bool>,
+    /// In a function: the caller has deferred checks, which the function cannot run.
+    pub(crate) caller_has_deferred: bool,
+    /// The table of a running COPY whose rows cannot be queried yet (`loads`).
+    pub(crate) loading: Option<TableId>,
+    /// Triggers that are still to fire.
+    pub(crate) triggers: PendingTriggers,
+    /// The state before the running statement first took deferred work from its queues.
+    before_set: Option<Arc<Constraints>>,
+}
+
+/// The modes and the amount of deferred work at the start of a statement.
+#[derive(Clone)]
+pub(crate) struct ConstraintMark {
+    modes: (Option<bool>, BTreeMap<u32, bool>),
+    checks: usize,
+    exclusions: usize,
+    triggers: usize,
+}
+
+impl Constraints {
+    /// Begins a statement that may run again.
+    pub(crate) fn mark(&mut self) -> ConstraintMark {
+        self.before_set = None;
+        ConstraintMark {
+            modes: self.modes(),
+            checks: self.later.len(),
+            exclusions: self.unconfirmed.len(),
+            triggers: self.triggers.count_later(),
+        }
+    }
+
+    /// Drops the work that a failed attempt has queued, and defers again what it has run.
+    pub(crate) fn rewind(&mut self, mark: ConstraintMark) {
+        if let Some(before) = self.before_set.take() {
+            *self = Arc::unwrap_or_clone(before);
+        }
+        self.restore_modes(mark.modes);
+        self.now.clear();
+        self.later.truncate(mark.checks);
+        self.unconfirmed.truncate(mark.exclusions);
+        self.triggers.rewind(mark.triggers);
+    }
+
+    /// Queues a statement's recorded changes.
+    pub(crate) fn take(&mut self, log: ChangeLog) {
+        let (queued, calls) = log.into_parts();
+        self.now.extend(queued.map(Arc::new));
+        self.triggers.take(calls);
+    }
+
+    /// Returns the table and event pairs that the current statement has started.
+    pub(crate) fn begun(&self) -> &BTreeSet<(TableId, Event)> {
+        self.triggers.begun()
+    }
+
+    /// Creates the state for nested statements, which inherit SET CONSTRAINTS.
+    pub(crate) fn fork(&self) -> Constraints {
+        let caller_has_deferred = self.caller_has_deferred || self.has_deferred();
+        Constraints {
+            all: self.all,
+            each: self.each.clone(),
+            caller_has_deferred,
+            triggers: self.triggers.fork(),
+            ..Constraints::default()
+        }
+    }
+
+    /// Merges the deferred work of nested statements.
+    pub(crate) fn join(&mut self, other: Constraints) {
+        (self.all, self.each) = (other.all, other.each);
+        self.later.extend(other.later);
+        self.unconfirmed.extend(other.unconfirmed);
+        self.triggers.join(other.triggers);
+    }
+
+    pub(crate) fn is_deferred(&self, oid: u32, deferral: Deferral) -> bool {
+        let setting = self.each.get(&oid).copied().or(self.all);
+        match deferral {
+            Deferral::Never => false,
+            Deferral::Allowed => setting.unwrap_or(false),
+            Deferral::Initially => setting.unwrap_or(true),
+        }
+    }
+
+    /// Applies SET CONSTRAINTS and requeues deferred work. `may_rewind` keeps a copy of that work.
+    pub(super) fn set(&mut self, which: Option<&[u32]>, deferred: bool, may_rewind: bool) {
+        if may_rewind && self.before_set.is_none() && self.are_waiting() {
+            self.before_set = Some(Arc::new(self.clone()));
+        }
+        match which {
+            None => {
+                self.all = Some(deferred);
+                self.each.clear();
+            }
+            Some(oids) => self.each.extend(oids.iter().map(|oid| (*oid, deferred))),
+        }
+        self.now.extend(self.later.drain(..));
+        self.triggers.wake();
+    }
+
+    /// Returns the effects of SET CONSTRAINTS.
+    pub(crate) fn modes(&self) -> (Option<bool>, BTreeMap<u32, bool>) {
+        (self.all, self.each.clone())
+    }
+
+    pub(crate) fn restore_modes(&mut self, modes: (Option<bool>, BTreeMap<u32, bool>)) {
+        (self.all, self.each) = modes;
+    }
+
+    /// Counts the deferred checks and triggers.
+    pub(crate) fn count_deferred(&self) -> usize {
+        self.later.len() + self.triggers.count_later()
+    }
+
+    /// Returns whether any work is deferred to the commit.
+    pub fn are_waiting(&self) -> bool {
+        self.has_deferred() || !self.unconfirmed.is_empty()
+    }
+
+    /// True if the commit has deferred triggers to fire, or exclusions to confirm.
+    pub(crate) fn waits_for_more_than_keys(&self) -> bool {
+        self.triggers.count_later() > 0 || !self.unconfirmed.is_empty()
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        !self.later.is_empty() || self.triggers.count_later() > 0
+    }
+}
