@@ -7,6 +7,7 @@ mod bench;
 mod consumers;
 mod external;
 mod figures;
+mod guided;
 mod hot_functions;
 mod lint;
 mod package;
@@ -98,9 +99,9 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "lint-packages" => lint::packages(root),
         "lint-scripts" => prepare().and_then(|()| lint::scripts(root)),
         "package" => {
-            let options = package::Options::parse(root, args)?;
+            let mut options = package::Options::parse(root, args)?;
             if options.needs_build {
-                prepare()?;
+                options.binary = guided::build(root)?;
             }
             package::build(root, &options)
         }
