@@ -78,6 +78,7 @@ const PROCEDURES: &[Procedure] = &[
     ("web", web::compare),
     ("reflection", reflection::compare),
     ("split-tpcb", scaling::split_tpcb),
+    ("tenants", scaling::tenants),
     ("capacity", scaling::capacity),
     ("divided-jobs", scaling::divided_jobs),
     ("counts", scaling::counts),

@@ -184,7 +184,7 @@ mod tests {
         assert!(headline().iter().all(|it| it.contains("Build B") && !it.contains("Build A")));
 
         let named = run("Build B", &["capacity-by-cluster-size".into()], "");
-        assert_eq!(named, (true, vec!["capacity", "divided-jobs"]));
+        assert_eq!(named, (true, vec!["tenants", "capacity", "divided-jobs"]));
         fs::remove_dir_all(root).unwrap();
     }
 }

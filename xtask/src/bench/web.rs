@@ -13,18 +13,25 @@ const CLIENTS: u32 = 9;
 const PLACEMENTS: [(&str, u32, bool); 3] =
     [("leaseholder", 1, false), ("all-nodes", 1, true), ("split", 4, true)];
 
-/// Returns the rates as `PLACEMENT/REQUEST/SERVER`, and their geometric means as `PLACEMENT/SERVER`.
+/// Returns the rates as `REQUEST/PLACEMENT/SERVER`. The request `mean` is their geometric mean.
 pub(super) fn compare(options: &Options, directory: &Path) -> Result<Measurements> {
     let mut measured = Measurements::default();
     let placements = if options.is_cluster { &PLACEMENTS[..] } else { &PLACEMENTS[..1] };
     for &(name, ranges, uses_all) in placements {
         println!("\n== web: {name}, {CLIENTS} clients, {}", options.isolation);
-        measured.nest(name, run(options, &directory.join(name), ranges, uses_all)?);
+        for (request, rates) in run(options, &directory.join(name), ranges, uses_all)? {
+            measured.nest(&format!("{request}/{name}"), rates);
+        }
     }
     Ok(measured)
 }
 
-fn run(options: &Options, directory: &Path, ranges: u32, uses_all: bool) -> Result<Measurements> {
+fn run(
+    options: &Options,
+    directory: &Path,
+    ranges: u32,
+    uses_all: bool,
+) -> Result<Vec<(&'static str, Measurements)>> {
     let target = options.start_target(&directory.join("target"))?;
     let mut peer = options.start_peer(&directory.join("peer"), &[])?;
     if options.is_cluster && options.peer.is_none() {
@@ -38,7 +45,7 @@ fn run(options: &Options, directory: &Path, ranges: u32, uses_all: bool) -> Resu
     let init = format!("init web --scale={} --split={ranges}", options.scaled(1.0));
     workload(init, [target.urls(), peer.urls()])?;
     let Options { isolation, seconds, .. } = options;
-    let (mut measured, mut means) = (Measurements::default(), [("target", 1.0), ("peer", 1.0)]);
+    let (mut measured, mut means) = (Vec::new(), [("target", 1.0), ("peer", 1.0)]);
     for request in REQUESTS {
         wait_until_idle(&target, &peer)?;
         let line = format!(
@@ -49,10 +56,12 @@ fn run(options: &Options, directory: &Path, ranges: u32, uses_all: bool) -> Resu
         for (server, mean) in &mut means {
             *mean *= rates.get(server)?.powf(1.0 / REQUESTS.len() as f64);
         }
-        measured.nest(request, rates);
+        measured.push((request, rates));
     }
     println!("geometric mean of target / peer: {:.2}", means[0].1 / means[1].1);
-    means.into_iter().for_each(|(server, mean)| measured.set(server, mean));
+    let mut overall = Measurements::default();
+    means.into_iter().for_each(|(server, mean)| overall.set(server, mean));
+    measured.push(("mean", overall));
     Ok(measured)
 }
 
