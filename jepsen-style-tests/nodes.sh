@@ -2,6 +2,7 @@
 # Clients are at the first node. MERIDIAN is the binary, if it is not the release build of this tree.
 cd "$(dirname "$0")/.."
 meridian=${MERIDIAN:-${CARGO_TARGET_DIR:-target}/release/meridian}
+xtask=$(xtask/locate.sh)
 port=${PORT:-25460}
 export PGHOST=127.0.0.1 PGPORT=$((port + 1)) PGUSER=root PGDATABASE=defaultdb PGOPTIONS='-c client_min_messages=warning'
 first=127.0.0.1:$((port + 11))
@@ -45,10 +46,10 @@ await() {
 is_known() { ask 'SHOW CLUSTER' | grep -q "^$1|"; }
 flags=(--dead-after 10s)
 start() {
-    local join=(--join "$first")
-    [ "$1" = 1 ] && join=()
-    "$meridian" start --insecure --store "$work/$1" --sql-addr "127.0.0.1:$((port + $1))" --rpc-addr "127.0.0.1:$((port + 10 + $1))" \
-        --locality "zone=z$1" "${flags[@]}" "${join[@]}" 2>"$work/$1.log" &
+    local join=$first
+    [ "$1" = 1 ] && join=first
+    "$xtask" node "$meridian" "$work/$1" "127.0.0.1:$((port + $1))" "127.0.0.1:$((port + 10 + $1))" "$join" \
+        --locality "zone=z$1" "${flags[@]}" 2>"$work/$1.log" &
     pids[$1]=$!
     await is_known "$1"
 }

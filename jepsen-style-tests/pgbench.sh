@@ -3,7 +3,7 @@
 # no money was made or lost. Exits 0 only if every step worked, at least MIN_COMMITTED percent of the transactions were
 # committed without any retry by the client, and the balances add up.
 #
-#   cargo xtask with-server meridian|demo jepsen-style-tests/pgbench.sh
+#   jepsen-style-tests/pgbench.sh [single|demo]      one node alone, or three nodes in one process (the default)
 #
 # Needs psql and pgbench 15 or later, and a release build. Settings, from the environment:
 #   MERIDIAN       the binary                             (target/release/meridian)
@@ -12,6 +12,17 @@
 #   SCALE          pgbench's scale                        (1: every transaction updates one and the same branch)
 #   MIN_COMMITTED  percent of transactions                (90)
 set -euo pipefail
+
+# The script runs itself against a temporary server, because it replaces pgbench's tables.
+if [ "${1:-}" != --connected ]; then
+    world=${1:-demo}
+    [[ $world == single || $world == demo ]] || { echo "FAILED: unknown world $world" >&2; exit 1; }
+    here=$(cd "$(dirname "$0")/.." && pwd)
+    xtask=$("$here/xtask/locate.sh")
+    meridian=${MERIDIAN:-$here/target/release/meridian}
+    MERIDIAN=$(realpath "$(command -v "$meridian" || echo "$meridian")") \
+        exec "$xtask" with-server "${world/single/meridian}" "$here/jepsen-style-tests/pgbench.sh" --connected
+fi
 
 clients=${CLIENTS:-4}
 seconds=${SECONDS_EACH:-30}

@@ -12,8 +12,9 @@ earlier=${1:+$(realpath "$1")}
 . jepsen-style-tests/steps.sh
 this=$meridian
 stall_max=2
-capped() { exec "$this" "$@" --max-cluster-version 3; }
-earlier=${earlier:-capped}
+printf '#!/usr/bin/env bash\nexec %q "$@" --max-cluster-version 3\n' "$this" >"$work/capped"
+chmod +x "$work/capped"
+earlier=${earlier:-$work/capped}
 ! cmp -s "$earlier" "$this" || fail "the two builds are the same"
 
 serves() { PGPORT=$((port + $1)) ask 'SELECT FROM pgbench_branches' >/dev/null; }

@@ -27,7 +27,7 @@ use crate::external::servers::{Server, default_binary, isolated, postgres_bin};
 
 const USAGE: &str = "usage: cargo xtask bench [CASE[:CLIENTS,...]...] [--binary FILE] \
     [--peer FILE] [--client FILE] [--nodes 1|3] [--tls] [--isolation LEVEL] [--split RANGES] \
-    [--seconds N] [--scale FACTOR] [--rate RATES] [--trial]";
+    [--seconds N] [--scale FACTOR] [--rate RATES] [--gc-seconds N] [--trial]";
 
 /// The smallest scale that `meridian workload` accepts.
 const MIN_SCALE: f64 = 0.01;
@@ -118,6 +118,8 @@ pub(crate) struct Options {
     scale: f64,
     /// The statements a second on each node, for the workloads of the case `capacity`.
     rate: String,
+    /// How long the case `space` keeps old versions.
+    gc_seconds: u64,
     /// The run only checks that the cases work, so it need not sustain any rate.
     is_trial: bool,
 }
@@ -138,6 +140,7 @@ impl Options {
             seconds: 10,
             scale: 1.0,
             rate: scaling::RATES.into(),
+            gc_seconds: 10,
             is_trial: false,
         };
         let mut args = args.iter();
@@ -158,6 +161,7 @@ impl Options {
                 "--seconds" => options.seconds = value()?.parse()?,
                 "--scale" => options.scale = value()?.parse()?,
                 "--rate" => options.rate = value()?.clone(),
+                "--gc-seconds" => options.gc_seconds = value()?.parse()?,
                 "--trial" => options.is_trial = true,
                 name => {
                     let before = options.cases.len() + options.procedures.len();

@@ -10,6 +10,7 @@ mod figures;
 mod guided;
 mod hot_functions;
 mod lint;
+mod node;
 mod package;
 mod package_tests;
 mod parallel_reads;
@@ -98,6 +99,7 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "hot-functions" => Ok(hot_functions::write(root, args)?),
         "lint-packages" => lint::packages(root),
         "lint-scripts" => prepare().and_then(|()| lint::scripts(root)),
+        "node" => node::run(args),
         "package" => {
             let mut options = package::Options::parse(root, args)?;
             if options.needs_build {
@@ -128,6 +130,7 @@ fn run(task: &Task, args: &[String]) -> Result<()> {
         eprintln!("+ {line} {}", args.join(" "));
         let mut command = shell(line, &workspace_root());
         command.args(args).env("HARNESS", default_binary().with_file_name("jepsen-style-tests"));
+        command.env("XTASK", std::env::current_exe()?);
         run_visibly(&mut command).map_err(|error| format!("`{line}`: {error}"))?;
     }
     Ok(())

@@ -41,7 +41,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("style", "rustfmt, shellcheck, lint-scripts, lint-packages and lint-console", &[
         "cargo fmt --all --check",
-        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/tests/fixtures/write.sh",
+        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/tests/fixtures/write.sh cli/clients/migrations.sh xtask/locate.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         "cargo xtask lint-packages",
@@ -101,6 +101,7 @@ const LONG_TESTS: &[Task] = &[
         "cargo xtask with-server postgres \"$HARNESS\" concurrent --postgres URL",
     ]),
     task("with-server", "Run a command against a temporary server: meridian|demo|postgres COMMAND [URL|CONNINFO|PORT|ARGUMENT...]", &[BUILD]),
+    task("node", "Run a node for a script: BINARY STORE SQL_ADDR RPC_ADDR single|first|JOIN_ADDRS [FLAG...]", &[]),
     task("faults", "Three processes under every fault, with checked histories", harness!(
         "run --world processes --workload list-append,bank,register,set --nemesis all --time 4m"
     )),

@@ -9,7 +9,6 @@ use crate::external::process::Result;
 use crate::external::servers::Server;
 
 const RANGES: f64 = 10_000.0;
-const GC_SECONDS: u64 = 10;
 /// The pauses between the searches for garbage and for free space, and the time that both take.
 const RECLAIM_SECONDS: u64 = 40;
 
@@ -43,13 +42,11 @@ pub(super) fn space(options: &Options, directory: &Path) -> Result<Measurements>
     let server = Server::single_of(&options.target(), directory)?;
     workload(options, &server, "init oltp --scale=0.01")?;
     workload(options, &server, &format!("init ycsb --scale={}", options.scaled(3.0)))?;
-    let seconds = if options.is_trial { 1 } else { GC_SECONDS + RECLAIM_SECONDS };
+    let age = options.gc_seconds;
+    let seconds = if options.is_trial { 1 } else { age + RECLAIM_SECONDS };
     let (mut measured, table) = (Measurements::default(), "workload_ycsb.usertable");
     for (name, statement) in [
-        (
-            "loaded",
-            format!("ALTER TABLE {table} CONFIGURE ZONE USING gc.ttlseconds = {GC_SECONDS}"),
-        ),
+        ("loaded", format!("ALTER TABLE {table} CONFIGURE ZONE USING gc.ttlseconds = {age}")),
         ("nine tenths deleted", format!("DELETE FROM {table} WHERE id % 10 > 0")),
         ("dropped", format!("DROP TABLE {table}")),
     ] {
