@@ -101,7 +101,7 @@ pub trait LocalServer: Send + Sync {
         observed: Option<Timestamp>,
         key: &Bytes,
         to_write: bool,
-    ) -> Option<FastRead>;
+    ) -> Option<Option<Bytes>>;
 
     /// Like [`LocalServer::fast_read`] for ascending keys. Returns the values of the first ones,
     /// up to a range that needs a batch.
@@ -129,7 +129,7 @@ pub trait LocalServer: Send + Sync {
 
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.
-    fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
+    fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<Option<Bytes>>;
 
     /// Releases a transaction's unreplicated locks on a key. Returns false, without effect, if a batch
     /// is needed.
@@ -146,13 +146,6 @@ pub trait LocalServer: Send + Sync {
 
     /// Registers the host of statement calls, unless there is one.
     fn set_statement_host(&self, host: std::sync::Weak<dyn StatementHost>);
-}
-
-/// The result of a fast-path read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FastRead {
-    /// The key's value, if it has one.
-    pub value: Option<Bytes>,
 }
 
 /// The result of a fast-path scan.

@@ -1,4 +1,4 @@
-//! Reads a page of a span directly from a leaseholder on this node (`server::latched_read`).
+//! Reads a page of a span directly from a leaseholder on this node (`server::fast_read`).
 
 use std::sync::Arc;
 

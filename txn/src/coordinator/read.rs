@@ -35,8 +35,8 @@ use super::sender::{Backoff, request};
 use super::wait::LockWait;
 use super::{Isolation, Operation, Txn};
 use crate::api::{
-    BatchRequest, ErrorKind, FastRead, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES,
-    RequestKind, Response, Scan, Span, WaitPolicy,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockStrength, MAX_KEY_BYTES, RequestKind,
+    Response, Scan, Span, WaitPolicy,
 };
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
@@ -170,9 +170,9 @@ impl Txn {
         }
         self.note_read((key.clone(), successor(key)), None, std::iter::empty());
         if let Some(log) = &mut self.read_log {
-            log.note_fast_read(&self.sender, key, read.value.as_ref());
+            log.note_fast_read(&self.sender, key, read.as_ref());
         }
-        Some(read.value)
+        Some(read)
     }
 
     /// Like [`Txn::fast_read`] for as many of the ascending keys as possible, from the first on. A
@@ -210,16 +210,16 @@ impl Txn {
         }
         let mode = lock.mode(self.locks.number(key, lock.strength), replication);
         let read = match self.locks.take_early(key, mode, self.state.read_ts()) {
-            Some(value) => FastRead { value },
+            Some(value) => value,
             None => self.sender.here()?.fast_lock(&self.state.meta, key, mode)?,
         };
         let covered = (key.clone(), successor(key));
         self.note_read(covered, Some((lock, replication)), std::iter::once(key.clone()));
-        self.note_row_lock(key, Some((lock, replication)), read.value.is_some());
+        self.note_row_lock(key, Some((lock, replication)), read.is_some());
         if let Some(log) = &mut self.read_log {
-            log.note_fast_read(&self.sender, key, read.value.as_ref());
+            log.note_fast_read(&self.sender, key, read.as_ref());
         }
-        Some(read.value)
+        Some(read)
     }
 
     /// Reads keys given in any order, possibly repeated. Sends locking batches sequentially in

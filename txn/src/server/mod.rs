@@ -29,7 +29,7 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most point reads bypass these steps ([`fast_read`], [`latched_read`], [`sole_get`]). Follower reads
+//! Most point reads bypass these steps ([`fast_read`], [`sole_get`]). Follower reads
 //! skip most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
@@ -58,7 +58,6 @@ mod garbage;
 mod handoff;
 mod intents;
 mod joint;
-mod latched_read;
 mod lost_locks;
 mod markers;
 mod newest;

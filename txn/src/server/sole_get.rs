@@ -34,7 +34,7 @@ pub(super) fn try_serve(
     let now = server.env.clock.now();
     let read = server.fast_read(txn, server.observed(request), key, false)?;
     let mut outcome = Outcome::default();
-    if let Some(value) = &read.value {
+    if let Some(value) = &read {
         outcome.rows.push(key, value);
     }
     Some(BatchResponse {
