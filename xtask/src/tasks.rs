@@ -41,7 +41,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("style", "rustfmt, shellcheck, lint-scripts, lint-packages and lint-console", &[
         "cargo fmt --all --check",
-        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/tests/fixtures/write.sh",
+        "shellcheck -x .ci/compile cli/packaging/debian/p* cli/tests/fixtures/write.sh cli/clients/migrations.sh xtask/locate.sh",
         // This also installs the console's tools.
         "cargo xtask lint-scripts",
         "cargo xtask lint-packages",
@@ -101,6 +101,7 @@ const LONG_TESTS: &[Task] = &[
         "cargo xtask with-server postgres \"$HARNESS\" concurrent --postgres URL",
     ]),
     task("with-server", "Run a command against a temporary server: meridian|demo|postgres COMMAND [URL|CONNINFO|PORT|ARGUMENT...]", &[BUILD]),
+    task("node", "Run a node for a script: BINARY STORE SQL_ADDR RPC_ADDR single|first|JOIN_ADDRS [FLAG...]", &[]),
     task("faults", "Three processes under every fault, with checked histories", harness!(
         "run --world processes --workload list-append,bank,register,set --nemesis all --time 4m"
     )),
@@ -156,7 +157,7 @@ const BENCHMARKS: &[Task] = &[
 
 #[rustfmt::skip]
 const PACKAGING: &[Task] = &[
-    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[BUILD]),
+    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[]),
     task("check-packages", "Install the packages and run the examples (needs psql): [STEP...] [--binary FILE] [--packages DIR]", &[BUILD]),
     task("check-deploy", "Compose and Kubernetes schemas (needs check-jsonschema, kubernetes-validate)", &[
         "check-jsonschema --builtin-schema vendor.compose-spec cli/packaging/compose.yaml",
