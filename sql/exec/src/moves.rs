@@ -64,13 +64,28 @@ pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> Sq
     }
 }
 
+fn checks_reuse(run: &Run<'_>) -> bool {
+    has_markers(run.txn) && run.ctx.may_restart && !run.shared.is_streaming()
+}
+
+/// Enforces MOVES-5 alone, for changed rows that a statement has looked up by their keys. One that
+/// reads nothing else may as well have begun after its wait.
+pub(crate) async fn check_reuse(keys: &[Bytes], lock: RowLock, run: &mut Run<'_>) -> SqlResult<()> {
+    let is_needed = checks_reuse(run) && !run.shared.is_single_read && !keys.is_empty();
+    let Some(since) = selected_at(lock, run).filter(|_| is_needed) else { return Ok(()) };
+    let markers = keys.iter().filter_map(|key| marker(&marker(key)?));
+    let spans = markers.map(|key| key.clone()..row::after(&key)).collect();
+    let now = run.txn.read_ts();
+    run.txn.ensure_unchanged(spans, since, now).await.or_sql()
+}
+
 /// Fails if spans of markers have changed since a timestamp.
 async fn check_markers(
     mut spans: Vec<Range<Bytes>>,
     since: Timestamp,
     run: &mut Run<'_>,
 ) -> Result<(), TxnError> {
-    if has_markers(run.txn) && run.ctx.may_restart && !run.shared.is_streaming() {
+    if checks_reuse(run) {
         let of_reuse = |span: &Range<Bytes>| Some(marker(&span.start)?..marker(&span.end)?);
         let further: Vec<_> = spans.iter().filter_map(of_reuse).collect();
         spans.extend(further);

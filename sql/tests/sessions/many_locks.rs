@@ -246,3 +246,26 @@ async fn an_update_that_would_have_failed_before_its_wait_has_a_serial_result() 
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_pairs_no_reinserted_row_with_old_partners() {
+    let engine = engine(&LocalCluster::new());
+    let [first, second] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(first, "create table t (id int primary key, n int); create table s (id int, x int)").await;
+    ok(first, "insert into t values (1, 0); insert into s values (1, 1)").await;
+    for write in [
+        "update t set n = n + (select x from s) where id = 1",
+        "update t set n = n + x from s where s.id = t.id",
+    ] {
+        ok(first, "update s set x = 1").await;
+        ok(first, "begin; delete from t; insert into t values (1, 10); update s set x = 2").await;
+        ok(second, "begin isolation level read committed").await;
+        let commit = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            ok(first, "commit").await;
+        };
+        tokio::join!(Box::pin(ok(second, write)), Box::pin(commit));
+        ok(second, "commit").await;
+        assert_eq!(ok(second, "select n from t").await[0], "12", "{write}");
+    }
+}

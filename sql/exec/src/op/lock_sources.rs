@@ -183,6 +183,12 @@ async fn lock(
         seen = read::recheck::seen(&keys, run).await?;
         if (seen != locked || run.txn.read_ts() != read_ts) && recheck::may_follow(node, source) {
             moves::check_keys(&keys, &locked, source.lock, run).await.or_sql()?;
+        } else {
+            let changed: Vec<Bytes> = (0..keys.len())
+                .filter(|at| locked[*at].is_some() && locked[*at] != seen[*at])
+                .map(|at| keys[at].clone())
+                .collect();
+            moves::check_reuse(&changed, source.lock, run).await?;
         }
         // The source row of a MERGE now has no match, which only `merge_on` can express.
         if node.is_merge && node.merge_on.is_none() && locked.iter().any(Option::is_none) {

@@ -24,7 +24,7 @@ use txn::rows::{Rows, RowsBuilder};
 use super::entries::index_of;
 use crate::context::Run;
 use crate::spans::{self, Keys};
-use crate::{lineage, store};
+use crate::{lineage, moves, store};
 
 /// Returns the versions of rows that the statement's snapshot has.
 pub(crate) async fn seen(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
@@ -78,6 +78,10 @@ pub(crate) async fn follows(
     accept_newer(scan.lock.or(scan.looks), run)?;
     let (table, index) = (&scan.table, index_of(scan)?);
     let (old, new) = (run.decode(table, None, old).await?, run.decode(table, None, new).await?);
+    if let Some(lock) = scan.lock.or(scan.looks).filter(|_| !moves::may_match(scan)) {
+        let keys = [store::entry_key(table, index, &old)?];
+        moves::check_reuse(&keys, lock, run).await?;
+    }
     let has_moved = store::entry_key(table, index, &old)? != store::entry_key(table, index, &new)?;
     if has_moved && !is_in_spans(scan, &new, run).await? {
         return Ok(false);
