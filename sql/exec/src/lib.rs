@@ -76,6 +76,7 @@ mod write;
 
 mod direct;
 mod op;
+mod repeated;
 
 #[cfg(test)]
 mod tests;
@@ -85,6 +86,7 @@ use sql_rows::{OrSql, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::stack::GrowStack;
+use sql_values::types::Datum;
 use txn::db::{StatementSnapshot, Txn, WriteView};
 
 use crate::sink::ResultSink;
@@ -100,6 +102,7 @@ pub use moves::MAX_WATCHED_ATTEMPTS;
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
+pub use repeated::{is_independent_insert, run_repeated};
 pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
@@ -227,7 +230,8 @@ pub async fn run_each(
     let mut shared = Shared::new(ctx.eval.memory.clone(), open_subplan);
     let mut run = Run { txn, ctx, shared: &mut shared, outer: Vec::new() };
     run.shared.load = load.take();
-    let written = op::write_each(&plan.root, params, &mut run).await;
+    let lists: Vec<&[Datum]> = params.iter().map(Vec::as_slice).collect();
+    let written = op::write_each(&plan.root, &lists, usize::MAX, &mut run).await;
     *load = run.shared.load.take();
     let written = written?;
     run.shared.pending.apply(run.txn).await.map_err(|error| (0, error))?;

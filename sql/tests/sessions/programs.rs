@@ -281,3 +281,25 @@ async fn a_reference_to_a_primary_key_costs_less_than_its_query() {
     let lock = "select 1 from t where id = 20 for update nowait";
     assert_eq!(super::state(&mut session(&engine), lock).await, "55P03");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_inserts_of_a_trigger_or_loop_share_their_requests() {
+    let cluster = LocalCluster::new();
+    let client = &mut session(&engine_over(db(&cluster), &cluster.env));
+    let schema = "create table t (id int primary key); create table log (id int primary key);
+        insert into t select generate_series(1, 100);
+        create function note() returns trigger language plpgsql as $$ begin
+            if tg_op = 'DELETE' then insert into log values (old.id * 2); end if;
+            return null; end $$;
+        create trigger note after delete on t for each row execute function note()";
+    ok(client, schema).await;
+    ok(client, "delete from t where id = 100").await;
+    let looping = "do $$ begin for n in 1..100 loop insert into log values (-n); end loop; end $$";
+    for statement in ["delete from t", looping] {
+        let sent = cluster.sent().len();
+        ok(client, statement).await;
+        let requests = cluster.sent().len() - sent;
+        assert!(requests < 40, "{statement}: {requests}");
+    }
+    assert_eq!(super::first(client, "select sum(id) from log").await, "5050");
+}

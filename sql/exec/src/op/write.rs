@@ -2,10 +2,11 @@
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{Effects, Expr, Node, node};
-use sql_rows::{OrSql, Row};
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
 use sql_values::stack::{GrowStack, pin_in_place};
+use sql_values::types::Datum;
 
 use super::{Input, bulk_change, one_row};
 use crate::batch::{Batch, next_batch};
@@ -159,20 +160,25 @@ async fn write_batch(
 }
 
 /// Runs a write of one row once per parameter list, as a single statement. Returns the number of
-/// rows written, or an error with the zero-based index of the failing list.
+/// rows written, or an error with the zero-based index of the failing list. It stops early once the
+/// rows take `most_bytes`.
 pub(crate) async fn write_each(
     root: &Node,
-    params: &[Row],
+    params: &[&[Datum]],
+    most_bytes: usize,
     run: &mut Run<'_>,
 ) -> Result<u64, (usize, SqlError)> {
     let input = input_of(root).map_err(|error| (0, error))?;
     run.begin_write(root).await.map_err(|error| (0, error))?;
     let mut rows = Vec::with_capacity(params.len());
-    let mut failed = None;
+    let (mut failed, mut bytes) = (None, 0);
     let mut written = WriteResult::new(run);
     // A volatile default sees the rows that precede its own.
     let singly = input.effects() == Effects::Tables;
-    for (number, params) in params.iter().enumerate() {
+    for (number, &params) in params.iter().enumerate() {
+        if bytes >= most_bytes {
+            break;
+        }
         let ctx = ExecContext { params, ..*run.ctx };
         let shared = &mut *run.shared;
         // Cached IN lists may depend on the parameters.
@@ -186,7 +192,10 @@ pub(crate) async fn write_each(
                     .await
                     .map_err(|(_, error)| (number, error))?;
             }
-            Ok(Some(row)) => rows.push(row),
+            Ok(Some(row)) => {
+                bytes += row_bytes(&row);
+                rows.push(row);
+            }
             Ok(None) => {
                 let text = "parameter list produced no row";
                 return Err((number, SqlError::internal(text)));

@@ -191,7 +191,9 @@ impl StatementContext<'_> {
         let (engine, pid) = (session.engine, session.connection_id);
         let present = session.settings.present();
         let is_copy = matches!(mode, RunMode::Each(..));
-        let last_time = AtomicI64::new(if is_copy { open.copy_clock } else { i64::MIN });
+        let is_repeated = matches!(mode, RunMode::Repeat(_));
+        let last_time =
+            AtomicI64::new(if is_copy || is_repeated { open.copy_clock } else { i64::MIN });
         let (mut tables, known_locks) =
             system_tables::load(session, open, plan, params, bound).await?;
         tables.is_dry = matches!(mode, RunMode::Dry(_));
@@ -222,6 +224,9 @@ impl StatementContext<'_> {
         locks.may_export |= tables.bound.is_none();
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
+        // Without locks, each batch of a long loop would add a span that the later ones refresh.
+        let may_repeat = may_repeat
+            && (!is_repeated || self.calls.triggers > 0 && open.txn.is_cheap_to_refresh());
         let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
         let may_restart = is_own && (open.alone || open.can_repeat_statement());
         let (txn, notes, outer) = open.lend();
@@ -342,6 +347,18 @@ impl StatementContext<'_> {
         }
     }
 
+    /// See [`exec::run_repeated`].
+    #[txn::boxed]
+    pub(super) async fn run_repeated(
+        &mut self,
+        plan: &Plan,
+        params: &[Datum],
+        width: usize,
+    ) -> SqlResult<u64> {
+        self.execute(params, plan, RunMode::Repeat(width)).await?;
+        Ok((params.len() / width) as u64)
+    }
+
     /// Checks a COPY batch's constraints early, unless later rows could affect the result.
     #[txn::boxed]
     pub async fn settle_batch(&mut self, plan: &Plan) -> SqlResult<()> {
@@ -447,6 +464,9 @@ async fn run_as(
                 append_current_names(row, &plan.columns, context)?;
             }
             Ok(RunResult::Rows(rows))
+        }
+        RunMode::Repeat(width) => {
+            exec::run_repeated(plan, txn, context, width).await.map(RunResult::Count)
         }
         RunMode::Load(load) => {
             Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)

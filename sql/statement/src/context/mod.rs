@@ -59,7 +59,7 @@ pub mod system_tables;
 mod table_locks;
 pub mod tolerance;
 pub mod transaction;
-mod triggers;
+pub(crate) mod triggers;
 mod unattended;
 pub mod usage;
 mod variants;
@@ -106,6 +106,8 @@ enum RunMode<'j> {
     Fetch(&'j mut Execution, usize),
     /// Once for each list of parameters.
     Each(&'j [Row], &'j mut Option<Box<Load>>),
+    /// As one INSERT for each list of parameters, which have this width.
+    Repeat(usize),
     /// To completion, as an INSERT that may ingest its rows.
     Load(&'j mut Option<Box<Load>>),
     /// To completion, passing rows to a function, for EXPLAIN ANALYZE.

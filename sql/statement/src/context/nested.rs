@@ -44,6 +44,8 @@ pub(crate) enum Wanted {
     All,
     /// As they are fetched. A query whose rows have side effects returns [`Outcome::rest`].
     Fetched,
+    /// None. The parameters are lists of this width, for [`sql_exec::run_repeated`].
+    Each(usize),
 }
 
 /// The result of a statement.
@@ -310,6 +312,10 @@ pub(super) async fn collect(
     params: &[Datum],
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
+    if let Wanted::Each(width) = wanted {
+        let count = cx.run_repeated(&plan, params, width).await?;
+        return Ok(Outcome::of_plan(plan, Vec::new(), count, cx.memory().reserve()));
+    }
     prepared::show(cx, &plan);
     if wanted == Wanted::Fetched && paused::applies(cx, &plan) {
         let rest = Some(Box::pin(paused::start(cx, plan.clone(), params)).await?);

@@ -234,7 +234,7 @@ impl StatementRoutines<'_> {
                     set_config::assign(&mut cx, change).await.map(|value| vec![Datum::text(value)])
                 }
                 CallTarget::Trigger(firing) => {
-                    cx.run_trigger(&firing).await.map(|value| vec![value])
+                    cx.run_trigger(&firing, &mut || None).await.map(|value| vec![value])
                 }
             }
         };

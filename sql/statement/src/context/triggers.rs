@@ -36,6 +36,10 @@ use super::{StatementContext, search_trigger, unattended};
 /// `suppress_redundant_updates_trigger`.
 const SUPPRESS: u32 = 1_291;
 
+/// Takes the next queued call if it differs from the running one only in its rows. Such calls share
+/// their set-up.
+pub(crate) type FollowingRows<'f> = &'f mut (dyn FnMut() -> Option<Arc<QueuedTrigger>> + Send);
+
 /// A queued trigger.
 #[derive(Clone)]
 pub(crate) struct Pending {
@@ -205,9 +209,11 @@ impl StatementContext<'_> {
                 new: fired.new.as_deref(),
                 shown: shown.as_deref(),
             };
-            let Some(role) = pending.role else { return self.call_trigger(&firing).await };
+            let Some(role) = pending.role else {
+                return self.call_trigger(&firing, trigger.is_row).await;
+            };
             let restriction = Restriction::begin(self, role).await?;
-            Box::pin(self.as_role(Some(restriction.role())).call_trigger(&firing)).await?;
+            Box::pin(self.as_role(Some(restriction.role())).call_trigger(&firing, false)).await?;
             restriction.end(self);
             Ok(())
         })
@@ -239,24 +245,33 @@ impl StatementContext<'_> {
                 }
                 let firing =
                     TriggerCall { table, trigger, event, old: None, new: None, shown: None };
-                self.call_trigger(&firing).await?;
+                self.call_trigger(&firing, false).await?;
             }
         }
         Ok(())
     }
 
-    /// Calls a trigger's function between statements.
-    async fn call_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<()> {
+    /// Calls a trigger's function between statements. With `takes_more`, the call may go on to the
+    /// rows that follow in the queue.
+    async fn call_trigger(&mut self, firing: &TriggerCall<'_>, takes_more: bool) -> SqlResult<()> {
         let (around, within) = (self.calls, self.calls.deeper(true)?);
         // The function's statements get their own queue (TRIGGERS-1).
         let own = self.open.constraints.fork();
-        let outside = std::mem::replace(&mut self.open.constraints, own);
+        let mut outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
         self.calls = within;
         self.calls.pin = outside.triggers.view.as_ref().map(Suspended::from);
         let pin = self.open.txn.lift_pin();
         self.open.active_tables.push(firing.table.id);
-        let done = self.run_trigger(firing).await;
+        // The function could defer a constraint trigger's remaining calls.
+        let takes_more = takes_more && firing.trigger.constraint.is_none();
+        let running = (firing.table.id, firing.trigger.oid, firing.event, None);
+        let mut following = || {
+            let Pending { fired, role } = outside.triggers.now.front().filter(|_| takes_more)?;
+            ((fired.table, fired.trigger, fired.event, *role) == running).then_some(())?;
+            outside.triggers.now.pop_front().map(|next| next.fired)
+        };
+        let done = self.run_trigger(firing, &mut following).await;
         self.open.txn.resume(pin);
         self.open.active_tables.pop();
         self.calls = around;
@@ -289,7 +304,11 @@ impl StatementContext<'_> {
     }
 
     /// Runs a trigger function, which returns a row or NULL.
-    pub(crate) async fn run_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<Datum> {
+    pub(crate) async fn run_trigger(
+        &mut self,
+        firing: &TriggerCall<'_>,
+        following: FollowingRows<'_>,
+    ) -> SqlResult<Datum> {
         let function = firing.trigger.function;
         if search_trigger::FUNCTIONS.contains(&function.oid) {
             // The configuration may be a user's, whose descriptors must be loaded.
@@ -324,7 +343,7 @@ impl StatementContext<'_> {
             let role = restriction.as_ref().map(|restriction| restriction.role());
             let mut cx = self.as_role(role.or(definer.as_ref()));
             let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-            pin_in_place(|| cx.run_for_trigger(routine, name, firing)).await?
+            pin_in_place(|| cx.run_for_trigger(routine, name, firing, following)).await?
         };
         restriction.into_iter().for_each(|restriction| restriction.end(self));
         Ok(row)

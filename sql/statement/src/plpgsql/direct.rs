@@ -11,7 +11,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::state::{State, loop_bound, subscript};
 use super::variables::is_flat;
-use crate::plpgsql_code::bindings::{Addition, Append, Bindings, Bound};
+use crate::plpgsql_code::bindings::{Addition, Append, Bindings, Bound, is_same};
 use crate::plpgsql_code::program::{
     Declaration, DeclaredType, Label, Op, Part, Program, Source, Target, Variable,
 };
@@ -118,7 +118,7 @@ impl Direct<'_> {
             }
             Op::Declare(declaration) => next_if(self.declare(declaration)?),
             Op::Operand(source) => next_if(self.operand(source)?),
-            Op::Return(source) => match self.result(source)? {
+            Op::Return(source) => match self.result(source)?.or_else(|| self.row(source)) {
                 None => Then::Wait,
                 value => {
                     self.state.returned = value;
@@ -170,6 +170,17 @@ impl Direct<'_> {
         match self.state.scalar_result {
             None => Ok(None),
             cast => self.value(source, cast),
+        }
+    }
+
+    /// Evaluates a row result that is NULL, or a variable of the result's type.
+    fn row(&mut self, source: &Source) -> Option<Datum> {
+        let row = self.state.row_result?;
+        match self.state.referenced(self.bindings, source, None) {
+            Some((value, ty)) => is_same(row, ty).then_some(value),
+            None => {
+                source.text.trim_end().eq_ignore_ascii_case("select null").then_some(Datum::Null)
+            }
         }
     }
 

@@ -17,6 +17,7 @@ pub mod conditions;
 mod cursors;
 mod direct;
 mod extra_checks;
+mod inserts;
 mod loops;
 mod plans;
 pub mod procedure;
@@ -79,8 +80,9 @@ pub(crate) struct Interpreter<'m, 'w> {
     /// Result column types, or `None` for a scalar result.
     columns: Option<Vec<SqlType>>,
     result: SqlType,
-    /// The row type whose values are results as they are.
-    row_result: Option<SqlType>,
+    /// The last instruction that could use the transaction.
+    last_step: Option<usize>,
+    inserts: Option<inserts::Inserts>,
     /// The last statement's row count.
     count: u64,
     /// True for a procedure or DO block that may commit and roll back.
@@ -250,6 +252,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             found: program.found,
             caught: None,
             scalar_result: (columns.is_none() && result != SqlType::Trigger).then_some(result),
+            row_result: matches!(result, SqlType::Composite(_)).then_some(result),
             returned: None,
             rows: Vec::new(),
             held,
@@ -269,7 +272,8 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             output_names: None,
             columns,
             result,
-            row_result: matches!(result, SqlType::Composite(_)).then_some(result),
+            last_step: None,
+            inserts: None,
             count: 0,
             may_end_transaction: false,
             resuming: None,

@@ -255,6 +255,7 @@ impl Interpreter<'_, '_> {
             is_reusable,
             needs_volatile: first_lock(query).is_some()
                 || plan.ctes.iter().chain([&plan.root]).any(modifies),
+            is_independent_insert: sql_exec::is_independent_insert(&plan),
             append: scalar::expression(&plan).filter(|_| !has_aliases).and_then(Append::of),
             clock,
         }));

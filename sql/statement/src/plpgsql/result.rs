@@ -49,7 +49,7 @@ impl Interpreter<'_, '_> {
     pub(super) async fn returned(&mut self, source: &Source) -> SqlResult<Datum> {
         let (value, ty) = self.value(source, self.state.scalar_result).await?;
         match &self.columns {
-            Some(_) if !self.row_result.is_some_and(|row| is_same(row, ty)) => {
+            Some(_) if !self.state.row_result.is_some_and(|row| is_same(row, ty)) => {
                 Box::pin(self.returned_row(value, ty)).await
             }
             _ => Ok(value),

@@ -19,18 +19,28 @@ const SAVEPOINT: &str = "\0";
 impl Interpreter<'_, '_> {
     /// Runs the program until it ends, or asks to end the transaction.
     pub(super) async fn body(&mut self) -> SqlResult<Option<Suspension>> {
+        let suspension = self.run_program().await?;
+        self.flush_inserts().await.map(|()| suspension)
+    }
+
+    /// Like [`Self::body`], but may leave INSERTs queued if it succeeds.
+    pub(super) async fn run_program(&mut self) -> SqlResult<Option<Suspension>> {
         let program = self.instance.program.clone();
         loop {
             let error = match self.advance_program(&program).await {
                 Ok(suspension) => return Ok(suspension),
                 Err(error) => self.locate(error),
             };
+            // A queued row's error came first (INSERTS-2). A cancelled call must not wait for it.
+            if !error.state.as_str().starts_with("57") {
+                self.flush_inserts().await?;
+            }
             Box::pin(self.catch(&program, error)).await?;
         }
     }
 
     /// Records the running statement in the call stack. Only what can show the stack needs that.
-    fn mark(&mut self) {
+    pub(super) fn mark(&mut self) {
         let place = self.instance.program.places.get(self.state.at).copied().unwrap_or((0, ""));
         if place.0 != self.place.0 || !std::ptr::eq(place.1, self.place.1) {
             self.place = place;
@@ -61,8 +71,17 @@ impl Interpreter<'_, '_> {
                     continue;
                 }
             }
-            self.mark();
             let op = &program.ops[self.state.at];
+            let is_queued = self.queue_insert(op);
+            if self.inserts.as_ref().is_some_and(|queue| !is_queued || queue.is_full()) {
+                self.flush_inserts().await?;
+            }
+            if is_queued {
+                self.state.at += 1;
+                continue;
+            }
+            self.last_step = Some(self.state.at);
+            self.mark();
             if let Op::Procedural(sql) = op {
                 match Box::pin(procedure::step(self, sql)).await? {
                     None => self.state.at += 1,

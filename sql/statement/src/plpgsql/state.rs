@@ -60,6 +60,8 @@ pub(super) struct State {
     pub(super) caught: Option<Box<SqlError>>,
     /// The result type, if RETURN only has to cast its value.
     pub(super) scalar_result: Option<SqlType>,
+    /// The row type whose values are results as they are.
+    pub(super) row_result: Option<SqlType>,
     /// The value of RETURN.
     pub(super) returned: Option<Datum>,
     /// Rows from RETURN NEXT and RETURN QUERY.

@@ -8,6 +8,7 @@ use sql_values::types::{Array, CompositeType, Datum, Dimension, Handle, SqlType,
 
 use super::{Interpreter, instance_of};
 use crate::context::StatementContext;
+use crate::context::triggers::FollowingRows;
 use crate::plpgsql_code::compile::FOUND;
 
 /// TG_ARGV, which counts from zero.
@@ -117,6 +118,7 @@ impl StatementContext<'_> {
         routine: &RoutineDescriptor,
         name: &str,
         firing: &TriggerCall<'_>,
+        following: FollowingRows<'_>,
     ) -> SqlResult<Datum> {
         let row = self.open.call_state.row_type(firing.table)?;
         let tables: Vec<&str> = transition_tables(firing).map(|(name, _)| name).collect();
@@ -130,14 +132,53 @@ impl StatementContext<'_> {
             firing.trigger.is_row.then(|| row.get().fields.iter().map(|f| f.ty).collect());
         let held = self.memory().reserve();
         let mut call = Interpreter::new(self, instance, held, columns, SqlType::Trigger);
-        call.row_result = Some(SqlType::Composite(row));
-        let program = &call.instance.program;
+        call.state.row_result = Some(SqlType::Composite(row));
+        let value = call.fire(firing, row, following).await;
+        call.end();
+        value
+    }
+}
+
+impl Interpreter<'_, '_> {
+    async fn fire(
+        &mut self,
+        first: &TriggerCall<'_>,
+        row: Handle<CompositeType>,
+        following: FollowingRows<'_>,
+    ) -> SqlResult<Datum> {
+        let latest_change = self.cx.open.assignments.latest();
+        self.begin_trigger(first, row)?;
+        loop {
+            self.run_program().await?;
+            // Another setting or schema may change the trigger, its function or its SET clauses.
+            let may_continue =
+                self.state.returned.is_some() && self.cx.open.assignments.latest() == latest_change;
+            let next = if may_continue { following() } else { None };
+            let Some(next) = next else { break };
+            let (old, new) = (next.old.as_deref(), next.new.as_deref());
+            self.begin_trigger(&TriggerCall { old, new, ..*first }, row)?;
+        }
+        self.flush_inserts().await?;
+        let text = "control reached end of trigger procedure without RETURN";
+        let value = self.state.returned.take();
+        value.ok_or_else(|| self.locate(SqlError::new(SqlState::new("2F005"), text)))
+    }
+
+    /// Returns to the start of the program, and declares the variables of a call.
+    fn begin_trigger(
+        &mut self,
+        firing: &TriggerCall<'_>,
+        row: Handle<CompositeType>,
+    ) -> SqlResult<()> {
+        (self.state.at, self.state.returned, self.count) = (0, None, 0);
+        self.state.variables.truncate(0);
+        let program = &self.instance.program;
         for implicit in program.variables[..program.provided].iter().filter(|it| !it.is_table) {
             let (ty, value) = match implicit.is_unused {
                 true => (SqlType::Bool, Datum::Null),
                 false => variable(&implicit.name, firing, row)?,
             };
-            call.state.variables.push(ty, value);
+            self.state.variables.push(ty, value);
         }
         for (_, rows) in transition_tables(firing) {
             let ty = SqlType::Composite(row).array();
@@ -146,14 +187,8 @@ impl StatementContext<'_> {
                 Datum::Record(values) => row.row(values.to_vec()),
                 other => other.clone(),
             };
-            call.state.variables.push(ty, Datum::Array(rows.iter().map(of).collect()));
+            self.state.variables.push(ty, Datum::Array(rows.iter().map(of).collect()));
         }
-        let value = call.body().await.and_then(|_| {
-            let text = "control reached end of trigger procedure without RETURN";
-            let value = call.state.returned.take();
-            value.ok_or_else(|| call.locate(SqlError::new(SqlState::new("2F005"), text)))
-        });
-        call.end();
-        value
+        Ok(())
     }
 }

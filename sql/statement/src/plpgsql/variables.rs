@@ -113,6 +113,11 @@ impl Variables {
         &self.stack.values[slot]
     }
 
+    /// Returns the heap size of a value that the call has assigned.
+    pub(super) fn bytes(&self, slot: usize) -> usize {
+        self.stack.bytes[slot]
+    }
+
     fn take_tail(&mut self, slot: usize) -> Option<String> {
         let at = self.stack.tails.iter().position(|(own, _)| *own == slot)?;
         Some(self.stack.tails.swap_remove(at).1)

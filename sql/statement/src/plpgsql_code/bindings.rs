@@ -2,9 +2,9 @@
 //!
 //! - BINDINGS-1. A plan is used only under the settings, and with the variable types and the result
 //!   type, for which it was bound.
-//! - BINDINGS-2. An *epoch* ends with its call, and whenever a setting, the role or the schema may
-//!   have changed. A plan that depends on the catalog or on privileges is checked in each epoch
-//!   before it is evaluated.
+//! - BINDINGS-2. An *epoch* ends with its call or a trigger's consecutive calls, and whenever a
+//!   setting, the role or the schema may have changed. A plan that depends on the catalog or on
+//!   privileges is checked in each epoch before it is evaluated.
 //! - BINDINGS-3. Between calls, only the node's cache owns the plans. A session therefore keeps
 //!   neither their memory nor their types.
 
@@ -122,6 +122,8 @@ pub(crate) struct Bound {
     pub(crate) is_reusable: bool,
     /// It writes or locks rows.
     pub(crate) needs_volatile: bool,
+    /// See [`sql_exec::is_independent_insert`].
+    pub(crate) is_independent_insert: bool,
     pub(crate) append: Option<Append>,
     /// If it has a literal such as `'now'`: its text, and the time that the literal stands for.
     pub(crate) clock: Option<(String, i64)>,

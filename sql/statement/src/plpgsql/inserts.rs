@@ -1,0 +1,95 @@
+//! Runs consecutive executions of one INSERT, in a loop or a row trigger, as one statement.
+//!
+//! - INSERTS-1. An execution is queued only if the last instruction that could use the transaction
+//!   was the same INSERT. That one has checked the plan and acquired its tables.
+//! - INSERTS-2. The queue runs before any other such instruction, before an error is raised, and
+//!   before the call ends. Nothing can therefore miss a queued row, or its error.
+//! - INSERTS-3. A block with handlers queues nothing, because a handler would see the assignments
+//!   that followed the failed INSERT.
+
+use std::sync::Arc;
+
+use sql_plan::Plan;
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+
+use super::Interpreter;
+use super::state::Control;
+use crate::boxed::pin_in_place;
+use crate::call_state::Location;
+use crate::context::nested::{self, Wanted};
+use crate::plpgsql_code::program::Op;
+
+/// The queue runs once its parameters take this much memory.
+const MAX_BYTES: usize = 64 << 10;
+/// Bounds the sequence values that the successors of a failed row use up.
+const MAX_ROWS: usize = 128;
+
+/// The queued executions of an INSERT.
+pub(super) struct Inserts {
+    /// Its instruction.
+    at: usize,
+    text: Arc<str>,
+    plan: Arc<Plan>,
+    /// `width` values for each execution.
+    params: Vec<Datum>,
+    width: usize,
+    bytes: usize,
+}
+
+impl Inserts {
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= MAX_BYTES || self.params.len() >= MAX_ROWS * self.width
+    }
+}
+
+impl Interpreter<'_, '_> {
+    /// Queues the current instruction, or returns false if it must run now.
+    pub(super) fn queue_insert(&mut self, op: &Op) -> bool {
+        let (Op::Sql(sql), state) = (op, &mut self.state) else { return false };
+        if self.last_step != Some(state.at)
+            || state.controls.iter().any(|it| matches!(it, Control::Guard(..)))
+        {
+            return false;
+        }
+        let (source, variables) = (&sql.source, &mut state.variables);
+        let width = self.instance.program.width(source.scope).max(1);
+        let bound = self.instance.bindings.candidate(source.site, None, variables.types());
+        let Some(bound) = bound.filter(|it| it.is_independent_insert) else { return false };
+        let Some(plan) = &bound.plan else { return false };
+        let (at, text) = (state.at, &source.text);
+        let queue = self.inserts.get_or_insert_with(|| Inserts {
+            at,
+            text: text.clone(),
+            plan: plan.clone(),
+            params: Vec::new(),
+            width,
+            bytes: 0,
+        });
+        let first = queue.params.len();
+        queue.params.resize(first + width, Datum::Null);
+        queue.bytes += width * size_of::<Datum>();
+        for input in &bound.inputs {
+            queue.params[first + input.slot] = variables.get(input.of).clone();
+            queue.bytes += variables.bytes(input.of);
+        }
+        self.count = 1;
+        state.set_found(true);
+        true
+    }
+
+    /// Runs the queued executions (INSERTS-2).
+    pub(super) async fn flush_inserts(&mut self) -> SqlResult<()> {
+        let Some(Inserts { at, text, plan, params, width, .. }) = self.inserts.take() else {
+            return Ok(());
+        };
+        let current = std::mem::replace(&mut self.state.at, at);
+        self.mark();
+        self.state.at = current;
+        let frame = self.cx.open.call_state.push(Location::Statement(text));
+        let (cx, settings, params) = (&mut *self.cx, self.settings.as_deref(), &params[..]);
+        let run =
+            pin_in_place(|| nested::run_allowed(cx, settings, plan, params, Wanted::Each(width)));
+        run.await.map(drop).map_err(|error| frame.locate(error))
+    }
+}
