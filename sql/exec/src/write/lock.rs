@@ -32,6 +32,8 @@ const MAX_YIELDING_ATTEMPTS: u32 = 3;
 pub(super) const PREFETCHED_KEYS: usize = 1_000;
 /// Minimum number of keys for which one span read replaces per-key locking reads.
 const ABSENT_KEYS: usize = 32;
+/// The same where locks cost only CPU time, and a taken key is an error.
+const LOCAL_ABSENT_KEYS: usize = 8;
 /// The most rows that an update reads in advance (LOCK-3).
 const PREVIEWED_ROWS: usize = 256;
 
@@ -369,10 +371,12 @@ impl Run<'_> {
     /// True if one span read proves that none of the keys exists. Applies to dense, sorted keys, as
     /// in a bulk load, and takes no locks. If another transaction writes one of them, this one gets
     /// a serialization failure and takes the locks on retry.
-    pub(super) async fn are_absent(&mut self, keys: &[Bytes]) -> SqlResult<bool> {
+    pub(super) async fn are_absent(&mut self, keys: &[Bytes], must_be: bool) -> SqlResult<bool> {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(false) };
+        let is_enough = keys.len() >= self.txn.page_rows(ABSENT_KEYS)
+            || must_be && keys.len() >= LOCAL_ABSENT_KEYS && self.txn.is_on_single_node();
         if !self.ctx.may_repeat
-            || keys.len() < self.txn.page_rows(ABSENT_KEYS)
+            || !is_enough
             || self.shared.pending.has_written_through()
             || !keys.is_sorted_by(|a, b| a < b)
             || !is_dense(keys.len(), first, last)

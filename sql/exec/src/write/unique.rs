@@ -186,7 +186,7 @@ impl Run<'_> {
     /// Decides at least one row. Returns false, without effect, if that needs a wait (UNIQUE-2).
     async fn try_claim(&mut self, rows: &[RowKeys<'_>], if_taken: IfTaken) -> SqlResult<bool> {
         let mut keys: Vec<Bytes> = rows.iter().flatten().map(|it| it.key.clone()).collect();
-        if self.are_absent(&keys).await? {
+        if self.are_absent(&keys, if_taken == IfTaken::Fail).await? {
             return self.know_all(&keys, vec![None; keys.len()]).map(|()| true);
         }
         if rows.iter().flatten().all(|key| self.needs_only_lock(key, if_taken)) {
