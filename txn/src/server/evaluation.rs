@@ -86,6 +86,8 @@ pub(super) enum Conflict {
     /// Intents met by a refresh. It does not wait for them, but those of finished or pushed
     /// transactions may be harmless.
     Refresh(Vec<(Bytes, Intent)>),
+    /// A row whose commit may be acknowledged, and is not applied (SERVER-PROVISIONAL-6).
+    Unapplied(Bytes),
 }
 
 /// Why an evaluation stopped without a result.

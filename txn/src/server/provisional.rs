@@ -35,7 +35,7 @@ use kv::mutant::Mutant;
 use kv::version::Gate;
 
 use super::ServerState;
-use super::evaluation::{Effect, Evaluation, Stop, is_next_writer};
+use super::evaluation::{Conflict, Effect, Evaluation, Stop, is_next_writer};
 use super::plan::Plan;
 use crate::api::{BatchRequest, LockStrength, Request, RequestKind, WaitPolicy};
 use crate::concurrency::{LatchGuard, Passes, Predecessor, ProposedCommit, ProposedWrite};
@@ -199,7 +199,7 @@ impl Evaluation<'_> {
             for write in commit.writes.iter().filter(|write| reads(&write.key)) {
                 let is_gone = write.value.is_none() && commit.ts <= self.read_ts;
                 if !is_gone && self.server.ended.has(&commit.txn_id) {
-                    return Err(Stop::Unsettled);
+                    return Err(Stop::Conflict(Conflict::Unapplied(write.key.clone())));
                 }
                 keys.push(write.key.clone());
             }

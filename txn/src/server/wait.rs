@@ -41,7 +41,7 @@ use crate::api::{
     BatchError, BatchRequest, BreakWait, ErrorKind, PushTxn, Request, RequestKind, Response, Span,
     Ticket, TxnMeta, TxnRecord, TxnStatus, Wait, WaitPolicy,
 };
-use crate::concurrency::{Blocked, Holder, QueueGuard, Search, Waiting};
+use crate::concurrency::{Blocked, Holder, LatchSpan, QueueGuard, Search, Waiting};
 use crate::mvcc::{Finished, Intent};
 
 /// Maximum total lock wait for one delivery of a batch.
@@ -116,6 +116,15 @@ impl ServerState {
                     self.schedule_sweeps(range, end, &found, attempt);
                 }
                 Ok(())
+            }
+            // A stream of commits must not starve the request.
+            Conflict::Unapplied(_) if self.env.clock.monotonic() >= attempt.deadline => {
+                Err(Stop::Unsettled)
+            }
+            // The whole span's latch would wait for every commit in flight, and hold up all others.
+            Conflict::Unapplied(key) => {
+                let row = [LatchSpan { end: kv::keys::successor(&key), start: key, write: false }];
+                self.latch_in_time(&self.latches, &row).await.map(drop).map_err(Stop::from)
             }
             Conflict::Refresh(found) => {
                 if attempt.recall(self, &found)

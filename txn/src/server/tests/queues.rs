@@ -77,3 +77,16 @@ async fn a_passed_insertion_stays_out_of_the_dead_spans() {
     let expected = [(key("k"), key("k05")), (key("k05\0"), key("k1\0"))];
     assert_eq!(dead.within((b"k", b"l"), Timestamp::MAX), expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_waits_for_one_row_waits_for_no_other_commit() {
+    let cluster = queue(None).await;
+    let (acknowledged, _in_flight) =
+        (append(&cluster, "k1", Some("again")), append(&cluster, "k4", Some("new")));
+    cluster.server().0.ended.add(b"k1");
+    let apply = async {
+        tokio::task::yield_now().await;
+        drop(acknowledged);
+    };
+    assert_eq!(futures::future::join(take(&cluster, 1), apply).await.0, Some(key("k1")));
+}
