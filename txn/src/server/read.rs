@@ -18,9 +18,12 @@ use kv::version::Gate;
 
 use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
+use super::markers::Creation;
 use super::view::View;
-use crate::api::{BatchRequest, ErrorKind, LockStrength, Response, Span, TxnMeta, WaitPolicy};
-use crate::concurrency::{DeadSpan, Predecessor, owned, without};
+use crate::api::{
+    BatchRequest, ErrorKind, LockStrength, Response, Span, TXN_EXPIRY, TxnMeta, WaitPolicy,
+};
+use crate::concurrency::{DeadSpan, Holder, Predecessor, owned, without};
 use crate::mvcc::{Intent, Order, Outcome, Reader, Uncertainty};
 
 /// A batch's locks beyond this number may not use the lock table's reserve.
@@ -101,12 +104,23 @@ impl Evaluation<'_> {
         // otherwise hide the row from SKIP LOCKED indefinitely.
         if mode.policy == WaitPolicy::Skip
             && spilled.iter().all(|held| self.alive.contains(&held.txn.id))
-            && conflicting_holders().iter().all(|holder| self.alive.contains(&holder.txn.id))
+            && conflicting_holders().iter().all(|holder| self.is_alive(holder))
         {
             return Ok(false);
         }
         spilled.iter().for_each(|held| self.server.locks.restore(key, held, false));
         Err(Stop::Conflict(Conflict::Locked(key.clone(), mode)))
+    }
+
+    /// True if a push has found the holder open, or this range shows that one would: it has no record
+    /// (RECORDS-6), no marker, and has not expired. A push would wait for its commit.
+    fn is_alive(&self, Holder { txn, last_active, .. }: &Holder) -> bool {
+        self.alive.contains(&txn.id)
+            || self.eval.descriptor.contains_key(&txn.anchor)
+                && txn.began.min(txn.min_ts) > self.server.recorded.bound(self.eval).raw()
+                && self.now <= last_active.saturating_add(TXN_EXPIRY)
+                && self.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts)
+                    == Creation::Allowed
     }
 
     /// Locks a key that has no version above `since`. Fails if the lock could neither stay in the

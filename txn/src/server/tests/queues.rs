@@ -31,6 +31,7 @@ fn append(cluster: &LocalCluster, at: &str, value: Option<&str>) -> LatchGuard {
 async fn take(cluster: &Arc<LocalCluster>, id: u8) -> Option<Bytes> {
     let mut txn = TestTxn::new(cluster, id);
     txn.anchor("k");
+    txn.meta.began = txn.meta.min_ts;
     let mode = Some(LockMode { policy: WaitPolicy::Skip as i32, ..LockMode::default() });
     let scan = Scan { span: span("k", "l"), limit: 1, lock: true, mode, reverse: false };
     let found = cluster.env.clock.timeout(Duration::from_millis(1), txn.scan_as(scan)).await?;
@@ -89,4 +90,16 @@ async fn a_worker_that_waits_for_one_row_waits_for_no_other_commit() {
         drop(acknowledged);
     };
     assert_eq!(futures::future::join(take(&cluster, 1), apply).await.0, Some(key("k1")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_pushes_a_holder_only_if_it_may_have_ended() {
+    let cluster = queue(None).await;
+    assert_eq!(take(&cluster, 1).await, Some(key("k1")));
+    let sent = cluster.sent().len();
+    assert_eq!(take(&cluster, 2).await, Some(key("k2")));
+    let mut requests = cluster.sent().into_iter().skip(sent).flat_map(|batch| batch.requests);
+    assert!(!requests.any(|it| matches!(it.kind, Some(RequestKind::PushTxn(_)))));
+    cluster.env.clock.sleep(2 * TXN_EXPIRY).await;
+    assert_eq!(take(&cluster, 3).await, Some(key("k1")));
 }
