@@ -99,6 +99,8 @@ fn assert_whole(release: &Release, node: &Node) {
     assert_eq!(node.sql("SHOW work_mem; SHOW CLUSTER SETTING gc.age"), "9MB\n7h\n");
     let locks = if release.cluster_version < 3 { "on\n" } else { "off\n" };
     wait_until("the release's default applies", || node.sql("SHOW synchronous_locks") == locks);
+    let busy_after = "SHOW CLUSTER SETTING sequence.busy_after";
+    wait_until("sequences keep their threshold", || node.sql(busy_after) == "500\n");
     let expected = ["daily staff active", "idle root paused", "ttl root active"];
     assert_eq!(schedules(node, "defaultdb"), expected);
     let effects = "SELECT DISTINCT who FROM run; SELECT id FROM visit";

@@ -635,8 +635,6 @@ fn live(
         tap.started(node.store());
     }
     transport.register(node.inbound());
-    // Short runs must reach the steady state of a busy sequence.
-    node.db().settings().set_default("sequence.busy_after", "8".into());
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
     let server = Arc::new(
         Server::new(

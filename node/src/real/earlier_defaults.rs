@@ -1,4 +1,4 @@
-//! Keeps the defaults of release 0.1.0 in a cluster that upgrades from it.
+//! Keeps the defaults of an earlier release in a cluster that upgrades from it.
 
 use std::time::Duration;
 
@@ -8,33 +8,39 @@ use txn::zone_config::{change_setting, load_settings};
 
 use crate::node::Node;
 
-const SETTING: &str = "synchronous_locks";
+/// A gate, and the setting and value that keep the behaviour from before it. The releases without the
+/// gate ignore the setting.
+const KEPT: [(Gate, &str, &str); 2] = [
+    (Gate::AsyncLocks, "synchronous_locks", "on"),
+    (Gate::OneRoundCommits, "sequence.busy_after", "500"),
+];
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Turns `synchronous_locks` on in the background, if the cluster is at the version of 0.1.0 and has
-/// not set it. That release replicated every lock, and ignores the setting.
+/// Stores the settings of the closed gates in the background, unless the cluster has set them.
 pub(super) fn keep(node: &Node) {
     let version = &node.env().version;
-    if !version.is_active(Gate::ClusterSettings)
-        || version.is_active(Gate::AsyncLocks)
-        || version.check_readable(Gate::AsyncLocks).is_err()
-    {
+    let is_ahead = |gate| !version.is_active(gate) && version.check_readable(gate).is_ok();
+    let kept = KEPT.into_iter().filter(|(gate, ..)| is_ahead(*gate));
+    let kept: Vec<_> = kept.map(|(_, name, value)| (name.to_owned(), value.to_owned())).collect();
+    if !version.is_active(Gate::ClusterSettings) {
         return;
     }
     let (db, clock) = (node.db().clone(), node.env().clock.clone());
     let store = async move {
-        // The cluster may have no quorum yet.
-        while turn_on(&db).await.is_err() {
-            clock.sleep(RETRY_PAUSE).await;
+        for (name, value) in kept {
+            // The cluster may have no quorum yet.
+            while set_if_unset(&db, &name, &value).await.is_err() {
+                clock.sleep(RETRY_PAUSE).await;
+            }
         }
     };
     node.env().tasks.spawn("earlier-defaults", Box::pin(store));
 }
 
-async fn turn_on(db: &Db) -> Result<(), TxnError> {
+async fn set_if_unset(db: &Db, name: &str, value: &str) -> Result<(), TxnError> {
     load_settings(db).await?;
-    if !db.settings().values().contains_key(SETTING) {
-        change_setting(db, Some((SETTING.to_owned(), Some("on".to_owned())))).await?;
+    if !db.settings().values().contains_key(name) {
+        change_setting(db, Some((name.to_owned(), Some(value.to_owned())))).await?;
     }
     Ok(())
 }

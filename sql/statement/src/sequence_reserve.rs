@@ -16,11 +16,9 @@ use txn::db::{Db, TxnOptions};
 
 use crate::sequence_steps::{Request, draw, return_stock, top_up};
 
-/// By default, a sequence is busy after this many calls on one node without a pause. Until then, a
-/// failover skips no value.
-const BUSY_STREAK: u64 = 500;
-/// That number on a cluster's only node.
-const SINGLE_NODE_STREAK: u64 = 8;
+/// A sequence is busy after this many calls on one node without a pause. A cluster of several nodes
+/// can set another number.
+const BUSY_STREAK: u64 = 8;
 /// In a cluster, the call that brings a stock down to this size has it refilled in the background.
 pub(crate) const LOW_STOCK: u64 = 6;
 /// The most values that a crash skips, as in PostgreSQL.
@@ -55,7 +53,6 @@ impl Policy {
 pub(crate) struct Reserves {
     db: Db,
     env: txn::Env,
-    default_streak: u64,
     uses: Mutex<BTreeMap<(DatabaseId, TableId), Use>>,
 }
 
@@ -71,11 +68,8 @@ struct Use {
 
 impl Reserves {
     pub(crate) fn new(db: Db, env: txn::Env) -> Arc<Self> {
-        // The simulator's nodes come with a lower default.
-        let given = db.settings().default_of(SEQUENCE_BUSY_AFTER.name());
-        let default_streak = given.and_then(|it| it.parse().ok()).unwrap_or(BUSY_STREAK);
-        SEQUENCE_BUSY_AFTER.show_default(db.settings(), default_streak);
-        Arc::new(Reserves { db, env, default_streak, uses: Mutex::default() })
+        SEQUENCE_BUSY_AFTER.show_default(db.settings(), BUSY_STREAK);
+        Arc::new(Reserves { db, env, uses: Mutex::default() })
     }
 
     fn uses(&self) -> MutexGuard<'_, BTreeMap<(DatabaseId, TableId), Use>> {
@@ -86,7 +80,7 @@ impl Reserves {
     pub(crate) fn note_call(&self, request: &Request, policy: Policy) -> bool {
         let (key, now) = ((request.database, request.id), self.env.clock.monotonic());
         let busy_after = match policy.is_single_node {
-            true => Some(SINGLE_NODE_STREAK),
+            true => None,
             false => SEQUENCE_BUSY_AFTER.number(&self.db.settings().values()),
         };
         let mut uses = self.uses();
@@ -97,7 +91,7 @@ impl Reserves {
         used.streak = if now < used.idle_at { used.streak + 1 } else { 0 };
         used.idle_at = now + policy.idle;
         used.call = Some(Request { ahead: policy.size, stamp: None, ..*request });
-        used.streak >= busy_after.unwrap_or(self.default_streak)
+        used.streak >= busy_after.unwrap_or(BUSY_STREAK)
     }
 
     /// Returns the last calls of the other sequences that are in use in a request's database.

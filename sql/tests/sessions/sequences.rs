@@ -169,7 +169,6 @@ const NEXT: &str = "select nextval('s')";
 
 /// Calls `nextval` until the sequence has a stock. The values must be consecutive from `first`.
 async fn make_busy(session: &mut Session, first: i64) -> i64 {
-    ok(session, "set cluster setting sequence.busy_after = 8").await;
     for value in first..first + 12 {
         assert_eq!(take(session, NEXT).await, [value]);
     }
@@ -220,10 +219,11 @@ async fn a_stock_leaves_no_gap_and_follows_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn by_default_a_failover_skips_values_only_after_500_calls() {
+async fn a_failover_skips_no_value_before_the_sequence_is_busy() {
     let cluster = LocalCluster::new();
     let (mut one, key) = (session(&engine(&cluster)), [sql::row::DATA_PREFIX]);
     ok(&mut one, "create sequence s").await;
+    ok(&mut one, "set cluster setting sequence.busy_after = 500").await;
     for value in 1..=510 {
         assert_eq!(take(&mut one, NEXT).await, [value]);
         if [20, 499, 510].contains(&value) {
