@@ -76,6 +76,8 @@ const COPY_BELOW: usize = 1024;
 /// The most entries and bytes that a read passes to fill a cache.
 const NEIGHBOURS: usize = 256;
 const NEIGHBOUR_BYTES: usize = 32 << 10;
+/// The most leading bytes that those keys must share. Random keys share only their table's prefix.
+const NEIGHBOUR_PREFIX: usize = 6;
 
 /// Written and removed again to find out why the database is poisoned.
 const PROBE: &str = "probe";
@@ -612,7 +614,8 @@ impl FjallSnapshot {
     /// Visits some of the rows from `start` on, for a cache.
     fn visit_neighbours(&self, start: Bytes, visit: &mut Visit<'_>) {
         // A seek lists all tables of its span, so the span covers only keys that begin alike.
-        let end = Bytes::from([&start[..(start.len() / 2).max(1)], &[0xff]].concat());
+        let shared = (start.len() / 2).clamp(1, NEIGHBOUR_PREFIX);
+        let end = Bytes::from([&start[..shared], &[0xff]].concat());
         let Some(sources) = self.sources.as_ref().filter(|_| start < end) else { return };
         let failed = |error: lsm_tree::Error| failure(error);
         // A damaged block must fail only the reads that need it.
@@ -852,6 +855,20 @@ mod tests {
         assert_eq!(new.get(&key(5)).unwrap().unwrap().len(), 2);
         assert_eq!((6..600).filter(|n| is_cached(*n)).count(), NEIGHBOURS);
         assert_eq!(old.get(&key(5)).unwrap().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn long_random_keys_have_neighbours() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let key = |n: u8| [vec![Space::Data as u8; 7], vec![n; 19]].concat();
+        let mut batch = EngineBatch::default();
+        (0..100).for_each(|n| batch.put(key(n).into(), vec![n].into()));
+        engine.apply(batch).unwrap();
+        let snapshot = engine.present();
+        engine.rows.invalidate_all(snapshot.batches);
+        snapshot.get(&key(0)).unwrap();
+        assert!(engine.rows.get_cached(snapshot.batches, &[&key(99)[..]]).1[0].is_some());
     }
 
     #[test]

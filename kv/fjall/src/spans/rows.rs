@@ -1,5 +1,8 @@
 //! The entries of a chunk, in one buffer.
 
+/// A scan looks for its end among this many entries first.
+const SHORT_ROWS: usize = 7;
+
 /// Entries in the order of their slots. A replaced entry stays in the buffer until that is full.
 #[derive(Clone, Default)]
 pub(super) struct Rows {
@@ -64,7 +67,14 @@ impl Rows {
         end: Option<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + use<'_> {
         let first = start.map_or(0, |key| self.position(key));
-        let slots = &self.slots[first..end.map_or(self.len(), |key| self.position(key))];
+        let mut slots = &self.slots[first..];
+        if let Some(end) = end {
+            let is_before = |slot: &Slot| self.entry(slot).0 < end;
+            // Most scans are short, and a search of the whole chunk would load distant entries.
+            let is_short = slots.get(SHORT_ROWS).is_some_and(|slot| !is_before(slot));
+            let searched = if is_short { &slots[..SHORT_ROWS] } else { slots };
+            slots = &slots[..searched.partition_point(is_before)];
+        }
         slots.iter().map(|slot| self.entry(slot))
     }
 
