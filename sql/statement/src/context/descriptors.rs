@@ -13,7 +13,7 @@ use sql_planner::bind::Environment;
 use sql_rows::Row;
 use sql_schema::store::{Missing, QualifiedName, concurrent_change};
 use sql_system::view::PolicyDecisions;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::row_bytes;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
@@ -66,26 +66,25 @@ pub(super) async fn bind_plan(
     bind_rounds(cx, parameters, browses, planner, Some(planner)).await
 }
 
+/// This is compiled for each caller, so the loading belongs in [`Rounds::prepare_next`].
 async fn bind_rounds<T>(
     cx: &mut StatementContext<'_>,
     parameters: &[SqlType],
     browses: bool,
     bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
-    mut planner: Option<Planner<'_>>,
+    planner: Option<Planner<'_>>,
 ) -> SqlResult<(T, Option<Vec<QualifiedName>>)> {
     if !cx.session.identity.is_first(cx.session.settings.present()) {
         // Name resolution skips the schemas that the role may not use.
         cx.roles().await?;
     }
-    let (mut absent, mut fetched) = (BTreeSet::new(), BTreeSet::<Missing>::new());
-    let mut repeated = 0;
-    let mut policies = PolicyDecisions::default();
-    policies.is_historical = cx.open.past().is_some();
-    while repeated < MAX_REPEATED_ROUNDS {
+    let mut rounds = Rounds { parameters, browses, planner, ..Rounds::default() };
+    rounds.policies.is_historical = cx.open.past().is_some();
+    while rounds.repeated < MAX_REPEATED_ROUNDS {
         cx.open.catalog.check_one_version(&cx.open.txn).await?;
         let (missing, failure) = {
-            let view =
-                cx.view(&absent).with_policies(&policies).with_interrupt(cx.session.interrupt);
+            let Rounds { absent, policies, .. } = &rounds;
+            let view = cx.view(absent).with_policies(policies).with_interrupt(cx.session.interrupt);
             let bound = bind(&Environment {
                 catalog: &view,
                 functions: sql_functions::registry(),
@@ -99,10 +98,38 @@ async fn bind_rounds<T>(
                 (is_final, bound) => (missing, bound.err().filter(|_| is_final)),
             }
         };
+        rounds.prepare_next(cx, missing, failure).await?;
+    }
+    Err(concurrent_change())
+}
+
+/// What the rounds of one binding have learned.
+#[derive(Default)]
+struct Rounds<'b> {
+    parameters: &'b [SqlType],
+    browses: bool,
+    planner: Option<Planner<'b>>,
+    absent: BTreeSet<Missing>,
+    fetched: BTreeSet<Missing>,
+    policies: PolicyDecisions,
+    /// The rounds that requested nothing new.
+    repeated: usize,
+}
+
+impl Rounds<'_> {
+    /// Loads what the last round lacked. Returns its `failure` unless another round may succeed.
+    #[txn::boxed]
+    async fn prepare_next(
+        &mut self,
+        cx: &mut StatementContext<'_>,
+        missing: BTreeSet<Missing>,
+        failure: Option<SqlError>,
+    ) -> SqlResult<()> {
+        let Rounds { parameters, browses, planner, absent, fetched, policies, repeated } = self;
         if let Some(error) = failure {
             // An index may have been added or renamed since an earlier statement leased its table.
             match cx.open.catalog.refresh_leased(&mut cx.open.txn).await? {
-                true => continue,
+                true => return Ok(()),
                 false if cx.open.catalog.has_broken_reference() => return Err(concurrent_change()),
                 false => return Err(error),
             }
@@ -113,17 +140,17 @@ async fn bind_rounds<T>(
                 let decision = Box::pin(row_security::decide(cx, access)).await?;
                 policies.made.insert(access, decision);
             }
-            continue;
+            return Ok(());
         }
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
-        if browses && catalog.prefers_keys() && catalog.browse_keys(txn, &missing).await? {
-            continue;
+        if *browses && catalog.prefers_keys() && catalog.browse_keys(txn, &missing).await? {
+            return Ok(());
         }
-        if !browses && catalog.leases_together(txn) {
-            Box::pin(warm_up::for_lookups(cx, &missing, parameters, &mut planner)).await?;
+        if !*browses && catalog.leases_together(txn) {
+            Box::pin(warm_up::for_lookups(cx, &missing, parameters, planner)).await?;
         }
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
-        repeated += usize::from(missing.is_subset(&fetched));
+        *repeated += usize::from(missing.is_subset(fetched));
         let has_ids = missing.iter().any(|what| matches!(what, Missing::Id(_)));
         let relatives = if has_ids { catalog.relatives() } else { BTreeSet::new() };
         for what in missing {
@@ -148,8 +175,8 @@ async fn bind_rounds<T>(
                 absent.insert(what)
             };
         }
+        Ok(())
     }
-    Err(concurrent_change())
 }
 
 /// True if running the plan has no effect, reads no stored rows, and may need few descriptors.
