@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use futures::future::LocalBoxFuture;
 use tokio::task::{self, JoinHandle};
 
 thread_local! {
@@ -36,12 +37,16 @@ impl Drop for Activity {
 }
 
 /// Starts a client's task under a name.
-#[expect(clippy::disallowed_methods, reason = "clients run outside the nodes")]
 pub fn spawn_client(
     name: &'static str,
     work: impl Future<Output = ()> + 'static,
 ) -> JoinHandle<()> {
-    let work = Box::pin(work);
+    spawn_boxed(name, Box::pin(work))
+}
+
+/// Not generic, because tokio compiles its task code twice for each type of future.
+#[expect(clippy::disallowed_methods, reason = "clients run outside the nodes")]
+fn spawn_boxed(name: &'static str, work: LocalBoxFuture<'static, ()>) -> JoinHandle<()> {
     task::spawn_local(async move {
         let _activity = Activity::begin(name.to_owned());
         work.await;
