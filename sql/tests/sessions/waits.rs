@@ -320,3 +320,23 @@ async fn a_delete_does_not_wait_for_a_child_whose_check_is_deferred() {
     ok(second, "delete from t where id = 1").await;
     assert_eq!(state(first, "commit").await, "23503");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_head_of_a_queue_does_not_pass_its_deleted_jobs_again() {
+    let cluster = LocalCluster::new();
+    let [client, _] = &mut *single_node(&cluster).await;
+    ok(client, "create table backlog (id int primary key) with (autovacuum_enabled = off)").await;
+    ok(client, "insert into backlog select generate_series(1, 2050)").await;
+    for last in (200..=2_000).step_by(200) {
+        ok(client, &format!("delete from backlog where id <= {last}")).await;
+    }
+    let take = "delete from backlog
+        where id = (select id from backlog order by id limit 1 for update skip locked) returning id";
+    for id in 2_001..2_020 {
+        cluster.take_work();
+        assert_eq!(ok(client, take).await[0], id.to_string());
+        let work = cluster.take_work();
+        let entries = work.lookups + work.scanned;
+        assert!(id == 2_001 || entries < 150, "job {id} took {entries} entries");
+    }
+}
