@@ -86,7 +86,14 @@ impl Session {
             super::return_reserves(&self.engine).await;
         }
         let mut attempts = Attempts::for_statement(self, &parsed.statement);
-        if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
+        let takes_snapshot = match &parsed.statement {
+            Statement::Control(sql_parse::Control::SetConstraints(_)) => {
+                matches!(&self.state, State::Open(open) if open.constraints.are_waiting())
+            }
+            Statement::Control(_) | Statement::Fetch { .. } => false,
+            _ => true,
+        };
+        if takes_snapshot {
             self.begin_statement(None).await?;
         } else if let State::Open(open) = &mut self.state {
             // SET ROLE and LOCK TABLE check current privileges too.
@@ -323,14 +330,14 @@ impl Session {
                 let done = match &called {
                     Some((_, arguments)) => {
                         let done = Box::pin(sql_ddl::run(
-                            &mut arguments.hiding_writes(&mut cx).editor(),
+                            &mut arguments.hiding_writes(&mut cx).editor_with(),
                             change,
                         ))
                         .await;
                         arguments.end(&mut cx);
                         done
                     }
-                    None => Box::pin(sql_ddl::run(&mut cx.editor(), change)).await,
+                    None => Box::pin(sql_ddl::run(&mut cx.editor_with(), change)).await,
                 };
                 let (tag, notices) = done?;
                 self.state.validate_reads(false);
@@ -433,14 +440,16 @@ impl Session {
         listing::capture(self, &plan);
         self.recorder.note_plan(&plan);
         self.spare_lock(&plan, sink);
+        let mut called = None;
         if self.may_call() {
             let request =
                 self.request((query, text, &plan), Mode { types, params, last: false }, sink);
-            if let Ok(affected) = self.call(request, sink).await? {
-                return Ok(sql_exec::tag(&plan, affected));
-            }
+            called = self.call(request, sink).await?.ok();
         }
-        let affected = self.statement_context()?.run(&plan, params, sink).await?;
+        let affected = match called {
+            Some(affected) => affected,
+            None => self.statement_context()?.run(&plan, params, sink).await?,
+        };
         self.apply_loads(false).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),

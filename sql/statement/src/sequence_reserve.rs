@@ -11,11 +11,13 @@ use std::time::Duration;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
+use sql_system::settings::cluster::SEQUENCE_BUSY_AFTER;
 use txn::db::{Db, TxnOptions};
 
 use crate::sequence_steps::{Request, draw, return_stock, top_up};
 
-/// A sequence is busy after this many calls on one node without a pause.
+/// A sequence is busy after this many calls on one node without a pause. A cluster of several nodes
+/// can set another number.
 const BUSY_STREAK: u64 = 8;
 /// In a cluster, the call that brings a stock down to this size has it refilled in the background.
 pub(crate) const LOW_STOCK: u64 = 6;
@@ -29,16 +31,21 @@ const MAX_SHARING: usize = 15;
 pub(crate) struct Policy {
     pub(crate) size: u64,
     idle: Duration,
+    is_single_node: bool,
 }
 
 impl Policy {
     pub(crate) fn new(is_single_node: bool, definition: &SequenceDescriptor) -> Policy {
         if is_single_node {
-            return Policy { size: MAX_STOCK, idle: Duration::from_millis(100) };
+            return Policy { size: MAX_STOCK, idle: Duration::from_millis(100), is_single_node };
         }
         // A failover must not use up a short sequence.
         let values = definition.max.abs_diff(definition.min) / definition.increment.unsigned_abs();
-        Policy { size: (values / 1_000).min(MAX_STOCK), idle: Duration::from_secs(2) }
+        Policy {
+            size: (values / 1_000).min(MAX_STOCK),
+            idle: Duration::from_secs(2),
+            is_single_node,
+        }
     }
 }
 
@@ -55,12 +62,13 @@ struct Use {
     idle_at: Duration,
     /// The last call, with the size of a full stock.
     call: Option<Request>,
-    /// The node's last refill, with the resulting stamp.
+    /// The node's last refill, with the resulting stamp. One task watches it while it is set.
     refill: Option<Request>,
 }
 
 impl Reserves {
     pub(crate) fn new(db: Db, env: txn::Env) -> Arc<Self> {
+        SEQUENCE_BUSY_AFTER.show_default(db.settings(), BUSY_STREAK);
         Arc::new(Reserves { db, env, uses: Mutex::default() })
     }
 
@@ -71,6 +79,10 @@ impl Reserves {
     /// Counts a call, and returns whether its sequence is busy.
     pub(crate) fn note_call(&self, request: &Request, policy: Policy) -> bool {
         let (key, now) = ((request.database, request.id), self.env.clock.monotonic());
+        let busy_after = match policy.is_single_node {
+            true => None,
+            false => SEQUENCE_BUSY_AFTER.number(&self.db.settings().values()),
+        };
         let mut uses = self.uses();
         if !uses.contains_key(&key) {
             uses.retain(|_, used| now < used.idle_at || used.refill.is_some());
@@ -79,7 +91,7 @@ impl Reserves {
         used.streak = if now < used.idle_at { used.streak + 1 } else { 0 };
         used.idle_at = now + policy.idle;
         used.call = Some(Request { ahead: policy.size, stamp: None, ..*request });
-        used.streak >= BUSY_STREAK
+        used.streak >= busy_after.unwrap_or(BUSY_STREAK)
     }
 
     /// Returns the last calls of the other sequences that are in use in a request's database.
@@ -112,30 +124,38 @@ impl Reserves {
     /// Returns the stock of the state with the request's stamp once no node draws from it.
     pub(crate) fn watch(self: &Arc<Self>, request: Request, policy: Policy) {
         let (own, key) = (self.clone(), (request.database, request.id));
-        self.uses().entry(key).or_default().refill = Some(request);
-        let task = async move {
-            if own.goes_idle(request, policy).await {
-                own.give_back(request).await;
+        match &mut self.uses().entry(key).or_default().refill {
+            Some(last) => {
+                // Refills can be reported out of order.
+                let order = |it: &Request| (it.known.map(|known| known.version), it.stamp);
+                *last = std::cmp::max_by_key(*last, request, order);
+                return;
             }
-            if let Some(used) = own.uses().get_mut(&key) {
-                used.refill.take_if(|last| last.stamp == request.stamp);
-            }
-        };
+            unset => *unset = Some(request),
+        }
+        let task = async move { own.return_when_idle(key, policy).await };
         self.env.tasks.spawn("unused sequence values", Box::pin(task));
     }
 
-    /// Returns false as soon as the stock is used up or replaced.
-    async fn goes_idle(&self, request: Request, policy: Policy) -> bool {
-        let mut left = None;
+    /// Ends when the node's last refill is returned, used up or replaced by another node's.
+    async fn return_when_idle(&self, key: (DatabaseId, TableId), policy: Policy) {
+        let mut previous = None;
         loop {
             self.env.clock.sleep(policy.idle).await;
+            let Some(request) = self.uses().get(&key).and_then(|used| used.refill) else { return };
             let mut txn = self.db.begin(TxnOptions::default());
-            let Ok(Some(found)) = draw(&mut txn, request, 0).await else { return false };
-            if Some(found.stamp) != request.stamp || found.left == 0 {
-                return false;
+            let found = draw(&mut txn, request, 0).await.ok().flatten();
+            if let Some(found) = found.filter(|it| Some(it.stamp) == request.stamp && it.left > 0) {
+                let position = (found.stamp, found.left);
+                if previous.replace(position) != Some(position) {
+                    continue;
+                }
+                self.give_back(request).await;
             }
-            if left.replace(found.left) == Some(found.left) {
-                return true;
+            if let Some(used) = self.uses().get_mut(&key)
+                && used.refill.take_if(|last| last.stamp == request.stamp).is_some()
+            {
+                return;
             }
         }
     }

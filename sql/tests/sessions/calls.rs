@@ -487,11 +487,13 @@ async fn a_new_leaseholder_reports_the_result_of_a_lost_call() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
-    for millis in [100, 5_000] {
+    for millis in [100, 5_000, 10_000] {
         let (nodes, mut client, _) = Nodes::start(None).await;
         ok(&mut client, &format!("set statement_timeout = {millis}")).await;
-        let silence =
-            || ["call", "lock"].map(|request| fail(&nodes.cluster, request, SendFault::Silent));
+        let silence = || {
+            ["call", "lock", "query"]
+                .map(|request| fail(&nodes.cluster, request, SendFault::Silent))
+        };
         silence();
         assert_eq!(state(&mut client, INCREMENT).await, "57014");
         silence();
@@ -601,10 +603,18 @@ async fn a_timeout_awaits_the_outcome_of_a_lost_call() {
         [(SendFault::Silent, "57014", "0"), (SendFault::Unanswered, "00000", "1")]
     {
         let (nodes, mut client, _) = Nodes::start(None).await;
-        ok(&mut client, "set statement_timeout = 4000").await;
+        ok(&mut client, "set statement_timeout = 11000").await;
         fail(&nodes.cluster, "call", fate);
-        fail(&nodes.cluster, "query", SendFault::Late(6_000));
-        assert_eq!(outcome(&mut client, INCREMENT, 20_000).await, code);
+        fail(&nodes.cluster, "query", SendFault::Late(9_000));
+        let interrupt = client.interrupt();
+        let expire = async {
+            // A lost reply is noticed at once, so its inquiry would end before the timeout.
+            if value == "1" {
+                pause(4_000).await;
+                interrupt.raise(sql_values::interrupt::Reason::Timeout);
+            }
+        };
+        assert_eq!(futures::join!(expire, outcome(&mut client, INCREMENT, 20_000)).1, code);
         assert_eq!(first(&mut client, "select v from t where k = 1").await, value);
     }
 }
@@ -702,7 +712,8 @@ async fn deferred_checks_travel_both_ways() {
                 code,
                 "{level}: {statements:?}"
             );
-            assert!(statements[0].starts_with("delete") || nodes.calls() == before + 1);
+            // The deletion of a child adds no second check.
+            assert!(statements[1].starts_with("delete from c") || nodes.calls() == before + 1);
         }
         assert_eq!(rows(&mut client, "table c").await, ["4,2"]);
     }
@@ -787,4 +798,96 @@ async fn only_temporary_objects_keep_a_statement_on_the_gateway() {
     ok(&mut client, "create temp table t as select 1 k, 7 v").await;
     assert_eq!(first(&mut client, INCREMENT).await, "8");
     assert!(place(&mut client, INCREMENT).await.contains("temporary"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unsent_or_declined_call_has_a_known_outcome_during_an_outage() {
+    for fate in [SendFault::Unreachable, SendFault::Late(50)] {
+        let (nodes, mut client, mut other) = Nodes::start(None).await;
+        ok(&mut other, &format!("begin; {INCREMENT}")).await;
+        fail(&nodes.cluster, "call", fate);
+        fail(&nodes.cluster, "query", SendFault::Silent);
+        ok(&mut client, "set statement_timeout = 11000").await;
+        let interrupt = client.interrupt();
+        let cancel = async {
+            pause(10).await;
+            interrupt.raise(sql_values::interrupt::Reason::User);
+        };
+        assert_eq!(futures::join!(cancel, state(&mut client, INCREMENT)).1, "57014");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_with_intents_goes_on_calling() {
+    for (end, expected) in [("commit", "1=7 2=2"), ("rollback", "1=0 2=0 3=0")] {
+        let (nodes, mut client, mut other) = Nodes::start(None).await;
+        let all = "select string_agg(k || '=' || v, ' ' order by k) from t";
+        ok(&mut client, "create table c (k int references t)").await;
+        ok(&mut client, "update t set v = 0").await;
+        ok(&mut client, "begin isolation level read committed").await;
+        ok(&mut client, "update t set v = 1 where k = 2; delete from t where k <> 2").await;
+        ok(&mut client, "savepoint s; delete from t; rollback to s").await;
+        assert_eq!(place(&mut client, "update t set v = v + 1").await, "node 1");
+        assert_eq!(place(&mut client, "insert into t values (1, 6)").await, "node 1");
+        // Releasing the locks of a lost call must leave the intents.
+        fail(&nodes.cluster, "call", SendFault::Unanswered);
+        assert_eq!(first(&mut client, INCREMENT).await, "7");
+        assert_eq!(first(&mut client, all).await, "1=7 2=2");
+        ok(&mut client, end).await;
+        assert_eq!(first(&mut other, all).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_security_definer_function_needs_no_further_request() {
+    let mut counts = Vec::new();
+    for kind in ["invoker", "definer"] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        let head = "create function f() returns int language sql set search_path = public";
+        ok(&mut client, &format!("{head} security {kind} as '{INCREMENT}'")).await;
+        for _ in 0..3 {
+            ok(&mut client, "select f()").await;
+        }
+        let before = nodes.cluster.sent().len();
+        // The gateway sends a request for every read.
+        ok(&mut client, "set remote_execution = off").await;
+        assert_eq!(first(&mut client, "select f()").await, "4");
+        counts.push(nodes.cluster.sent().len() - before);
+    }
+    assert_eq!(counts[0], counts[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_procedure_is_one_call_unless_it_ends_its_transaction() {
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    let procedures = format!(
+        "create procedure bump(inout n int) language plpgsql as $$ begin {INCREMENT} into n; end $$;
+        create procedure twice(undoes bool) language plpgsql as $$ declare n int;
+            begin call bump(n); if undoes then rollback; end if; call bump(n); end $$"
+    );
+    ok(&mut client, &procedures).await;
+    ok(&mut client, "call twice(false)").await;
+    let before = (nodes.calls(), nodes.commits());
+    assert_eq!(ok(&mut client, "call bump(0)").await, ["3", "CALL"]);
+    assert_eq!(prepared(&mut client, "call twice($1)", &["f"]).await, ["CALL"]);
+    assert_eq!((nodes.calls() - before.0, nodes.commits() - before.1), (2, 2));
+    ok(&mut client, "call twice(true)").await;
+    ok(&mut client, "begin").await;
+    assert_eq!(ok(&mut client, "call bump(0)").await, ["7", "CALL"]);
+    assert_eq!(state(&mut client, "call twice(true)").await, "2D000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn untyped_records_come_back_from_a_call() {
+    let statements = [
+        "select (a, s, (n, l)), array(select (id, note) from p order by id) from w order by a",
+        "select x from p left join (select a, p from w) x on x.p = id order by id",
+        "select (a, m) from w order by a",
+        "select (id, 'p'::regclass) from p order by id",
+    ];
+    assert_eq!(compare(TABLES, &statements, "table p").await, "");
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    let before = nodes.commits();
+    assert_eq!(first(&mut client, "delete from t where k = 1 returning row(k)").await, "(1)");
+    assert_eq!(nodes.commits(), before + 1);
 }

@@ -115,6 +115,24 @@ async fn spooled_deletions_are_checked_and_cascade() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spooled_updates_are_checked_and_cascade_once() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    let tables = "create table p (id int primary key, u int unique deferrable);
+        insert into p select n, n from generate_series(1, 1002) n;
+        create table c (p int references p on update cascade); insert into c values (1), (1000);
+        create table fixed (p int references p initially deferred); insert into fixed values (1)";
+    ok(client, tables).await;
+    assert_eq!(state(client, "update p set u = -greatest(id, 2)").await, "23505");
+    assert_eq!(state(client, "update p set id = id + 1").await, "23503");
+    ok(client, "drop table fixed").await;
+    for (step, children) in [("+ 1", ["2", "1001"]), ("- 1", ["1", "1000"])] {
+        ok(client, &format!("update p set id = id {step}")).await;
+        assert_eq!(ok(client, "select p from c order by p").await[..2], children);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_block_that_assigns_keys_their_values_admits_references() {
     let engine = engine(&LocalCluster::new());
     let [referrer, writer] = &mut *Box::new([(); 2].map(|()| session(&engine)));
@@ -199,4 +217,55 @@ async fn a_deferred_key_checks_a_default_that_was_deleted_earlier_at_the_commit(
     ok(client, "insert into c values (3)").await;
     ok(client, "begin; delete from p").await;
     assert_eq!(state(client, "commit").await, "23503");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_that_would_have_failed_before_its_wait_has_a_serial_result() {
+    let engine = engine(&LocalCluster::new());
+    let [first, second] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(first, "create table t (id int primary key, k int, n int check (n >= 0))").await;
+    for write in [
+        "update t set n = n - 1",
+        "update t set n = n - 1 where k = 1",
+        "update t set n = n - x from (values (1, 1), (7, 7)) s (k, x) where t.k = s.k",
+        "merge into t using (values (1, 1)) s (k, x) on t.k = s.k
+            when matched then update set n = n - x when not matched then insert values (3, 1, 0)",
+    ] {
+        // If the old version passes the check, the new row stays hidden, as in PostgreSQL.
+        for (old, expected) in [(0, "4"), (1, "5")] {
+            ok(first, &format!("delete from t; insert into t values (1, 1, {old})")).await;
+            ok(first, "begin; delete from t; insert into t values (2, 1, 5)").await;
+            ok(second, "begin isolation level read committed").await;
+            let commit = async {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                ok(first, "commit").await;
+            };
+            tokio::join!(Box::pin(ok(second, write)), Box::pin(commit));
+            ok(second, "commit").await;
+            assert_eq!(ok(second, "select n from t where id = 2").await[0], expected, "{write}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_pairs_no_reinserted_row_with_old_partners() {
+    let engine = engine(&LocalCluster::new());
+    let [first, second] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(first, "create table t (id int primary key, n int); create table s (id int, x int)").await;
+    ok(first, "insert into t values (1, 0); insert into s values (1, 1)").await;
+    for write in [
+        "update t set n = n + (select x from s) where id = 1",
+        "update t set n = n + x from s where s.id = t.id",
+    ] {
+        ok(first, "update s set x = 1").await;
+        ok(first, "begin; delete from t; insert into t values (1, 10); update s set x = 2").await;
+        ok(second, "begin isolation level read committed").await;
+        let commit = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            ok(first, "commit").await;
+        };
+        tokio::join!(Box::pin(ok(second, write)), Box::pin(commit));
+        ok(second, "commit").await;
+        assert_eq!(ok(second, "select n from t").await[0], "12", "{write}");
+    }
 }

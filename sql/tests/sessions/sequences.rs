@@ -219,6 +219,22 @@ async fn a_stock_leaves_no_gap_and_follows_changes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failover_skips_no_value_before_the_sequence_is_busy() {
+    let cluster = LocalCluster::new();
+    let (mut one, key) = (session(&engine(&cluster)), [sql::row::DATA_PREFIX]);
+    ok(&mut one, "create sequence s").await;
+    ok(&mut one, "set cluster setting sequence.busy_after = 500").await;
+    for value in 1..=510 {
+        assert_eq!(take(&mut one, NEXT).await, [value]);
+        if [20, 499, 510].contains(&value) {
+            cluster.change_lease(&key);
+        }
+    }
+    let next = take(&mut one, NEXT).await[0];
+    assert!((512..=543).contains(&next), "{next}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_failover_skips_a_stock() {
     for mutant in [None, Some(Mutant::StockSurvivesLease)] {
         let cluster = mutant.map_or_else(LocalCluster::new, LocalCluster::with_mutant);

@@ -183,6 +183,12 @@ async fn lock(
         seen = read::recheck::seen(&keys, run).await?;
         if (seen != locked || run.txn.read_ts() != read_ts) && recheck::may_follow(node, source) {
             moves::check_keys(&keys, &locked, source.lock, run).await.or_sql()?;
+        } else {
+            let changed: Vec<Bytes> = (0..keys.len())
+                .filter(|at| locked[*at].is_some() && locked[*at] != seen[*at])
+                .map(|at| keys[at].clone())
+                .collect();
+            moves::check_reuse(&changed, source.lock, run).await?;
         }
         // The source row of a MERGE now has no match, which only `merge_on` can express.
         if node.is_merge && node.merge_on.is_none() && locked.iter().any(Option::is_none) {
@@ -193,6 +199,12 @@ async fn lock(
     let compares = skips && (run.txn.has_snapshot() || run.txn.read_ts() != began);
     let mut parts = vec![Locked::default(); rows.len()];
     for (number, (at, stored)) in places.into_iter().zip(locked).enumerate() {
+        if let Some(old) = seen.get(number)
+            && let Some(version) =
+                run.shared.superseded.note(&keys[number], old.as_deref(), stored.as_deref())
+        {
+            version.joined = rows[at].clone().map(|row| (std::ptr::from_ref(node).addr(), row));
+        }
         // The source row of a MERGE outlives a target row that another transaction has deleted.
         let was_seen = matches!(seen.get(number), Some(Some(_)));
         if node.merge_on.is_some() && stored.is_none() && was_seen {

@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::roles::Authority;
-use sql_catalog::function::EvalContext;
 use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
@@ -28,7 +27,7 @@ use super::plan_writes::{inserted, needing_children, verb, writes_itself};
 use super::reached::{self, Reached};
 use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
-use super::session_view::SessionView;
+use super::session_view::{SessionView, next_time};
 use super::snapshots::{self, SnapshotSource};
 use super::{
     RunMode, RunResult, StatementContext, descriptors, loads, requirements, restricted, short,
@@ -124,7 +123,7 @@ impl StatementContext<'_> {
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
         }
-        snapshots::note_locality(self.session.engine, self.open, plan);
+        self.open.note_locality(self.session.engine, &plan.tables);
         self.open.show_unwritten(plan)?;
         if self.open.catalog.note_access(&plan.tables) && is_new {
             let tables = needing_children(plan);
@@ -192,7 +191,9 @@ impl StatementContext<'_> {
         let (engine, pid) = (session.engine, session.connection_id);
         let present = session.settings.present();
         let is_copy = matches!(mode, RunMode::Each(..));
-        let last_time = AtomicI64::new(if is_copy { open.copy_clock } else { i64::MIN });
+        let is_repeated = matches!(mode, RunMode::Repeat(_));
+        let last_time =
+            AtomicI64::new(if is_copy || is_repeated { open.copy_clock } else { i64::MIN });
         let (mut tables, known_locks) =
             system_tables::load(session, open, plan, params, bound).await?;
         tables.is_dry = matches!(mode, RunMode::Dry(_));
@@ -223,6 +224,9 @@ impl StatementContext<'_> {
         locks.may_export |= tables.bound.is_none();
         // The client cannot resend COPY rows.
         let may_repeat = open.alone && open.restarts == 0 && !is_copy;
+        // Without locks, each batch of a long loop would add a span that the later ones refresh.
+        let may_repeat = may_repeat
+            && (!is_repeated || self.calls.triggers > 0 && open.txn.is_cheap_to_refresh());
         let is_own = source != SnapshotSource::Omitted && !self.calls.is_nested() && !is_copy;
         let may_restart = is_own && (open.alone || open.can_repeat_statement());
         let (txn, notes, outer) = open.lend();
@@ -249,7 +253,11 @@ impl StatementContext<'_> {
         let is_replica = session.settings.is_replica();
         let mut changes = changes.after(outer.constraints.begun()).for_replica(is_replica);
         if plan.writes && txn.may_lock_ahead() {
-            changes.parents = super::parents::of(engine, outer.constraints, plan);
+            changes.parents = super::parents::of(
+                engine,
+                |key| outer.constraints.is_deferred(key.oid, key.deferral),
+                plan,
+            );
         }
         let absent = BTreeSet::new();
         let view = StatementCatalog::new(outer.catalog, session.catalog_identity(present), &absent);
@@ -265,20 +273,7 @@ impl StatementContext<'_> {
         let clock = || next_time(&last_time, engine.now());
         let random = || engine.env.rng.next_u64();
         let context = ExecContext {
-            eval: EvalContext {
-                statement_time: session.statement_time,
-                transaction_time: outer.started,
-                clock: &clock,
-                random: &random,
-                time_zone: &present.time_zone,
-                style: present.style,
-                catalog: &view,
-                functions: sql_functions::registry(),
-                session: &state,
-                backend_pid: pid,
-                interrupt: session.interrupt,
-                memory: &memory,
-            },
+            eval: state.eval(&view, &clock, &random, &memory),
             params,
             virtual_tables: &tables,
             sequences: &sequences,
@@ -350,6 +345,18 @@ impl StatementContext<'_> {
                 Err(SqlError::internal("expected a row count"))
             }
         }
+    }
+
+    /// See [`exec::run_repeated`].
+    #[txn::boxed]
+    pub(super) async fn run_repeated(
+        &mut self,
+        plan: &Plan,
+        params: &[Datum],
+        width: usize,
+    ) -> SqlResult<u64> {
+        self.execute(params, plan, RunMode::Repeat(width)).await?;
+        Ok((params.len() / width) as u64)
     }
 
     /// Checks a COPY batch's constraints early, unless later rows could affect the result.
@@ -458,6 +465,9 @@ async fn run_as(
             }
             Ok(RunResult::Rows(rows))
         }
+        RunMode::Repeat(width) => {
+            exec::run_repeated(plan, txn, context, width).await.map(RunResult::Count)
+        }
         RunMode::Load(load) => {
             Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)
         }
@@ -468,12 +478,4 @@ async fn run_as(
             })
         }
     }
-}
-
-/// Returns a strictly increasing time in microseconds, so that row IDs ascend.
-fn next_time(last: &AtomicI64, now: i64) -> i64 {
-    let next = |before: i64| now.max(before.saturating_add(1));
-    let before =
-        last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
-    before.map_or(now, next)
 }

@@ -35,9 +35,9 @@ use crate::context::{SessionContext, StatementContext, variants};
 
 /// The time that a host gives a statement before its commit. No message cancels it there.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
-/// With a shorter timeout the gateway commits. A lost call would otherwise overrun the timeout, while
-/// it waits for a new leaseholder to report its outcome.
-const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(4);
+/// With a shorter timeout the gateway commits, so that a silent range gives 57014 in time. The outcome
+/// of a lost call can take the whole operation timeout, and then be unknown.
+const MIN_TIMEOUT_TO_COMMIT: Duration = Duration::from_secs(11);
 /// The most bytes of a statement's text and parameters.
 const MAX_INPUT_BYTES: usize = 256 << 10;
 /// The most keys whose deferred checks go to a leaseholder.
@@ -211,8 +211,7 @@ pub fn choose_site(
     {
         return Err("the statement may use temporary objects");
     }
-    if query.kind == QueryKind::Call
-        || map.current_of().is_some()
+    if map.current_of().is_some()
         || has_fixed_literals(session, query)
         || demand.runs_code && (request.has_cursors || open.has_function_cursors())
     {
@@ -294,6 +293,11 @@ pub async fn send_checks(
     else {
         return Ok(());
     };
+    // At READ COMMITTED, a removed key needs an intent (CONSTRAINTS-4), which a host cannot write.
+    let removes = cx.open.constraints.later.iter().any(|it| it.concern.side == Side::Referenced);
+    if removes && cx.open.is_read_committed() {
+        cx.open.txn.write_through([]).await.or_sql()?;
+    }
     let state = describe_state(
         cx,
         history.identity(&cx.session),
@@ -306,7 +310,10 @@ pub async fn send_checks(
     if !accept(cx, *loan, &output).await? {
         return Ok(());
     }
-    cx.open.constraints.later.clear();
+    // Another attempt needs the checks again.
+    if output.error.is_none() {
+        cx.open.constraints.later.clear();
+    }
     output.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
@@ -314,10 +321,12 @@ fn site_of_checks(cx: &mut StatementContext<'_>) -> Option<Site> {
     let (session, open) = (&cx.session, &mut *cx.open);
     let checks = &open.constraints.later;
     let keys: usize = checks.iter().map(|check| check.changes.len()).sum();
-    // At READ COMMITTED, a removed key needs an intent (CONSTRAINTS-4).
-    let needs_intents =
-        open.is_read_committed() && checks.iter().any(|it| it.concern.side == Side::Referenced);
-    if checks.len() < 2 || keys > MAX_CHECKED_KEYS || needs_intents {
+    // Intents must not precede the locks of earlier checks, which could cause new deadlocks.
+    let first_removal = checks.iter().position(|it| it.concern.side == Side::Referenced);
+    if checks.len() < 2
+        || keys > MAX_CHECKED_KEYS
+        || open.is_read_committed() && first_removal > Some(0)
+    {
         return None;
     }
     let mut tables = Vec::new();
@@ -423,7 +432,10 @@ fn describe(cx: &StatementContext<'_>, request: &Request<'_>, identity: Bytes) -
     let (state, mut params) = (describe_state(cx, identity, request.timeout), BytesMut::new());
     wire::append_values(&mut params, request.params)?;
     Ok(Call {
-        may_end: request.is_whole && !request.plan.writes && state.may_queue,
+        may_end: request.is_whole
+            && request.query.kind != QueryKind::Call
+            && !request.plan.writes
+            && state.may_queue,
         max_rows: request.max_rows.filter(|_| !request.plan.writes),
         text: literals.map_or(request.text, |literals| &literals.source).to_owned(),
         has_template: literals.is_some(),
