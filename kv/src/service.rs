@@ -33,6 +33,7 @@ use crate::mutant::Mutant;
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
+use crate::range::load::{as_statement, count_requests};
 use crate::regions::trips::Meter;
 use crate::router::Router;
 use crate::rpc::{
@@ -148,7 +149,7 @@ impl<P: Protocol> Service<P> {
             self.store.asked(range, from, 1);
         }
         let work = pin!(self.counted(self.batches.execute(range, Arc::new(batch))));
-        let ((response, count), requests) = crate::range::load::count_requests(work).await;
+        let ((response, count), requests) = count_requests(as_statement(work)).await;
         if is_statement {
             // Placement must not take the statement's requests for those of this node's clients.
             self.store.asked(range, from, requests);

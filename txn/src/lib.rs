@@ -69,5 +69,6 @@ pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;
 pub use kv::ids::NodeId;
 pub use kv::mutant::Mutant;
+pub use kv::range::load::as_statement;
 pub use kv::regions::trips;
 pub use kv::{boxed, report, version};

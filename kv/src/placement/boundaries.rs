@@ -3,7 +3,7 @@
 //! | Boundary | Made at | Removed at |
 //! |---|---|---|
 //! | Between databases | A tenth of `range.requests_max` | SERVICE-MERGES-1 |
-//! | Cuts at most one write in 200 | `range.requests_max` | Half of that, or one write in 32 |
+//! | Cuts at most one write or lookup in 200 | `range.requests_max` | Half of that, or one write in 32 |
 //! | Cuts commits | 16 times that rate, on six nodes or more | Half of that |
 //!
 //! - BOUNDARIES-1. A steady load never alternates splits and merges. The conditions lie well apart,
@@ -49,7 +49,7 @@ impl LoadRules {
 
     /// Returns true if a busy database with this `rate` of requests gains from a boundary at `key`.
     pub(crate) fn splits(&self, traffic: &Traffic, rate: u64, key: &Bytes) -> bool {
-        let samples = [&traffic.requests, &traffic.writes];
+        let samples = [&traffic.requests, &traffic.writes, &traffic.steps];
         self.is_saturated(rate)
             || samples.iter().all(|sample| spanning(sample, key) <= sample.len() / SPANNING_PART)
     }

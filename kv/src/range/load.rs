@@ -3,6 +3,8 @@
 //! Uses reservoir sampling (Vitter's algorithm R), with a hash of the request number in place of a
 //! random number.
 
+use std::cell::{Cell, RefCell};
+use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,6 +19,8 @@ pub struct Load {
     pub(crate) requests: Sample,
     /// The requests that write, which many reads would crowd out of one sample.
     pub(crate) writes: Sample,
+    /// The spans from some requests to the next request of the same statement.
+    pub(crate) steps: Sample,
     /// Requests from other nodes since the store was opened.
     foreign: AtomicU64,
     /// Bytes that scans have read since the store was opened.
@@ -42,8 +46,8 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Records a request for a half-open span.
-    pub(crate) fn note(&self, start: &[u8], end: &[u8]) {
+    /// Records a request for a half-open span. Returns whether it entered the sample.
+    pub(crate) fn note(&self, start: &[u8], end: &[u8]) -> bool {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
         let place = match number < SAMPLE {
             true => number,
@@ -51,7 +55,7 @@ impl Sample {
             false => (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % (number + 1),
         };
         if place >= SAMPLE {
-            return;
+            return false;
         }
         let asked = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let mut sample = self.sample.lock().expect("lock poisoned");
@@ -59,6 +63,7 @@ impl Sample {
             Some(other) => *other = asked,
             None => sample.push(asked),
         }
+        true
     }
 
     /// How many requests there were since this was called last, and a sample of them.
@@ -78,7 +83,18 @@ impl Load {
     /// Records a request for a half-open span.
     pub(crate) fn note(&self, start: &[u8], end: &[u8]) {
         RECORDED.set(RECORDED.get() + 1);
-        self.requests.note(start, end);
+        let is_sampled = self.requests.note(start, end);
+        STATEMENT.with_borrow_mut(|statement| {
+            let Some(Statement { sampled }) = statement else { return };
+            let range = std::ptr::from_ref(self).addr();
+            if let Some((_, (first, last))) = sampled.take_if(|(own, _)| *own == range) {
+                self.steps.note(start.min(&first[..]), end.max(&last[..]));
+            }
+            if is_sampled {
+                *sampled =
+                    Some((range, (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end))));
+            }
+        });
     }
 
     /// Counts requests from another node.
@@ -138,6 +154,7 @@ pub(crate) struct Traffic {
     pub(crate) count: u64,
     pub(crate) requests: Vec<RequestSpan>,
     pub(crate) writes: Vec<RequestSpan>,
+    pub(crate) steps: Vec<RequestSpan>,
 }
 
 /// Counts the requests that a split at `key` would divide.
@@ -157,9 +174,28 @@ pub fn fair_cut(sample: &[RequestSpan]) -> Option<Bytes> {
     best.filter(|(least, _)| *least > 0 && 4 * least >= sample.len()).map(|(_, cut)| cut)
 }
 
+struct Statement {
+    /// Its latest request if that was sampled, with the address of the range's [`Load`].
+    sampled: Option<(usize, RequestSpan)>,
+}
+
 thread_local! {
+    /// The statement that this thread is polling.
+    static STATEMENT: RefCell<Option<Statement>> = const { RefCell::new(None) };
     /// The requests that this thread has recorded, in all ranges.
-    static RECORDED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+    static RECORDED: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Runs `work`, and records that its requests belong together. Each lookup of a join has one key,
+/// so the requests alone would not show that a split divides the statement.
+pub fn as_statement<F: Future + Unpin>(mut work: F) -> impl Future<Output = F::Output> + Unpin {
+    let mut own = Some(Statement { sampled: None });
+    std::future::poll_fn(move |context| {
+        let outer = STATEMENT.replace(own.take());
+        let polled = Pin::new(&mut work).poll(context);
+        own = STATEMENT.replace(outer);
+        polled
+    })
 }
 
 /// Runs `work`, and also returns the number of requests that it has made to this node's ranges.
@@ -167,7 +203,7 @@ pub(crate) async fn count_requests<F: Future + Unpin>(mut work: F) -> (F::Output
     let mut count = 0;
     let counted = std::future::poll_fn(|context| {
         let before = RECORDED.get();
-        let polled = std::pin::Pin::new(&mut work).poll(context);
+        let polled = Pin::new(&mut work).poll(context);
         count += RECORDED.get() - before;
         polled
     });

@@ -53,6 +53,7 @@ impl<P: Protocol> Service<P> {
                         count: looks.iter().map(|look| look.count).min().unwrap_or(0),
                         requests: looks.iter().flat_map(|look| &look.requests).cloned().collect(),
                         writes: looks.iter().flat_map(|look| &look.writes).cloned().collect(),
+                        steps: looks.iter().flat_map(|look| &look.steps).cloned().collect(),
                     };
                     let rate = all.count * 1_000 / interval_ms;
                     // A range that has only just become busy is judged again at the next check.

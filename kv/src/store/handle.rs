@@ -309,7 +309,7 @@ impl StoreHandle {
         // Only the leaseholder counts requests, so no lease check is needed.
         let busy = loads.into_iter().filter_map(|(range, load)| {
             let ((count, requests), (_, writes)) = (load.requests.take(), load.writes.take());
-            let traffic = Traffic { count, requests, writes };
+            let traffic = Traffic { count, requests, writes, steps: load.steps.take().1 };
             (count > requests_max && range != META_RANGE).then_some((range, traffic))
         });
         busy.collect()

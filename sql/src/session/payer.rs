@@ -18,6 +18,6 @@ impl SessionPayer {
         self,
         future: Pin<&mut F>,
     ) -> impl Future<Output = SqlResult<T>> {
-        self.round_trips.measure(self.types.charge(future))
+        self.round_trips.measure(txn::as_statement(self.types.charge(future)))
     }
 }

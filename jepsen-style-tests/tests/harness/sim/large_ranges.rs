@@ -367,6 +367,35 @@ async fn load_splits_a_database_only_where_it_cuts_no_commits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn load_does_not_split_between_joined_rows() {
+    in_the_world(async {
+        let store = StoreConfig { range_requests_max: 20, ..scaled() };
+        let cluster = start(Growth::of_size(3, false), store, None).await;
+        let first = holder(&cluster).await;
+        let mut local = WireClient::open(&cluster, first).await.unwrap();
+        value(&mut local, "CREATE TABLE t (id int PRIMARY KEY, parent int)").await;
+        value(&mut local, "INSERT INTO t SELECT n, n + 50 FROM generate_series(0, 99) n").await;
+        sleep(3 * SECOND).await;
+        let other = NODES.into_iter().find(|id| *id != first).unwrap();
+        let parent = "(SELECT p.parent FROM t p WHERE p.id = t.parent)";
+        for (gateway, column, splits) in
+            [(first, parent, false), (other, parent, false), (first, "parent", true)]
+        {
+            let mut client = WireClient::open(&cluster, gateway).await.unwrap();
+            for row in (0..50).cycle().take(440) {
+                let pause = sleep(SECOND / 40);
+                value(&mut client, &format!("SELECT {column} FROM t WHERE id = {row}")).await;
+                pause.await;
+            }
+            let ranges = local.query("SHOW RANGES FROM TABLE t").await.unwrap().rows;
+            assert_eq!(ranges.len() > 1, splits, "{column} on {gateway}: {ranges:?}");
+        }
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn busy_neighbours_merge_if_commits_span_them() {
     in_the_world(async {
         let store = StoreConfig { range_requests_max: 4, merge_requests_max: 0, ..scaled() };
