@@ -256,7 +256,7 @@ fn enter(
 }
 
 /// Reads keys of one range with one batch of lookups, whose memory stalls overlap.
-fn read_rows(
+pub(super) fn read_rows(
     server: &ServerState,
     txn: &TxnMeta,
     observed: Option<Timestamp>,

@@ -29,7 +29,7 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most point reads bypass these steps ([`fast_read`], [`sole_get`]). Follower reads
+//! Most point reads bypass these steps ([`fast_read`], [`plain_gets`]). Follower reads
 //! skip most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
 //! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
 //! latches. The cleanup after a commit may join another batch's command ([`deferred`],
@@ -64,6 +64,7 @@ mod newest;
 mod node_feed;
 mod observed;
 mod pass;
+mod plain_gets;
 mod plan;
 mod prefetch;
 mod processed_scan;
@@ -80,7 +81,6 @@ mod replicated;
 mod resolve;
 mod roll_back;
 mod scan_load;
-mod sole_get;
 mod spilled;
 mod stock;
 mod summary;
@@ -331,7 +331,7 @@ impl RangeService<BatchProtocol> for Server {
             return async move { call::serve(&inner, range, *call).await }.boxed();
         }
         async move {
-            if let Some(response) = sole_get::try_serve(&inner, range, &request) {
+            if let Some(response) = plain_gets::try_serve(&inner, range, &request) {
                 scan_load::note(&*inner.ranges, range, &response);
                 return Ok(response);
             }

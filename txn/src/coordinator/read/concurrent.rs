@@ -264,7 +264,11 @@ impl Txn {
             done += count.max(1);
             places.retain(|at| spans[*at].end <= range.end || !reads[*at].is_reverse());
             // A leaseholder on this node needs no request for keys.
-            let leading = places.iter().take(FAST_READS);
+            let is_elsewhere = places.len() > 1
+                && !self.is_on_single_node()
+                && matches!(self.sender.routing().leaseholders(&spans[places[0]]),
+                    Leaseholders::One(node) if node != self.sender.env.node_id);
+            let leading = places.iter().take(if is_elsewhere { 0 } else { FAST_READS });
             let leading = leading.take_while(|at| matches!(reads[**at], PageRead::Key(_)));
             let keys: Vec<Bytes> = leading.map(|at| spans[*at].start.clone()).collect();
             let values = self.fast_read_many(&keys).unwrap_or_default();
