@@ -341,7 +341,10 @@ impl<'p> IndexRead<'p> {
         }
         let most = if is_whole && self.scan.spans.is_empty() { MAX_TABLE_ROWS } else { MAX_ROWS };
         let step = if self.resolved.has_pointers { MAX_ROWS + 1 } else { self.step() };
-        let first = expected.clamp(FIRST_PAGE, step).min(expected.max(1).saturating_mul(4));
+        // Joins usually keep every row, and each spare entry costs lookups, perhaps on other nodes.
+        let is_costly = is_exact && self.resolved.has_pointers;
+        let least = if is_costly { FIRST_PAGE / 4 } else { FIRST_PAGE };
+        let first = expected.clamp(least, step).min(expected.max(1).saturating_mul(4));
         let (mut page, mut read) = (frame.txn.page_rows(first), 0);
         let (mut waits, mut more) = (Waits::reading(is_whole), true);
         while more && left > 0 && !keys.is_empty() {
