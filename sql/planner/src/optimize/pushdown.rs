@@ -53,7 +53,9 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             };
             let (down, up): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| {
                 let slots = part.slots();
-                !slots.is_empty() && slots.iter().all(is_key) && !part.is_volatile()
+                let has_only_keys = slots.iter().all(is_key)
+                    || part.is_pure() && is_function_of(part, &window.partition);
+                !slots.is_empty() && has_only_keys && !part.is_volatile()
             });
             *window.input = push(super::take(&mut window.input), down, facts);
             filtered(Node::Window(window), up)
@@ -130,6 +132,18 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(node, parts)
         }
     }
+}
+
+/// True if a pure expression has one value for all rows with equal `keys`.
+fn is_function_of(expr: &Expr, keys: &[Expr]) -> bool {
+    if has_one_form(expr.ty()) && keys.contains(expr) {
+        return true;
+    }
+    let mut is_decided = !matches!(expr, Expr::Slot(..) | Expr::Subquery { .. });
+    sql_values::stack::grow_stack(|| {
+        expr.parts(&mut |part| is_decided = is_decided && is_function_of(part, keys));
+    });
+    is_decided
 }
 
 /// True if equal values of the type are identical.

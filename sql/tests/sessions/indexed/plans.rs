@@ -512,3 +512,14 @@ async fn the_history_is_shown_once_the_upgrade_is_finalized() {
     assert_ne!(found.plan_changed, 0);
     assert_eq!(found.history.unwrap().plans.len(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_condition_on_a_computed_window_key_reaches_its_index() {
+    let mut pair = Pair::new(TASKS).await;
+    let by_name = "select * from (select id, upper(name) n, rank() over (partition by upper(name)
+        order by id) from task) ranked where n = 'N7'";
+    pair.read_at_most(&[(4, by_name)]).await;
+    let others = "select * from (select a, count(*) over (partition by a / 10) from task) counted
+        where a / 10 + a = 16";
+    pair.same(others).await;
+}
