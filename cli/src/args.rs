@@ -364,7 +364,7 @@ pub(crate) struct EngineArgs {
     /// The cache of decompressed storage blocks. [default: 1/32 of the memory, at least 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_size)]
     block_cache: Option<u64>,
-    /// The cache of recently used rows. [default: 1/256 of the memory, from 16MiB to 1GiB]
+    /// The cache of recently used rows. [default: 1/128 of the memory, from 16MiB to 1GiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_cache_size)]
     row_cache: Option<u64>,
     /// The number of compaction threads. [default: a quarter of the cores, from 1 to 4]

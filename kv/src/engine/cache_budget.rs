@@ -17,7 +17,7 @@ impl CacheBudget {
 
     /// The defaults for a machine. The page cache holds the compressed files in the rest.
     pub fn of(memory: u64) -> Self {
-        let rows = (memory / 256).clamp(16 << 20, 1 << 30);
+        let rows = (memory / 128).clamp(16 << 20, 1 << 30);
         CacheBudget { blocks: (memory / 32).max(64 << 20), rows, columns: 256 << 20 }
     }
 }
