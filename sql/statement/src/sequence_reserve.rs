@@ -19,8 +19,9 @@ use crate::sequence_steps::{Request, draw, return_stock, top_up};
 /// A sequence is busy after this many calls on one node without a pause. A cluster of several nodes
 /// can set another number.
 const BUSY_STREAK: u64 = 8;
-/// In a cluster, the call that brings a stock down to this size has it refilled in the background.
-pub(crate) const LOW_STOCK: u64 = 6;
+/// In a cluster, the call that brings a stock down to this size has it refilled in the background. The
+/// rest serves the calls meanwhile. With a much higher number, a value would cost over 0.05 entries.
+pub(crate) const LOW_STOCK: u64 = 10;
 /// The most values that a crash skips, as in PostgreSQL.
 const MAX_STOCK: u64 = 32;
 /// The most other sequences that share a refill's commit.

@@ -190,8 +190,8 @@ async fn all_nodes_draw_consecutive_values_from_one_stock() {
     let is_state = |key: &[u8]| key[0] == sql::row::DATA_PREFIX;
     let writes =
         requests.filter(|it| matches!(&it.kind, Some(RequestKind::Put(put)) if is_state(&put.key)));
-    // Each refill adds 26 values, which is less than 0.05 entries for each.
-    assert_eq!(writes.count(), 11);
+    // Each refill adds 22 values, which is less than 0.05 entries for each.
+    assert_eq!(writes.count(), 13);
 }
 
 #[tokio::test(start_paused = true)]

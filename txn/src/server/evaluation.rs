@@ -15,7 +15,7 @@ use super::ServerState;
 use super::markers::committed_record;
 use super::plan::Plan;
 use super::prefetch::Window;
-use super::stock::Stock;
+use super::stock::{Refill, Stock};
 use super::view::Leased;
 use crate::api::{
     BatchError, BatchRequest, ErrorKind, KeyLocks, LockMode, LockNumbers, LockStrength, Request,
@@ -160,7 +160,7 @@ pub(super) enum Effect {
     /// The transaction committed in one phase.
     Committed { anchor: Bytes, id: Bytes, ts: Timestamp, min_ts: Timestamp },
     /// A committed version has a stock.
-    Restock(Stock),
+    Restock(Stock, Option<Refill>),
     /// The transaction finished with this outcome.
     Finished { id: Bytes, finished: Finished },
     /// The transaction has finished, and its locks on the keys are released.

@@ -178,13 +178,14 @@ impl LocalServer for ServerState {
             false => self.stocks.passes(&draw.key),
         };
         let (latch, wait) = self.latches.enter_passing(std::slice::from_ref(&span), passes);
-        if wait.is_some() || !self.env.tasks.is_running() {
+        if !self.env.tasks.is_running() {
             return None;
         }
         // The snapshot follows, so it has every commit that is missing here.
-        let passed = latch.predecessors();
+        let passed = wait.is_none().then(|| latch.predecessors());
         let access = Access::read((&span.start, &span.end), self.env.clock.now());
         let eval = self.admit(self.ranges.begin_here(&access)?)?;
+        let Some(passed) = passed else { return self.stocks.serve_during_refill(draw) };
         // The fallback batch meets the same error and stops the store.
         self.stocks.serve(draw, &eval.snapshot, eval.has_intents, &passed).ok()?
     }

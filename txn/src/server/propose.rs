@@ -41,6 +41,7 @@ struct PendingProposal {
     range: RangeId,
     /// Expiration of the lease under which the batch was evaluated.
     expiration: Timestamp,
+    /// Also dropped before the latches (STOCK-4).
     effects: Vec<Effect>,
     guards: Vec<LatchGuard>,
     /// Watchers of the written keys.
@@ -68,7 +69,7 @@ pub(super) fn urgency_of(request: &BatchRequest) -> Urgency {
 }
 
 fn refills_stock(effects: &[Effect]) -> bool {
-    effects.iter().any(|effect| matches!(effect, Effect::Restock(_)))
+    effects.iter().any(|effect| matches!(effect, Effect::Restock(..)))
 }
 
 impl ProposalCallbacks for PendingProposal {
@@ -222,7 +223,7 @@ impl ServerState {
                 Effect::Committed { anchor, id, ts, min_ts } => {
                     self.markers.committed(&anchor, &id, ts, min_ts);
                 }
-                Effect::Restock(stock) => self.stocks.insert(stock),
+                Effect::Restock(stock, refill) => self.stocks.insert(stock, refill),
                 Effect::Finished { id, finished } => self.finished.learn(&id, &finished),
                 Effect::Release { id, keys } => {
                     self.ended.add(&id);
@@ -261,7 +262,7 @@ impl ServerState {
                 | Effect::IntentUndone { .. }
                 | Effect::RollBack { .. }
                 | Effect::Unreplicated { .. }
-                | Effect::Restock(_)
+                | Effect::Restock(..)
                 | Effect::Finished { .. } => {}
             }
         }

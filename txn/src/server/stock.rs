@@ -8,8 +8,11 @@
 //!   therefore drawn twice, and a failover skips the remaining ones.
 //! - STOCK-3. A stock exists only once its version is committed. A draw may therefore pass the
 //!   latches of that commit, but not those of a later one.
+//! - STOCK-4. A refill inherits the units that remain when it commits. Until then its latch stands in
+//!   for those of draws, which go on from the old stock.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use kv::api::RangeSnapshot;
@@ -18,7 +21,7 @@ use kv::engine::EngineError;
 
 use crate::api::{Draw, Drawn};
 use crate::concurrency::{Passes, Predecessor};
-use crate::mvcc::{self, intent};
+use crate::mvcc::{self, Version, intent};
 use crate::sync::{Mutex, MutexGuard};
 
 /// A node with more stocks drops the oldest.
@@ -39,30 +42,67 @@ pub(super) struct Stock {
     pub(super) label: u64,
 }
 
+/// The value that a refill replaces. The refill must drop it before its latch (STOCK-4).
+pub(super) type Refill = Arc<Bytes>;
+
+struct Entry {
+    stock: Stock,
+    refill: Weak<Bytes>,
+}
+
+type Entries = BTreeMap<Bytes, Entry>;
+
 /// The stocks that are not empty.
 #[derive(Default)]
-pub(super) struct Stocks(Mutex<BTreeMap<Bytes, Stock>>);
+pub(super) struct Stocks(Mutex<Entries>);
 
 impl Stocks {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Bytes, Stock>> {
+    fn all(&self) -> MutexGuard<'_, Entries> {
         self.0.lock().expect("lock poisoned")
     }
 
-    pub(super) fn insert(&self, mut stock: Stock) {
+    /// Adds a stock. With `refill`, it inherits the units of the one that it replaces.
+    pub(super) fn insert(&self, mut stock: Stock, refill: Option<Refill>) {
         // A slice would keep its whole message in memory.
         stock.key = Bytes::copy_from_slice(&stock.key);
         let mut all = self.all();
-        all.insert(stock.key.clone(), stock);
-        if all.len() > MAX_STOCKS
-            && let Some(oldest) = all.values().min_by_key(|it| it.version).map(|it| it.key.clone())
+        if let Some((old, refill)) = all.get(&stock.key).zip(refill)
+            && old.refill.ptr_eq(&Arc::downgrade(&refill))
         {
-            all.remove(&oldest);
+            stock.units = stock.units.saturating_add(old.stock.units);
         }
+        all.insert(stock.key.clone(), Entry { stock, refill: Weak::new() });
+        if all.len() > MAX_STOCKS
+            && let Some(oldest) = all.values().min_by_key(|it| it.stock.version)
+        {
+            let key = oldest.stock.key.clone();
+            all.remove(&key);
+        }
+    }
+
+    /// Announces the refill of a version's stock, if that has the label. The caller holds a write latch.
+    pub(super) fn begin_refill(&self, key: &Bytes, of: &Version, label: u64) -> Option<Refill> {
+        let mut all = self.all();
+        let entry = all
+            .get_mut(key)
+            .filter(|it| it.stock.version == of.ts.raw() && it.stock.label == label)?;
+        let refill = Arc::new(of.value.clone()?);
+        entry.refill = Arc::downgrade(&refill);
+        Some(refill)
+    }
+
+    /// Answers a draw without a latch, if a refill holds one (STOCK-4). The caller has an evaluation
+    /// under the lease.
+    pub(super) fn serve_during_refill(&self, draw: &Draw) -> Option<Drawn> {
+        let mut all = self.all();
+        let entry = all.get(&draw.key)?;
+        let (value, version) = (Bytes::clone(&*entry.refill.upgrade()?), entry.stock.version);
+        Some(Drawn { value, stock: take(&mut all, draw, version)? })
     }
 
     /// Returns the commits that a draw need not wait for (STOCK-3).
     pub(super) fn passes(&self, key: &Bytes) -> Passes {
-        let version = self.all().get(key).map(|stock| Timestamp::from_raw(stock.version));
+        let version = self.all().get(key).map(|it| Timestamp::from_raw(it.stock.version));
         version.map_or(Passes::Nothing, Passes::UpTo)
     }
 
@@ -86,41 +126,38 @@ impl Stocks {
         let newest = unapplied.chain(stored).max_by_key(|(ts, _)| *ts);
         Ok(newest.filter(|(ts, _)| *ts > erased_at).and_then(|(ts, value)| {
             let value = value?;
-            Some(Drawn { value, stock: self.draw(&draw.key, ts, draw.label, draw.count)? })
+            Some(Drawn { value, stock: take(&mut self.all(), draw, ts.raw())? })
         }))
-    }
-
-    /// Takes up to `count` units of a version, and returns how many it had. Returns `None`, without
-    /// effect, if they have another label.
-    pub(super) fn draw(
-        &self,
-        key: &Bytes,
-        version: Timestamp,
-        label: Option<u64>,
-        count: u64,
-    ) -> Option<u64> {
-        let mut all = self.all();
-        let Some(stock) = all.get_mut(key).filter(|it| it.version == version.raw()) else {
-            return Some(0);
-        };
-        if label.is_some_and(|label| label != stock.label) {
-            return None;
-        }
-        let units = stock.units;
-        stock.units = units.saturating_sub(count);
-        if stock.units == 0 {
-            all.remove(key);
-        }
-        Some(units)
     }
 
     /// Returns a span's stocks for a lease transfer.
     pub(super) fn within(&self, start: &Bytes, end: &Bytes) -> Vec<Stock> {
         let all = self.all();
-        all.range(start.clone()..end.clone()).take(MAX_CARRIED).map(|it| it.1.clone()).collect()
+        all.range(start.clone()..end.clone())
+            .take(MAX_CARRIED)
+            .map(|it| it.1.stock.clone())
+            .collect()
     }
 
     pub(super) fn clear(&self, start: &Bytes, end: &Bytes) {
         self.all().retain(|key, _| !(start..end).contains(&key));
     }
+}
+
+/// Takes a draw's units from a version, and returns how many that had. Returns `None`, without effect,
+/// if they have another label.
+fn take(all: &mut Entries, draw: &Draw, version: u64) -> Option<u64> {
+    let Some(Entry { stock, .. }) = all.get_mut(&draw.key).filter(|it| it.stock.version == version)
+    else {
+        return Some(0);
+    };
+    if draw.label.is_some_and(|label| label != stock.label) {
+        return None;
+    }
+    let units = stock.units;
+    stock.units = units.saturating_sub(draw.count);
+    if stock.units == 0 {
+        all.remove(&draw.key);
+    }
+    Some(units)
 }

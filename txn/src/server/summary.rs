@@ -128,7 +128,7 @@ pub(super) fn learn(
     remember(reads, summary.reads, &range.start, &range.end);
     remember(markers.cache(), summary.markers, &records.start, &records.end);
     markers.exempt(summary.exempt);
-    summary.stocks.into_iter().for_each(|stock| stocks.insert(stock));
+    summary.stocks.into_iter().for_each(|stock| stocks.insert(stock, None));
     Ok((summary.locks, summary.history))
 }
 

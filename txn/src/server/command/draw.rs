@@ -33,16 +33,12 @@ impl Command for Restock {
         let Some(written) = evaluation.versions.get(&self.key) else {
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, "a stock without a write"));
         };
-        // The write's latch excludes draws until the new version has replaced this one.
         let replaced = written.newest.as_ref().filter(|_| self.inherits);
         let stocks = &evaluation.server.stocks;
-        let inherited = replaced.and_then(|it| stocks.draw(&self.key, it.ts, Some(self.label), 0));
-        evaluation.effects.push(Effect::Restock(Stock {
-            key: self.key.clone(),
-            version: evaluation.write_ts.raw(),
-            units: self.count.saturating_add(inherited.unwrap_or(0)),
-            label: self.label,
-        }));
+        let refill = replaced.and_then(|it| stocks.begin_refill(&self.key, it, self.label));
+        let (key, version) = (self.key.clone(), evaluation.write_ts.raw());
+        let stock = Stock { key, version, units: self.count, label: self.label };
+        evaluation.effects.push(Effect::Restock(stock, refill));
         Ok(Response::default())
     }
 }

@@ -247,3 +247,29 @@ async fn a_draw_passes_only_the_commit_of_its_stock() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn draws_go_on_during_a_refill_that_inherits_the_rest() {
+    // Each case has the values of a draw during the second commit, and of one after it.
+    for (inherits, expected) in [(true, [5, 6]), (false, [10, 11])] {
+        let cluster = LocalCluster::new();
+        let gateway = beside(&cluster);
+        cluster.set_apply_delay(Duration::from_millis(50));
+        let fill = async |last: i64, count: u64| {
+            let mut txn = gateway.begin(TxnOptions::default());
+            write(&mut txn, last).await;
+            txn.restock_at_commit(Restock { key: KEY, count, label: 0, inherits });
+            txn.commit().await.expect("committed");
+        };
+        let next = async || {
+            cluster.env.clock.sleep(Duration::from_millis(1)).await;
+            let (mut txn, sent) = (gateway.begin(TxnOptions::default()), cluster.sent().len());
+            let drawn = txn.draw(Draw { key: KEY, count: 1, label: None }).await;
+            let Drawn { value, stock } = drawn.expect("served").expect("a value");
+            (number(Some(value)) - stock.cast_signed(), cluster.sent().len() == sent)
+        };
+        fill(10, 5).await;
+        let ((), during) = futures::future::join(fill(20, 10), next()).await;
+        assert_eq!([during, next().await], [(expected[0], inherits), (expected[1], true)]);
+    }
+}
