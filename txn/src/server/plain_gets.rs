@@ -51,7 +51,7 @@ pub(super) fn try_serve(
     let mut rows = match keys.len() {
         1 => {
             let read = server.fast_read(txn, observed, first, false)?;
-            read.value.iter().map(|value| (first, value)).collect::<Rows>()
+            read.iter().map(|value| (first, value)).collect::<Rows>()
         }
         _ => read_rows(server, txn, observed, (first, &successor(last)), &keys, false)
             .filter(|rows| rows.bytes() < MAX_ANSWER_BYTES)?,
