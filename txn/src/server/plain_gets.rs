@@ -1,4 +1,4 @@
-//! Serves another node's plain point reads by the [fast path](super::fast_read).
+//! Serves another node's plain point reads and draws by the [fast path](super::fast_read).
 
 use bytes::Bytes;
 use kv::ids::RangeId;
@@ -32,6 +32,15 @@ pub(super) fn try_serve(
     request: &BatchRequest,
 ) -> Option<BatchResponse> {
     let gets = &request.requests;
+    if let [Request { kind: Some(RequestKind::Draw(draw)) }] = &gets[..]
+        && draw.key.len() <= MAX_KEY_BYTES
+        && server.ranges.local_range(&draw.key)?.id() == range
+    {
+        let now = server.env.clock.now().raw();
+        let drawn = Some(Box::new(server.fast_draw(draw)?));
+        let responses = vec![Response { drawn, ..Response::default() }];
+        return Some(BatchResponse { now, responses, ..BatchResponse::default() });
+    }
     let (first, last) = (key_of(gets.first()?)?, key_of(gets.last()?)?);
     // A transaction with an anchor may have intents, which only an evaluation identifies.
     let txn = request.txn.as_ref().filter(|txn| txn.anchor.is_empty() && !request.of_past)?;
