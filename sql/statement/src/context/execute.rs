@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use futures::future::BoxFuture;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::roles::Authority;
@@ -118,7 +117,7 @@ impl StatementContext<'_> {
             && bound.is_none()
             && let Some(owner) = Box::pin(restricted::owner_for(self, plan)).await?
         {
-            return self.execute_as(owner, params, plan, mode).await;
+            return Box::pin(self.execute_as(owner, params, plan, mode)).await;
         }
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
@@ -150,24 +149,22 @@ impl StatementContext<'_> {
     }
 
     /// Runs a superuser's plan as `owner`, who needs privileges only for the code that it calls.
-    fn execute_as<'f, 'm: 'f>(
-        &'f mut self,
+    async fn execute_as(
+        &mut self,
         owner: u32,
-        params: &'f [Datum],
-        plan: &'f Plan,
-        mode: RunMode<'m>,
-    ) -> BoxFuture<'f, SqlResult<RunResult>> {
-        Box::pin(async move {
-            let restriction = restricted::Restriction::begin(self, owner).await?;
-            let exemption = match self.exemption {
-                Exemption::NamedTables => Exemption::NamedTables,
-                _ => Exemption::Delegated,
-            };
-            let mut cx = StatementContext { exemption, ..self.as_role(Some(restriction.role())) };
-            let done = cx.execute_plan(params, plan, mode).await?;
-            restriction.end(self);
-            Ok(done)
-        })
+        params: &[Datum],
+        plan: &Plan,
+        mode: RunMode<'_>,
+    ) -> SqlResult<RunResult> {
+        let restriction = restricted::Restriction::begin(self, owner).await?;
+        let exemption = match self.exemption {
+            Exemption::NamedTables => Exemption::NamedTables,
+            _ => Exemption::Delegated,
+        };
+        let mut cx = StatementContext { exemption, ..self.as_role(Some(restriction.role())) };
+        let done = cx.execute_plan(params, plan, mode).await?;
+        restriction.end(self);
+        Ok(done)
     }
 
     pub(super) fn snapshot_source(&self) -> SnapshotSource {
