@@ -33,6 +33,3 @@ SELECT count(*)
         AND f.id = g.other AND g.id = h.other AND h.id = i.other AND i.id = j.other
         AND j.id = k.other AND k.id = l.other AND l.id = m.other AND m.id = n.other
         AND n.id = o.other;
--- row-triggers
-INSERT INTO notes (small, tags)
-    SELECT 1, jsonb_build_object('rank', g) FROM generate_series(1, $1::int) g \bind ?50?
