@@ -401,6 +401,10 @@ impl Txn {
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let Ok(asked) = self.query(true, deadline).await else { return Err(TxnError::Ambiguous) };
         let mut found = status(&asked.response);
+        // This answer covers all deliveries. Another query would meet its marker, and learn nothing.
+        if found == Some(TxnStatus::Aborted) && asked.response.error.is_none() {
+            self.commit.has_sent_checks = false;
+        }
         if let Some(receipt) = receipt.filter(|_| found == Some(TxnStatus::Unrecorded)) {
             match self.sender.read_receipt(receipt, &self.state.meta.id, deadline).await? {
                 Some((ts, _)) => return Ok(Attempt::Committed(ts)),
