@@ -169,3 +169,14 @@ async fn a_one_phase_commit_removes_the_record_of_its_heartbeats_even_after_a_sp
         assert_eq!(cluster.count(Space::RangeLocal), usize::from(mutant.is_some()));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_commit_whose_next_attempt_is_lost_has_a_known_outcome() {
+    let (cluster, db) = start(None).await;
+    let txn = pushed(&db, Isolation::Serializable, false).await;
+    for fate in [SendFault::Refused(ErrorKind::RetryAt), SendFault::Lost] {
+        cluster.meet(FaultTrigger { request: "commit".into(), fate, times: 1 });
+    }
+    assert!(commit(txn, &["a", "c"]).await.is_err_and(|error| error.is_retry()));
+    assert_eq!(get(&db, "c").await, 0);
+}
