@@ -3,8 +3,8 @@
 //! A [`CatalogEditor`] resolves names, checks privileges, takes schema locks, binds definitions and
 //! writes descriptors. It can neither run a statement nor yield anything that can. A change that may
 //! come to process rows holds a [`DataEditor`], which adds the steps of backfills and of validation.
-//! None of them takes a statement or a plan. Only a statement that contains a query or fires triggers
-//! holds a [`QueryEditor`]. The statement context behind all three is private to this crate.
+//! They take expressions or the clauses of a SELECT. Only a statement that contains a query or fires
+//! triggers holds a [`QueryEditor`]. The statement context behind them is private to this crate.
 
 use std::sync::Arc;
 
