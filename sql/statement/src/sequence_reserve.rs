@@ -20,10 +20,13 @@ use crate::sequence_steps::{Request, draw, return_stock, top_up};
 /// can set another number.
 const BUSY_STREAK: u64 = 8;
 /// In a cluster, the call that brings a stock down to this size has it refilled in the background. The
-/// rest serves the calls meanwhile. With a much higher number, a value would cost over 0.05 entries.
+/// rest serves the calls meanwhile.
 pub(crate) const LOW_STOCK: u64 = 10;
-/// The most values that a crash skips, as in PostgreSQL.
-const MAX_STOCK: u64 = 32;
+/// A crash of PostgreSQL skips as many values.
+const FIRST_STOCK: u64 = 32;
+/// After this many calls, the stock grows, unless the cluster has set `sequence.busy_after`.
+const SUSTAINED_STREAK: u64 = 128;
+const MAX_STOCK: u64 = 256;
 /// The most other sequences that share a refill's commit.
 const MAX_SHARING: usize = 15;
 
@@ -31,22 +34,22 @@ const MAX_SHARING: usize = 15;
 #[derive(Clone, Copy)]
 pub(crate) struct Policy {
     pub(crate) size: u64,
+    /// The size under sustained use.
+    max_size: u64,
     idle: Duration,
     is_single_node: bool,
 }
 
 impl Policy {
     pub(crate) fn new(is_single_node: bool, definition: &SequenceDescriptor) -> Policy {
-        if is_single_node {
-            return Policy { size: MAX_STOCK, idle: Duration::from_millis(100), is_single_node };
-        }
         // A failover must not use up a short sequence.
         let values = definition.max.abs_diff(definition.min) / definition.increment.unsigned_abs();
-        Policy {
-            size: (values / 1_000).min(MAX_STOCK),
-            idle: Duration::from_secs(2),
-            is_single_node,
-        }
+        let max_size = (values / 1_000).min(MAX_STOCK);
+        let (size, idle) = match is_single_node {
+            true => (FIRST_STOCK, Duration::from_millis(100)),
+            false => (max_size.min(FIRST_STOCK), Duration::from_secs(2)),
+        };
+        Policy { size, max_size: max_size.max(size), idle, is_single_node }
     }
 }
 
@@ -77,13 +80,10 @@ impl Reserves {
         self.uses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a call, and returns whether its sequence is busy.
-    pub(crate) fn note_call(&self, request: &Request, policy: Policy) -> bool {
+    /// Counts a call, adapts the policy's size, and returns whether its sequence is busy.
+    pub(crate) fn note_call(&self, request: &Request, policy: &mut Policy) -> bool {
         let (key, now) = ((request.database, request.id), self.env.clock.monotonic());
-        let busy_after = match policy.is_single_node {
-            true => None,
-            false => SEQUENCE_BUSY_AFTER.number(&self.db.settings().values()),
-        };
+        let busy_after = SEQUENCE_BUSY_AFTER.number(&self.db.settings().values());
         let mut uses = self.uses();
         if !uses.contains_key(&key) {
             uses.retain(|_, used| now < used.idle_at || used.refill.is_some());
@@ -91,8 +91,11 @@ impl Reserves {
         let used = uses.entry(key).or_default();
         used.streak = if now < used.idle_at { used.streak + 1 } else { 0 };
         used.idle_at = now + policy.idle;
+        if busy_after.is_none() && used.streak >= SUSTAINED_STREAK {
+            policy.size = policy.max_size;
+        }
         used.call = Some(Request { ahead: policy.size, stamp: None, ..*request });
-        used.streak >= busy_after.unwrap_or(BUSY_STREAK)
+        used.streak >= busy_after.filter(|_| !policy.is_single_node).unwrap_or(BUSY_STREAK)
     }
 
     /// Returns the last calls of the other sequences that are in use in a request's database.

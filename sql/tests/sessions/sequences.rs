@@ -182,7 +182,7 @@ async fn all_nodes_draw_consecutive_values_from_one_stock() {
     ok(&mut sessions[0], "create sequence s").await;
     let last = make_busy(&mut sessions[0], 1).await;
     let before = cluster.sent().len();
-    for value in last + 1..last + 300 {
+    for value in last + 1..last + 1_000 {
         assert_eq!(take(&mut sessions[value as usize % 2], NEXT).await, [value]);
         pause(1).await;
     }
@@ -190,8 +190,9 @@ async fn all_nodes_draw_consecutive_values_from_one_stock() {
     let is_state = |key: &[u8]| key[0] == sql::row::DATA_PREFIX;
     let writes =
         requests.filter(|it| matches!(&it.kind, Some(RequestKind::Put(put)) if is_state(&put.key)));
-    // Each refill adds 22 values, which is less than 0.05 entries for each.
-    assert_eq!(writes.count(), 13);
+    // Refills add 22 values until a node has had 128 calls, and then 246.
+    let refills = writes.count();
+    assert!((13..=16).contains(&refills), "{refills}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -597,11 +597,11 @@ impl<'a> StatementSequences<'a> {
         txn: &mut Txn,
         request: &mut Request,
         needed: u64,
-        policy: Policy,
+        mut policy: Policy,
     ) -> SqlResult<Option<i64>> {
         let reserves = &self.engine.sequence_reserves;
         let is_first = !self.taken().contains_key(&request.id);
-        if is_first && reserves.note_call(request, policy) {
+        if is_first && reserves.note_call(request, &mut policy) {
             request.ahead = policy.size;
         }
         request.may_draw = request.size <= needed;
