@@ -26,8 +26,8 @@ const TRAINING: &[(&str, &str, &str)] = &[
 ];
 
 /// Builds an instrumented binary, trains it, and builds again. Returns the second binary.
-pub(crate) fn build(root: &Path) -> Result<PathBuf> {
-    let (merger, directory) = (profile_merger()?, target_dir().join("guided"));
+pub(crate) fn build(root: &Path, merger: &Path) -> Result<PathBuf> {
+    let directory = target_dir().join("guided");
     let training = directory.join("training");
     if training.exists() {
         fs::remove_dir_all(&training)?;
@@ -42,7 +42,7 @@ pub(crate) fn build(root: &Path) -> Result<PathBuf> {
 }
 
 /// Finds `llvm-profdata`, which must have the major version of the compiler's LLVM.
-fn profile_merger() -> Result<PathBuf> {
+pub(crate) fn profile_merger() -> Result<PathBuf> {
     let version = rustc("-vV")?;
     let major = version.split("LLVM version: ").nth(1).and_then(|rest| rest.split('.').next());
     let major = major.ok_or("rustc does not use LLVM")?;
@@ -69,6 +69,7 @@ fn compile(root: &Path, directory: &Path, flag: &str) -> Result<PathBuf> {
 /// Runs the workloads on all nodes. The clients' own counts go to `discarded`.
 fn train(server: Server, binary: &Path, discarded: &Path) -> Result<()> {
     let urls = server.urls();
+    server.root.sql(include_str!("guided.sql"))?;
     for (name, scale, flags) in TRAINING {
         for line in [format!("init {name} --scale={scale}"), format!("run {name} {flags}")] {
             let mut client = server.root.command(binary);

@@ -103,7 +103,13 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "package" => {
             let mut options = package::Options::parse(root, args)?;
             if options.needs_build {
-                options.binary = guided::build(root)?;
+                match guided::profile_merger() {
+                    Ok(merger) => options.binary = guided::build(root, &merger)?,
+                    Err(why) => {
+                        eprintln!("warning: building without profile-guided optimization: {why}");
+                        prepare()?;
+                    }
+                }
             }
             package::build(root, &options)
         }

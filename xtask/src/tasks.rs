@@ -157,7 +157,7 @@ const BENCHMARKS: &[Task] = &[
 
 #[rustfmt::skip]
 const PACKAGING: &[Task] = &[
-    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[]),
+    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[BUILD]),
     task("check-packages", "Install the packages and run the examples (needs psql): [STEP...] [--binary FILE] [--packages DIR]", &[BUILD]),
     task("check-deploy", "Compose and Kubernetes schemas (needs check-jsonschema, kubernetes-validate)", &[
         "check-jsonschema --builtin-schema vendor.compose-spec cli/packaging/compose.yaml",
