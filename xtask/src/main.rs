@@ -102,7 +102,7 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "node" => node::run(args),
         "package" => {
             let mut options = package::Options::parse(root, args)?;
-            if options.needs_build {
+            if options.needs_build && std::env::var_os("MERIDIAN").is_none() {
                 match guided::profile_merger() {
                     Ok(merger) => options.binary = guided::build(root, &merger)?,
                     Err(why) => {
