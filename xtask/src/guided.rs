@@ -1,7 +1,5 @@
 //! Builds the binary with profile-guided optimization.
 
-#![expect(clippy::disallowed_methods, reason = "profiles are real files")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
