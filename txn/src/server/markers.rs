@@ -8,9 +8,9 @@
 //! - MARKERS-1. A blocking marker blocks forever. The next leaseholder either receives the markers
 //!   ([`super::summary`]) or uses its lease start, which is above them, as a low-water mark. (A
 //!   range's first lease needs none.) Only the serving leaseholder may therefore set markers.
-//! - MARKERS-2. A blocking marker with an owner means that the transaction committed in one phase.
-//!   The owner field holds the commit timestamp, which may be below the marker's. A marker without
-//!   an owner says only that the outcome can no longer change.
+//! - MARKERS-2. A blocking marker's owner is the outcome of a one-phase commit: its timestamp, which
+//!   may be below the marker's, or [`FAILED`]. A marker without an owner says only that the outcome
+//!   can no longer change.
 //! - MARKERS-3. A lease transfer raises the low-water mark over the markers that do not fit in its
 //!   summary. Lock holders without a marker are exempt from that mark until they get one or the
 //!   lease ends.
@@ -28,6 +28,8 @@ use crate::concurrency::TimestampCache;
 use crate::sync::Mutex;
 
 const CAPACITY: usize = 100_000;
+/// Earlier releases ignore an owner that is not as long as a timestamp.
+static FAILED: Bytes = Bytes::from_static(b"f");
 
 /// The markers of a node.
 #[derive(Debug)]
@@ -74,6 +76,17 @@ impl Markers {
     /// The record must never be created, provided that `ts` is at least the transaction's `min_ts`.
     pub(super) fn refuse(&self, anchor: &[u8], id: &[u8], ts: Timestamp) {
         self.mark(&record_key(anchor, id), ts, None);
+    }
+
+    /// Like [`Markers::refuse`], for a caller that has found [`Creation::Allowed`] under the record's
+    /// latch, which proves that no one-phase commit has happened.
+    pub(super) fn fail(&self, anchor: &[u8], id: &[u8], ts: Timestamp) {
+        self.mark(&record_key(anchor, id), ts, Some(&FAILED));
+    }
+
+    /// Returns whether the transaction's marker stems from [`Markers::fail`].
+    pub(super) fn has_failed(&self, anchor: &[u8], id: &[u8]) -> bool {
+        self.cache.max(&record_key(anchor, id)).1.as_ref() == Some(&FAILED)
     }
 
     /// The transaction committed in one phase at `ts`.

@@ -769,7 +769,7 @@ impl ServerState {
             Creation::Committed(ts) => return Ok(Ok(committed_answers(request, ts))),
             Creation::Refused => {}
             Creation::Allowed => {
-                self.markers.refuse(&txn.anchor, &txn.id, access.ts);
+                self.markers.fail(&txn.anchor, &txn.id, access.ts);
             }
         }
         Ok(Err(error))

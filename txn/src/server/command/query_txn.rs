@@ -36,8 +36,10 @@ impl Command for QueryTxn {
                     return Ok(answer(committed_record(ts)));
                 }
                 // If the markers already refuse the record, an earlier leaseholder may have
-                // committed the transaction, and the outcome stays unknown.
-                self.settle && markers.creation(anchor, id, self.min_ts) == Creation::Allowed
+                // committed the transaction, and the outcome stays unknown, unless it was given up here.
+                self.settle
+                    && (markers.has_failed(anchor, id)
+                        || markers.creation(anchor, id, self.min_ts) == Creation::Allowed)
             }
         };
         if !can_settle {

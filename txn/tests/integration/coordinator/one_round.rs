@@ -180,3 +180,12 @@ async fn a_refused_commit_whose_next_attempt_is_lost_has_a_known_outcome() {
     assert!(commit(txn, &["a", "c"]).await.is_err_and(|error| error.is_retry()));
     assert_eq!(get(&db, "c").await, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_whose_refusal_is_lost_has_a_known_outcome() {
+    let (cluster, db) = start(None).await;
+    let txn = pushed(&db, Isolation::Serializable, true).await;
+    cluster.meet(FaultTrigger { request: "commit".into(), fate: SendFault::Unanswered, times: 1 });
+    assert!(commit(txn, &["c"]).await.is_err_and(|error| error.is_retry()));
+    assert_eq!(get(&db, "c").await, 0);
+}
