@@ -11,7 +11,8 @@ use txn::db::Txn;
 use crate::authorized::Authorized;
 use crate::context::{ExecContext, Run, Shared};
 use crate::direct::{MAX_SHORT_BYTES, has_one_row};
-use crate::op::{open_subplan, write_each};
+use crate::op::{announce_nextval, open_subplan, write_each};
+use crate::write::input_of;
 
 /// True if a plan inserts exactly one row or fails, and neither that row nor the error depends on
 /// when it runs or on the rows after it.
@@ -66,6 +67,12 @@ pub async fn run_repeated(
     let lists: Vec<&[Datum]> = ctx.params.chunks(width).collect();
     let mut shared = Shared::new(ctx.eval.memory.clone(), open_subplan);
     let mut run = Run { txn, ctx, shared: &mut shared, outer: Vec::new() };
+    let mut input = input_of(&plan.root)?;
+    loop {
+        input.exprs(&mut |expr| announce_nextval(expr, lists.len(), &run));
+        let Node::Project(project) = input else { break };
+        input = &*project.input;
+    }
     let mut done = 0;
     while done < lists.len() {
         ctx.eval.interrupt.check()?;

@@ -60,6 +60,7 @@ use sql_values::stack::{GrowStack, grow_stack};
 
 pub(crate) use self::cte_scan::{advance as advance_cte, finish_writes};
 pub(crate) use self::one_row::one_row;
+pub(crate) use self::parts::announce_nextval;
 use self::write::Write;
 pub(crate) use self::write::{complete_write, start_on_demand, write_each};
 use crate::batch::{Batch, BatchBuilder};

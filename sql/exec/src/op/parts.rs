@@ -122,7 +122,7 @@ async fn columns_of<'e>(
 }
 
 /// Lets the sequence of a possibly cast `nextval` call reserve the values of `rows` rows at once.
-pub(super) fn announce_nextval(mut expr: &Expr, rows: usize, run: &Run<'_>) {
+pub(crate) fn announce_nextval(mut expr: &Expr, rows: usize, run: &Run<'_>) {
     while let Expr::Call { function, args, .. } = expr
         && let [argument] = args.as_slice()
     {
