@@ -270,14 +270,17 @@ async fn every_change_reaches_a_statement_whose_checks_have_passed() {
 async fn a_reference_to_a_primary_key_costs_less_than_its_query() {
     let (_cluster, engine) = node().await;
     let client = &mut session(&engine);
-    ok(client, "create table free (t bigint); create table child (t bigint references t)").await;
+    let schema = "create table child (t bigint references t);
+        create table exact (id numeric primary key); insert into exact select id from t;
+        create table converted (t bigint references exact)";
+    ok(client, schema).await;
     assert_eq!(super::state(client, "insert into child values (1), (601)").await, "23503");
     assert_eq!(super::state(client, "insert into child values (4294967297)").await, "23503");
     ok(client, "begin isolation level read committed").await;
-    let plain = allocations(client, "insert into free values ($1)").await;
-    let query = allocations(client, "select 1 from t where id = $1 + 10 for key share").await;
+    // A reference that needs a cast is checked by a query.
+    let queried = allocations(client, "insert into converted values ($1)").await;
     let checked = allocations(client, "insert into child values ($1)").await;
-    assert!(checked < plain + query, "{checked} against {plain} and {query}");
+    assert!(checked + 15 < queried, "{checked} against {queried}");
     let lock = "select 1 from t where id = 20 for update nowait";
     assert_eq!(super::state(&mut session(&engine), lock).await, "55P03");
 }
