@@ -278,6 +278,9 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> anyhow::Result<bool> {
 fn run_watched(options: &SeedOptions) -> SeedOutcome {
     let (seed, mutant) = (options.seed, options.mutant);
     let through = options.through().name();
+    if options.is_long() {
+        eprintln!("seed {seed} simulates eight hours, which takes minutes");
+    }
     let _running = watch(MAX_SEED, move || {
         let mutant = mutant.map_or(String::new(), |mutant| format!(" with {}", mutant.name()));
         println!(

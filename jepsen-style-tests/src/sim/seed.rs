@@ -164,6 +164,14 @@ impl SeedOptions {
         self.workloads.is_none() && self.mutant.is_none() && self.level.is_none() && !self.grows
     }
 
+    /// True if the seed simulates hours. Explicit workloads and mutant searches skip them.
+    pub fn is_long(&self) -> bool {
+        settings::is_long(self.seed)
+            && self.is_plain()
+            && self.duration == DURATION
+            && matches!(self.parts, Parts::All | Parts::Unobserved)
+    }
+
     fn has_drills(&self) -> bool {
         let is_whole =
             self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
@@ -462,8 +470,7 @@ async fn run_workloads(
     let (seed, through) = (options.seed, options.through());
     let mut violations = Vec::new();
 
-    // Explicit workloads and mutant searches skip the night.
-    let is_long = settings::is_long(seed) && options.is_plain() && options.duration == DURATION;
+    let is_long = options.is_long();
     let (workloads, model) = (options.chosen_workloads(), options.model());
     let loads = {
         let cluster = cluster.clone();
