@@ -140,7 +140,7 @@ fn the_code_of_a_plain_role_gains_no_rights_in_either_server() {
     let late = vec![(servers.source.url.clone(), late)];
     servers.proxy.plan(&["phase = 'pause'"], Fault::Interfere(late));
     let output = servers.migrate(&["--cutover", "--max-pause", "5m"]).exits_with(1);
-    assert!(output.contains("late was added"), "{output}");
+    assert!(output.contains("table public.derived was altered"), "{output}");
     servers.in_source("DROP INDEX late");
 
     // These changes arrive by the stream, and the pause verifies them by key.
