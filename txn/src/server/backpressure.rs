@@ -23,6 +23,9 @@ const BULK_BYTES: usize = 64 << 10;
 const DELAY_MAX: Duration = Duration::from_millis(500);
 /// Like [`DELAY_MAX`], for the wait for compactions.
 const CONGESTION_DELAY_MAX: Duration = Duration::from_secs(5);
+/// Like [`DELAY_MAX`], for the wait for the previous run of intents. Once that wait expires, runs pile up
+/// ahead of the range's other writes. All three delays together stay below a request's timeout.
+const ENGINE_DELAY_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Waits for the split if the batch is a bulk write. The caller must hold no latches.
@@ -85,15 +88,17 @@ impl LastRun {
     ) {
         let Some(run) = run_of(batch) else { return };
         let mut awaited = Some(Bytes::copy_from_slice(&run.start));
+        let mut limit = DELAY_MAX;
         // A transaction sends no more intents until it has this answer. It therefore waits only
         // for the previous run, and the next one is evaluated while the engine applies this one.
         if matches!(batch.requests[0].kind, Some(RequestKind::PutRun(_))) {
             std::mem::swap(&mut awaited, &mut *self.0.lock().expect("lock poisoned"));
+            limit = ENGINE_DELAY_MAX;
         }
         if let Some(start) = awaited {
             let end = kv::keys::successor(&start);
             let released = latches.acquire(vec![LatchSpan { start, end, write: false }]);
-            Box::pin(clock.timeout(DELAY_MAX, released)).await;
+            Box::pin(clock.timeout(limit, released)).await;
         }
     }
 }
@@ -103,5 +108,30 @@ fn run_of(batch: &BatchRequest) -> Option<&Run> {
         Some(RequestKind::Ingest(ingest)) => Some(&ingest.run),
         Some(RequestKind::PutRun(writes)) => Some(&writes.run),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{Put, PutRun, Request};
+    use crate::testing::LocalCluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_run_waits_for_a_previous_one_that_takes_seconds() {
+        let (cluster, latches) = (LocalCluster::new(), Latches::default());
+        let (clock, last) = (&cluster.env.clock, LastRun::default());
+        let [first, second] = ["a", "b"].map(|key| {
+            let run = PutRun::of(&[Put { key: key.into(), ..Put::default() }], false).unwrap();
+            let requests = vec![Request { kind: Some(RequestKind::PutRun(Box::new(run))) }];
+            BatchRequest { requests, ..BatchRequest::default() }
+        });
+        let span = LatchSpan { start: "a".into(), end: "b".into(), write: true };
+        let unapplied = latches.acquire(vec![span]).await;
+        last.await_engine(&latches, clock, &first).await;
+        let mut answer = Box::pin(last.await_engine(&latches, clock, &second));
+        assert!(clock.timeout(Duration::from_secs(2), &mut answer).await.is_none());
+        drop(unapplied);
+        assert!(clock.timeout(POLL, answer).await.is_some());
     }
 }
