@@ -133,6 +133,18 @@ fn only_a_wait_for_an_unfinished_statement_on_several_rows_is_undefined() {
 }
 
 #[test]
+fn a_delay_does_not_hide_a_wait_for_an_unfinished_statement() {
+    let ours = |wait| beside(&format!("DELETE -> A+2 23502; C: INSERT -> {wait}+1 23505"));
+    let theirs = [
+        &beside("DELETE -> 23502; C: INSERT -> 23505")[..],
+        "A: BEGIN; A: UPDATE -> 1; C: INSERT -> 23505; A: COMMIT; B: DELETE -> 23502",
+        "A: BEGIN; A: UPDATE -> 1; A: COMMIT; B: DELETE -> 23502; C: INSERT",
+    ];
+    assert_eq!(verdict(&ours("B"), &theirs), Verdict::Undefined(3));
+    assert_eq!(kind(verdict(&ours("A"), &theirs)), "23505 instead of success");
+}
+
+#[test]
 fn a_lock_has_one_holder_until_it_is_released() {
     let is_found = |rest: &str, has_faults| {
         let text = format!("A: BEGIN; A: SAVEPOINT s; A: SELECT FOR SHARE -> 1; {rest}");

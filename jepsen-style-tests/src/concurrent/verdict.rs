@@ -47,6 +47,8 @@ pub(super) type Reference<'a> = &'a mut dyn FnMut(Vec<Step>, &[usize]) -> Result
 struct Amendments {
     /// Steps that are sent at the end of a later turn.
     delays: BTreeMap<usize, usize>,
+    /// Those of them that failed at once without the delay, and with Meridian's error.
+    failed: BTreeSet<usize>,
     /// Steps without effect whose answers are already verified.
     verified: BTreeSet<usize>,
 }
@@ -228,6 +230,10 @@ impl Judge<'_> {
         let (mut best, mut most, mut undecided) = (None, progress(self, theirs), None);
         for delays in choices {
             let mut amended = amendments.clone();
+            amended.failed.extend(delays.iter().map(|(at, _)| *at).filter(|at| {
+                let other = &theirs.outcomes[*at];
+                other.ended == *at && other.answer == self.ours.outcomes[*at].answer
+            }));
             amended.delays.extend(delays);
             let trace = self.replay(&amended, None)?;
             // A replay cannot show who met the locks that a delayed statement held while it waited.
@@ -311,7 +317,11 @@ impl Judge<'_> {
         }
         differing.iter().rev().copied().find(|at| {
             let (step, both) = (&self.steps[*at], [&ours[*at], &theirs.outcomes[*at]]);
-            let mut blockers = both.iter().filter_map(|it| it.blockers.get(&turn)).flatten();
+            // A delay that does not explain a step only moves its difference from the turn in which
+            // it was sent. PostgreSQL may then have failed without meeting the same locks.
+            let first = ours[*at].blockers.get(at).filter(|_| amendments.failed.contains(at));
+            let mut blockers =
+                both.iter().filter_map(|it| it.blockers.get(&turn)).chain(first).flatten();
             let hides_blocker =
                 step.avoids_waits() || ours[*at].blockers.get(&turn).is_some_and(Vec::is_empty);
             let is_victim = both.iter().any(|it| it.ended == turn && it.code() == DEADLOCK);
