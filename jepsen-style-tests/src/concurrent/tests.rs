@@ -145,6 +145,17 @@ fn a_delay_does_not_hide_a_wait_for_an_unfinished_statement() {
 }
 
 #[test]
+fn a_key_counts_as_unchanged_only_if_its_assignment_has_no_effect() {
+    let update = |rest: &str| beside(&format!("UPDATE t SET {rest}"));
+    let (ours, waited) = (update("u = 2 -> 1 @5"), update("u = 2 -> A+1 1 @6"));
+    let undone = waited.replace("COMMIT", "ROLLBACK");
+    let judge = |without: &str| verdict(&ours, &[&waited, &undone, &update(without)]);
+    assert_eq!(judge("rid = t.rid -> 1 @5"), Verdict::Alike([Allowance::UnchangedKey].into()));
+    assert_eq!(kind(judge("rid = t.rid -> 1 @7")), "missing wait");
+    assert_eq!(kind(judge("rid = t.rid -> A+1 1 @5")), "missing wait");
+}
+
+#[test]
 fn a_lock_has_one_holder_until_it_is_released() {
     let is_found = |rest: &str, has_faults| {
         let text = format!("A: BEGIN; A: SAVEPOINT s; A: SELECT FOR SHARE -> 1; {rest}");

@@ -28,6 +28,9 @@ pub(super) enum Allowance {
     /// Meridian waited less or succeeded where PostgreSQL aborted, and all its results are those of
     /// the transactions in some serial order.
     SerialOrder,
+    /// An update that assigns a key its own value does not wait for FOR KEY SHARE. PostgreSQL must
+    /// run the whole schedule alike without that assignment.
+    UnchangedKey,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -119,6 +122,17 @@ impl Judge<'_> {
             if may_be_serial && self.is_serial()? {
                 used.insert(Allowance::SerialOrder);
                 break Verdict::Alike(used);
+            }
+            if needs_no_wait && let Some(sql) = without_key_assignment(&self.steps[at].sql) {
+                let mut steps = self.steps.to_vec();
+                steps[at].sql = sql;
+                let (ours, defers_checks) = (self.ours, self.defers_checks);
+                let mut judge =
+                    Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
+                if let (Verdict::Alike(mut all), _) = judge.judge()? {
+                    all.insert(Allowance::UnchangedKey);
+                    break Verdict::Alike(all);
+                }
             }
             // The session has gone on while PostgreSQL's still waits. The early step itself stays,
             // so the next run still has to justify it.
@@ -331,6 +345,14 @@ impl Judge<'_> {
                 || is_victim && (0..PAUSER).any(has_unknown_locks)
         })
     }
+}
+
+/// Replaces a generated statement's assignment to a possible key by one without effect.
+fn without_key_assignment(sql: &str) -> Option<String> {
+    let (head, rest) = sql.split_once(" SET ")?;
+    let (column, value) = rest.split_once(" = ")?;
+    let tail = &value[value.find([' ', ',']).unwrap_or(value.len())..];
+    ["id", "grp", "u", "ref"].contains(&column).then(|| format!("{head} SET rid = t.rid{tail}"))
 }
 
 fn describe(at: usize, ours: &Outcome, theirs: &Outcome) -> Problem {
