@@ -56,6 +56,8 @@ struct Spans {
     low_water: Timestamp,
     /// Disjoint intervals by their start.
     spans: BTreeMap<Key, Interval>,
+    /// Upper bound of their timestamps.
+    latest: Timestamp,
 }
 
 /// Point reads.
@@ -247,7 +249,8 @@ impl TimestampCache {
         self.bound_of_span(start, end, since, usize::MAX)
     }
 
-    /// Returns an upper bound of [`TimestampCache::max_of_span`], visiting at most `budget` points.
+    /// Returns an upper bound of [`TimestampCache::max_of_span`], visiting at most `budget` points
+    /// and as many spans.
     pub fn bound_of_span(
         &self,
         start: &Bytes,
@@ -258,7 +261,13 @@ impl TimestampCache {
         let (start, end) = (Key::new(start), Key::new(end));
         let spans = self.spans();
         let mut max = Read::new(spans.low_water, None);
-        spans.within(&start, &end).for_each(|(_, interval)| max.merge(&interval.read));
+        for (visited, (_, interval)) in spans.within(&start, &end).enumerate() {
+            if visited == budget {
+                max.merge(&Read::new(spans.latest, None));
+                break;
+            }
+            max.merge(&interval.read);
+        }
         drop(spans);
         for points in self.points.each(ShardSet::ALL) {
             max.merge(&Read::new(points.low_water, None));
@@ -301,6 +310,7 @@ impl Spans {
 
     /// Finds and trims the overlapping intervals in one descent, from the last to the first.
     fn add(&mut self, start: Key, end: Key, read: Read) {
+        self.latest = self.latest.max(read.ts);
         let (mut added, mut removed) = (Vec::new(), Vec::new());
         // The end of the part that no interval has taken yet.
         let mut until = end.clone();

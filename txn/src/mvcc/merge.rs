@@ -18,6 +18,8 @@ const FIRST_CREDIT: usize = 16;
 const MAX_CREDIT: usize = 256;
 /// The keys that are looked up before the next scan. It doubles while scans end early.
 const FIRST_LOOKUPS: usize = 32;
+/// A scan that answers this many keys has paid for its seek.
+const RUN_KEYS: usize = 12;
 
 /// Calls `found`, in order, with the position and the stored value of each key that has an entry in
 /// `space`, until it breaks. Returns the number of keys examined. The keys must strictly ascend.
@@ -51,7 +53,12 @@ pub(crate) fn find_each(
         if !is_sparse {
             return Ok(if is_stopped { at } else { keys.len() });
         }
-        lookups = if at - from < FIRST_LOOKUPS { 2 * lookups } else { FIRST_LOOKUPS };
+        // The keys after a run, as in the next table of a commit, are probably another run.
+        if at - from >= RUN_KEYS {
+            lookups = FIRST_LOOKUPS;
+            continue;
+        }
+        lookups *= 2;
         for key in keys.iter().skip(at).take(lookups) {
             at += 1;
             if let Some(stored) = snapshot.get(space, key, &[])?
