@@ -121,12 +121,17 @@ pub struct RowsBuilder {
     last: usize,
 }
 
+/// The least capacity of a [`RowsBuilder`] that has rows.
+const FIRST_BYTES: usize = 256;
+
 impl RowsBuilder {
     /// Appends a row. Key and value are below 4 GiB (`MAX_KEY_BYTES`, `MAX_VALUE_BYTES`).
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
         self.last = self.packed.len();
         self.len += 1;
-        self.packed.reserve(HEAD + key.len() + value.len());
+        // Most pages have a few small rows, which then need one allocation.
+        let least = if self.last == 0 { FIRST_BYTES } else { 0 };
+        self.packed.reserve((HEAD + key.len() + value.len()).max(least));
         let lengths = key.len() as u64 | ((value.len() as u64) << u32::BITS);
         self.packed.extend_from_slice(&lengths.to_le_bytes());
         self.packed.extend_from_slice(key);

@@ -62,7 +62,7 @@ impl Interpreter<'_, '_> {
             at,
             text: text.clone(),
             plan: plan.clone(),
-            params: Vec::new(),
+            params: Vec::with_capacity(width * MAX_ROWS / 4),
             width,
             bytes: 0,
         });
