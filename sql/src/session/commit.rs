@@ -59,6 +59,7 @@ impl Session {
                 let mut open = open;
                 let dead = !open.txn.take_survived_deadlock() && error.is_retryable();
                 let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
+                self.failed_without_savepoint = open.depth() == 0;
                 if dead || open.release_after_error() {
                     self.schema_locks.clear();
                     open.catalog.set_schema_locks(&self.schema_locks);
@@ -83,7 +84,7 @@ impl Session {
             }
         }
         if std::mem::take(&mut self.running.has_left_block) {
-            self.state = State::Failed(None);
+            (self.state, self.failed_without_savepoint) = (State::Failed(None), false);
         }
         if self.statements.settle() || self.resources.advisory.has_changed_session() {
             self.forbid_scope_retry();

@@ -203,6 +203,8 @@ pub struct Session {
     retry: RetryState,
     calls: CallHistory,
     horizon: horizon::HorizonChoice,
+    /// The block that failed last had no savepoint.
+    failed_without_savepoint: bool,
     /// Set for a client of a node that allows fault injection.
     faults: Option<Box<faults::SessionFaults>>,
     running: RunningStatement,
@@ -263,6 +265,7 @@ impl Session {
             retry: RetryState::default(),
             calls: CallHistory::default(),
             horizon: horizon::HorizonChoice::default(),
+            failed_without_savepoint: false,
             faults: None,
             running: RunningStatement { started, ..RunningStatement::default() },
             slots: replication::SessionSlots::new(audit_log.clone()),

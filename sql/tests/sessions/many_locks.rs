@@ -269,3 +269,18 @@ async fn a_lookup_pairs_no_reinserted_row_with_old_partners() {
         assert_eq!(ok(second, "select n from t").await[0], "12", "{write}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_aborted_block_reports_a_savepoint_that_it_never_had() {
+    let engine = engine(&LocalCluster::new());
+    let [client, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(client, TABLES).await;
+    for (savepoint, expected) in [("", "3B001"), ("savepoint s;", "40001")] {
+        let update = "update p set n = n + 1 where id = 1";
+        ok(client, &format!("begin; {savepoint} select n from p where id = 1")).await;
+        ok(other, update).await;
+        assert_eq!(state(client, update).await, "40001");
+        assert_eq!(state(client, "rollback to s").await, expected);
+        ok(client, "rollback").await;
+    }
+}

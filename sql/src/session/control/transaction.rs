@@ -281,6 +281,10 @@ async fn rollback_to(
             }
             savepoint
         }
+        State::Failed(None) if session.failed_without_savepoint => {
+            let text = format!("savepoint \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, text));
+        }
         // No savepoint can recover an aborted transaction, as after a serialization failure.
         State::Failed(None) => {
             let text = "the transaction has ended and cannot go back to a savepoint";
