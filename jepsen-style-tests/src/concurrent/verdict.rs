@@ -13,6 +13,8 @@ use super::trace::{DEADLOCK, Failure, Outcome, Problem, Trace};
 
 /// The most serial orders that are tried.
 const MAX_ORDERS: usize = 60;
+/// The columns that a generated schema may use in keys.
+const KEY_COLUMNS: [&str; 4] = ["id", "grp", "u", "ref"];
 /// Stands in for a statement that failed.
 const FAIL: &str = "SELECT 1 / 0";
 
@@ -28,7 +30,7 @@ pub(super) enum Allowance {
     /// Meridian waited less or succeeded where PostgreSQL aborted, and all its results are those of
     /// the transactions in some serial order.
     SerialOrder,
-    /// An update that assigns a key its own value does not wait for FOR KEY SHARE. PostgreSQL must
+    /// An update that assigns a key its own value is compatible with FOR KEY SHARE. PostgreSQL must
     /// run the whole schedule alike without that assignment.
     UnchangedKey,
 }
@@ -123,15 +125,24 @@ impl Judge<'_> {
                 used.insert(Allowance::SerialOrder);
                 break Verdict::Alike(used);
             }
-            if needs_no_wait && let Some(sql) = without_key_assignment(&self.steps[at].sql) {
+            // Either the update or FOR KEY SHARE may be the one that waits on PostgreSQL.
+            let is_share = is_sooner && self.steps[at].sql.contains("FOR KEY SHARE");
+            for update in (0..=at).filter(|it| if *it == at { needs_no_wait } else { is_share }) {
+                let Some(sql) = without_key_assignment(&self.steps[update].sql) else { continue };
+                // An earlier update may be rolled back, so only its text shows that the key stays.
+                let is_own =
+                    |key: &str| self.steps[update].sql.contains(&format!("{key} = t.{key},"));
+                if update < at && !KEY_COLUMNS.into_iter().any(is_own) {
+                    continue;
+                }
                 let mut steps = self.steps.to_vec();
-                steps[at].sql = sql;
+                steps[update].sql = sql;
                 let (ours, defers_checks) = (self.ours, self.defers_checks);
                 let mut judge =
                     Judge { steps: &steps, ours, defers_checks, reference: &mut *self.reference };
                 if let (Verdict::Alike(mut all), _) = judge.judge()? {
                     all.insert(Allowance::UnchangedKey);
-                    break Verdict::Alike(all);
+                    return Ok((Verdict::Alike(all), theirs));
                 }
             }
             // The session has gone on while PostgreSQL's still waits. The early step itself stays,
@@ -352,7 +363,7 @@ fn without_key_assignment(sql: &str) -> Option<String> {
     let (head, rest) = sql.split_once(" SET ")?;
     let (column, value) = rest.split_once(" = ")?;
     let tail = &value[value.find([' ', ',']).unwrap_or(value.len())..];
-    ["id", "grp", "u", "ref"].contains(&column).then(|| format!("{head} SET rid = t.rid{tail}"))
+    KEY_COLUMNS.contains(&column).then(|| format!("{head} SET rid = t.rid{tail}"))
 }
 
 fn describe(at: usize, ours: &Outcome, theirs: &Outcome) -> Problem {
