@@ -29,6 +29,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{self, Either};
+use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
@@ -55,6 +56,8 @@ const REPORT: Duration = Duration::from_secs(1);
 /// Maximum transactions pushed per round.
 const PUSHES_MAX: usize = 32;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a push follows a split or a merge.
+const MOVED_PAUSE: Duration = Duration::from_millis(5);
 
 /// The conflict that a request waits on.
 struct AwaitedConflict<'a> {
@@ -509,10 +512,17 @@ impl ServerState {
     /// Sends a batch to the range of a key, and returns the response to its last request.
     pub(super) async fn send(&self, key: Bytes, request: BatchRequest) -> Option<Response> {
         let deadline = self.env.clock.monotonic() + PUSH_TIMEOUT;
-        let descriptor = self.routing.lookup(key, deadline).await.ok()?;
-        let sent = self.routing.send(descriptor, Arc::new(request), true, deadline);
-        let (mut answer, _) = sent.await.ok()?;
-        answer.responses.pop()
+        let request = Arc::new(request);
+        loop {
+            let descriptor = self.routing.lookup(key.clone(), deadline).await.ok()?;
+            match self.routing.send(descriptor, request.clone(), true, deadline).await {
+                Ok((mut answer, _)) => return answer.responses.pop(),
+                // Without an answer, SKIP LOCKED and NOWAIT would take a finished holder for live.
+                Err(SendError::Moved) if self.env.clock.monotonic() < deadline => {}
+                Err(_) => return None,
+            }
+            self.env.clock.sleep(MOVED_PAUSE).await;
+        }
     }
 
     /// Returns whether the holder is known to be finished. For a locking request, also resolves its
