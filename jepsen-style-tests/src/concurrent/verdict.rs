@@ -353,6 +353,9 @@ impl Judge<'_> {
             blockers.any(|session| *session == PAUSER || has_unknown_locks(*session))
                 || hides_blocker
                     && (0..PAUSER).any(|it| it != step.session && has_unknown_locks(it))
+                // The plan decides whether a row is skipped before the pause or after it.
+                || step.sql.contains("SKIP LOCKED")
+                    && ours[*at].blockers.values().flatten().any(|session| *session == PAUSER)
                 || is_victim && (0..PAUSER).any(has_unknown_locks)
         })
     }
