@@ -9,9 +9,9 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::{Instant, sleep};
 use txn::api::RequestKind;
-use txn::db::{Config, Db, TxnOptions};
+use txn::db::{Config, Db, RowLock, TxnOptions, WaitPolicy};
 use txn::feed::FeedOptions;
-use txn_testing::{CrashableScope, LocalCluster, ProposalFault};
+use txn_testing::{CrashableScope, FaultTrigger, LocalCluster, ProposalFault, SendFault};
 
 use super::end_to_end::{bytes, db, get, number};
 
@@ -256,4 +256,14 @@ async fn a_carried_resolution_is_part_of_its_carrier() {
         set(&db, &["x"]).await;
         assert_eq!(cluster.count(Space::Lock), if mutant.is_none() { 0 } else { 2 });
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn skip_locked_finds_a_committed_row_although_its_push_meets_a_split() {
+    let (cluster, db) = deferred(LocalCluster::with_splits(&["m"])).await;
+    let fate = SendFault::Cut("a".into());
+    cluster.meet(FaultTrigger { request: "other".into(), fate, times: 1 });
+    let lock = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+    let mut txn = db.begin(TxnOptions::default());
+    assert_eq!(txn.get_locked("z".into(), lock).await, Ok(Some(bytes(1))));
 }
