@@ -284,3 +284,19 @@ async fn an_aborted_block_reports_a_savepoint_that_it_never_had() {
         ok(client, "rollback").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_bulk_change_does_not_wait_for_a_stored_insert() {
+    let cluster = LocalCluster::new();
+    let engine = configured(&cluster, Config { erase_from: 1, ..Config::default() });
+    let [open, bulk] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(open, TABLES).await;
+    ok(open, "create table t (id int primary key, n int); insert into t values (1, 0)").await;
+    // Deleting a referenced key stores the block's writes.
+    ok(open, "begin isolation level read committed; insert into t values (2, 0)").await;
+    ok(open, "delete from p where id = 1").await;
+    ok(bulk, "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'").await;
+    ok(bulk, "update t set n = 1 where n = 0").await;
+    ok(open, "commit").await;
+    assert_eq!(ok(open, "select n from t order by id").await[..2], ["1", "0"]);
+}

@@ -7,9 +7,9 @@ use std::time::Duration;
 use kv::clock::Timestamp;
 use kv::version::Gate;
 
-use super::Txn;
 use super::error::TxnError;
 use super::sender::{Answer, request};
+use super::{Isolation, Txn};
 use crate::api::{Heartbeat, RequestKind};
 
 impl Txn {
@@ -19,11 +19,17 @@ impl Txn {
         std::mem::replace(&mut self.statement.awaits_writers, awaits)
     }
 
+    /// Lets validated reads pass intents at READ COMMITTED, where a scan must not wait for rows that
+    /// it does not lock. The caller must be able to retry the transaction.
+    pub fn pass_writers(&mut self, passes: bool) {
+        self.statement.passes_writers = passes && self.isolation == Isolation::ReadCommitted;
+    }
+
     /// Returns whether the next plain read may pass intents. A read that the commit validates at
     /// every isolation level waits, because the writer's commit would invalidate it.
     pub(super) fn may_pass(&self) -> bool {
         !self.statement.awaits_writers
-            && !self.statement.validates_reads
+            && (!self.statement.validates_reads || self.statement.passes_writers)
             && self.version().is_active(Gate::ReaderPush)
     }
 

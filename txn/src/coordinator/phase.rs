@@ -43,6 +43,8 @@ impl Phase {
 /// How the current statement reads. A rollback or a restart resets it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct StatementMode {
+    /// Even validated reads pass the intents of open transactions.
+    pub(super) passes_writers: bool,
     /// Plain reads see the transaction's own writes only up to this sequence number.
     pub(super) pinned: Option<u32>,
     /// The commit validates new reads at every isolation level.

@@ -99,7 +99,9 @@ pub(super) async fn try_delete(
     let Some(scan) = scan else { return Ok(None) };
     run.shared.pending.drop_entries();
     let relied = run.txn.rely(true);
+    run.txn.pass_writers(true);
     let count = delete_all(table, narrowed(scan), run).await;
+    run.txn.pass_writers(false);
     run.txn.rely(relied);
     let count = count?;
     let uncounted = count.saturating_sub(deleted);

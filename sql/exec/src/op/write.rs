@@ -93,7 +93,9 @@ async fn write_batches(node: &Node, written: &mut WriteResult, run: &mut Run<'_>
             if let Some(update) = bulk_change::unlocked_update(node, run) {
                 run.ctx.changes.uncount_updates(update.table.id, written.affected);
                 let relied = run.txn.rely(true);
+                run.txn.pass_writers(true);
                 let count = Box::pin(update_again(update, run)).await;
+                run.txn.pass_writers(false);
                 run.txn.rely(relied);
                 written.affected = count?;
                 break;
