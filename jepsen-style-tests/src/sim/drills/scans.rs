@@ -145,6 +145,8 @@ impl Drill<'_> {
     async fn late_build(&mut self) -> Result<()> {
         let (mut older, before) = (self.begin(), self.rows);
         older.get(left(0)).await?;
+        // The commit horizon may be ahead of the gateway's clock, which dates the insert.
+        self.gateway.env().clock.reach(older.read_ts()).await;
         self.insert(vec![left(1)]).await?;
         expect_rows(&mut older, before).await?;
         self.check().await
@@ -247,6 +249,7 @@ impl Drill<'_> {
         let (mut txn, before) = (self.begin(), self.rows);
         let count = Count::begin(&mut txn).await?;
         self.gateway.router().split(right(10)).await?;
+        self.gateway.env().clock.reach(txn.read_ts()).await;
         self.insert(vec![right(11)]).await?;
         count.finish(&mut txn, before).await?;
         self.check().await?;
