@@ -4,7 +4,7 @@
 //! overtook it. A lock taken then would be orphaned. This is best effort: waiters detect any
 //! remaining orphans by pushing.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use hashbrown::HashTable;
 
@@ -14,12 +14,8 @@ use crate::api::LockNumbers;
 
 /// Approximate number of entries: a few seconds' worth under load.
 const CAPACITY: usize = 20_000;
-/// Maximum lock numbers recorded per call.
-const MAX_NUMBERS: usize = 64;
-
-fn numbered(txn_id: &[u8], number: u32) -> Vec<u8> {
-    [txn_id, &number.to_be_bytes()].concat()
-}
+/// A request is compared with this many of its transaction's latest rollbacks.
+const MAX_ROLLBACKS: usize = 64;
 
 /// The last transactions that ended.
 #[derive(Debug, Default)]
@@ -29,6 +25,9 @@ pub struct EndedTxns(Shards<State>);
 struct State {
     ids: HashTable<Key>,
     order: VecDeque<Key>,
+    /// The first number of each released interval, by its transaction and its last number.
+    released: BTreeMap<(Key, u32), u32>,
+    release_order: VecDeque<(Key, u32)>,
 }
 
 impl State {
@@ -55,16 +54,30 @@ impl EndedTxns {
         }
     }
 
-    /// Records lock numbers that a running transaction has released, up to `MAX_NUMBERS`.
+    /// Records lock numbers that a running transaction has released.
     pub fn add_numbers(&self, txn_id: &[u8], numbers: LockNumbers) {
-        (numbers.first..=numbers.last)
-            .take(MAX_NUMBERS)
-            .for_each(|n| self.add(&numbered(txn_id, n)));
+        let mut state = self.0.of(txn_id);
+        let end = (Key::new(txn_id), numbers.last);
+        if let Some(first) = state.released.get_mut(&end) {
+            *first = numbers.first.min(*first);
+            return;
+        }
+        state.released.insert(end.clone(), numbers.first);
+        state.release_order.push_back(end);
+        if state.release_order.len() > CAPACITY / SHARDS
+            && let Some(oldest) = state.release_order.pop_front()
+        {
+            state.released.remove(&oldest);
+        }
     }
 
     /// Returns whether the transaction is known to have released this lock number.
     pub fn has_number(&self, txn_id: &[u8], number: u32) -> bool {
-        number > 0 && self.has(&numbered(txn_id, number))
+        let (state, id) = (self.0.of(txn_id), Key::new(txn_id));
+        let later = state.released.range((id.clone(), number)..=(id, u32::MAX));
+        // Only a rollback to an outer savepoint can cover a number that the nearest one does not.
+        let mut candidates = later.clone().take(1).chain(later.rev().take(MAX_ROLLBACKS));
+        number > 0 && candidates.any(|(_, first)| *first <= number)
     }
 
     /// Empties the cache.
@@ -82,6 +95,16 @@ impl EndedTxns {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rollback_covers_the_numbers_after_a_declined_call() {
+        let ended = EndedTxns::default();
+        ended.add_numbers(b"a", LockNumbers { first: 2, last: 3 << 20 });
+        ended.add_numbers(b"a", LockNumbers { first: 5, last: 6 });
+        let found = [1, 2, 1 << 20, 3 << 20, 4 << 20].map(|number| ended.has_number(b"a", number));
+        assert_eq!(found, [false, true, true, true, false]);
+        assert!(!ended.has_number(b"b", 5) && !ended.has(b"a"));
+    }
 
     #[test]
     fn recently_ended_transactions_are_remembered() {
