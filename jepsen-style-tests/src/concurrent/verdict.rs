@@ -126,13 +126,17 @@ impl Judge<'_> {
                 break Verdict::Alike(used);
             }
             // Either the update or FOR KEY SHARE may be the one that waits on PostgreSQL.
-            let is_share = is_sooner && self.steps[at].sql.contains("FOR KEY SHARE");
+            let is_share = (is_sooner || self.steps[at].avoids_waits())
+                && self.steps[at].sql.contains("FOR KEY SHARE");
+            let is_all_kept = self.ours.contents == theirs.contents
+                && self.ours.outcomes.iter().all(|it| it.answer.is_ok())
+                && !self.steps.iter().any(|it| it.sql.starts_with("ROLLBACK"));
             for update in (0..=at).filter(|it| if *it == at { needs_no_wait } else { is_share }) {
                 let Some(sql) = without_key_assignment(&self.steps[update].sql) else { continue };
-                // An earlier update may be rolled back, so only its text shows that the key stays.
+                // If an earlier update is rolled back, only its text shows that the key stays.
                 let is_own =
                     |key: &str| self.steps[update].sql.contains(&format!("{key} = t.{key},"));
-                if update < at && !KEY_COLUMNS.into_iter().any(is_own) {
+                if update < at && !is_all_kept && !KEY_COLUMNS.into_iter().any(is_own) {
                     continue;
                 }
                 let mut steps = self.steps.to_vec();
