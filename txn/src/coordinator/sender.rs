@@ -12,12 +12,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::StreamExt;
 use kv::api::{Routing, SendError};
+use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::NodeId;
 use kv::range::descriptor::RangeDescriptor;
 
 use crate::api::{
-    BatchProtocol, BatchRequest, BatchResponse, LocalServer, Put, Request, RequestKind, Span,
+    BatchProtocol, BatchRequest, BatchResponse, ErrorKind, LocalServer, Put, Request, RequestKind,
+    Span,
 };
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
@@ -240,6 +242,13 @@ impl Sender {
         let (response, node) = sent.await?;
         if response.error.is_none() && response.responses.len() != requests {
             return Err(SendError::Unknown);
+        }
+        // A new ID must begin after the lease that has refused this one (ASYNC-LOCKS-5).
+        if response.error.as_ref().is_some_and(|error| error.kind() == ErrorKind::Aborted)
+            && response.now > self.env.clock.latest().raw()
+        {
+            // Ignore a clock that is too far ahead.
+            let _ = self.env.clock.update(Timestamp::from_raw(response.now));
         }
         self.loan.iter().for_each(|terms| terms.note_response(&response));
         Ok(Answer { response, node })
