@@ -73,6 +73,9 @@ pub struct ConstraintChanges {
     spooled_updates: Option<Arc<Spool>>,
     /// A row may have taken a key that only a later change gives up (WRITE-9).
     pub has_contested_keys: bool,
+    /// Orders a statement's constraints: actions first, then each table's checks in the order of the
+    /// tables' first writes.
+    pub rank: usize,
     held: Arc<Reservation>,
 }
 
@@ -85,6 +88,7 @@ impl ConstraintChanges {
             spooled: None,
             spooled_updates: None,
             has_contested_keys: false,
+            rank: 0,
             held: Arc::new(held),
         }
     }
@@ -118,6 +122,7 @@ impl ConstraintChanges {
             spooled: self.spooled.clone().filter(|_| deletions),
             spooled_updates: self.spooled_updates.clone().filter(|_| !deletions),
             has_contested_keys: self.has_contested_keys,
+            rank: self.rank,
             held: self.held.clone(),
         };
         (part.count() > 0).then_some(part)
@@ -204,7 +209,8 @@ pub struct ChangeLog {
 }
 
 struct Inner {
-    changes: BTreeMap<AffectedConstraint, Vec<KeyChange>>,
+    /// Each with its [`ConstraintChanges::rank`].
+    changes: BTreeMap<AffectedConstraint, (usize, Vec<KeyChange>)>,
     /// The flag is set for updates of referenced keys.
     spools: BTreeMap<(AffectedConstraint, bool), Spool>,
     has_contested_keys: bool,
@@ -364,7 +370,7 @@ impl ChangeLog {
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = (!changes.is_empty()).then(|| Arc::new(held));
-        let noted = move |(concern, changes)| {
+        let noted = move |(concern, (rank, changes))| {
             let spooled = spools.remove(&(concern, false)).map(Arc::new);
             let spooled_updates = spools.remove(&(concern, true)).map(Arc::new);
             Some(ConstraintChanges {
@@ -373,6 +379,7 @@ impl ChangeLog {
                 spooled,
                 spooled_updates,
                 has_contested_keys,
+                rank,
                 held: held.clone()?,
             })
         };
@@ -393,7 +400,14 @@ impl ChangeLog {
     ) -> SqlResult<()> {
         let mut inner = self.inner();
         let Inner { changes, spools, held, .. } = &mut *inner;
-        let changes = changes.entry(concern).or_default();
+        let mut rank = 0;
+        if concern.side != Side::Referenced && !changes.contains_key(&concern) {
+            let sibling = changes
+                .iter()
+                .find(|(it, _)| it.table == concern.table && it.side != Side::Referenced);
+            rank = sibling.map_or(changes.len() + 1, |(_, (rank, _))| *rank);
+        }
+        let (_, changes) = changes.entry(concern).or_insert((rank, Vec::new()));
         // Consecutive rows of a bulk load often reference the same key.
         if changes.last() == Some(&change) {
             return Ok(());

@@ -72,6 +72,20 @@ async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn tables_are_checked_in_the_order_of_their_writes() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    ok(client, TABLES).await;
+    ok(client, "create table u (n int unique deferrable); insert into u values (0)").await;
+    for (first, second, expected) in [("u", "c", "23505"), ("c", "u", "23503")] {
+        let text = format!(
+            "with w as (insert into {first} values (0) returning *) insert into {second} select * from w"
+        );
+        assert_eq!(state(client, &text).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn spooled_references_are_checked() {
     let engine = engine(&LocalCluster::new());
     let client = &mut *Box::new(session(&engine));

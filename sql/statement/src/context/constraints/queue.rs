@@ -66,7 +66,11 @@ impl Constraints {
     /// Queues a statement's recorded changes.
     pub(crate) fn take(&mut self, log: ChangeLog) {
         let (queued, calls) = log.into_parts();
+        let first = self.now.len();
         self.now.extend(queued.map(Arc::new));
+        if self.now.len() > first + 1 {
+            self.now.make_contiguous()[first..].sort_by_key(|it| it.rank);
+        }
         self.triggers.take(calls);
     }
 
