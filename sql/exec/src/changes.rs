@@ -76,6 +76,8 @@ pub struct ConstraintChanges {
     /// Orders a statement's constraints: actions first, then each table's checks in the order of the
     /// tables' first writes.
     pub rank: usize,
+    /// Only the commit would confirm that the statement's new keys were free (WRITE-2).
+    pub has_unlocked_keys: bool,
     held: Arc<Reservation>,
 }
 
@@ -89,6 +91,7 @@ impl ConstraintChanges {
             spooled_updates: None,
             has_contested_keys: false,
             rank: 0,
+            has_unlocked_keys: false,
             held: Arc::new(held),
         }
     }
@@ -123,6 +126,7 @@ impl ConstraintChanges {
             spooled_updates: self.spooled_updates.clone().filter(|_| !deletions),
             has_contested_keys: self.has_contested_keys,
             rank: self.rank,
+            has_unlocked_keys: self.has_unlocked_keys,
             held: self.held.clone(),
         };
         (part.count() > 0).then_some(part)
@@ -214,6 +218,7 @@ struct Inner {
     /// The flag is set for updates of referenced keys.
     spools: BTreeMap<(AffectedConstraint, bool), Spool>,
     has_contested_keys: bool,
+    has_unlocked_keys: bool,
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
@@ -240,6 +245,7 @@ impl ChangeLog {
             changes,
             spools: BTreeMap::new(),
             has_contested_keys: false,
+            has_unlocked_keys: false,
             held: pool.reserve(),
             calls,
             calls_held: pool.reserve(),
@@ -366,8 +372,16 @@ impl ChangeLog {
 
     /// Returns the key changes, grouped by constraint, and the queued trigger calls.
     pub fn into_parts(self) -> (impl Iterator<Item = ConstraintChanges>, TriggerQueue) {
-        let Inner { changes, mut spools, has_contested_keys, held, mut calls, calls_held, .. } =
-            self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let Inner {
+            changes,
+            mut spools,
+            has_contested_keys,
+            has_unlocked_keys,
+            held,
+            mut calls,
+            calls_held,
+            ..
+        } = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = (!changes.is_empty()).then(|| Arc::new(held));
         let noted = move |(concern, (rank, changes))| {
@@ -380,6 +394,7 @@ impl ChangeLog {
                 spooled_updates,
                 has_contested_keys,
                 rank,
+                has_unlocked_keys,
                 held: held.clone()?,
             })
         };
@@ -389,6 +404,11 @@ impl ChangeLog {
     /// Records that a row has taken a key which another row still has (WRITE-9).
     pub(crate) fn note_contested(&self) {
         self.inner().has_contested_keys = true;
+    }
+
+    /// Records that the statement has claimed keys without locks (WRITE-2).
+    pub(crate) fn note_unlocked(&self) {
+        self.inner().has_unlocked_keys = true;
     }
 
     /// Records a change of these columns.

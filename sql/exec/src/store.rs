@@ -145,7 +145,7 @@ pub(crate) fn changes_key(table: &TableDescriptor, old: &[Datum], new: &[Datum])
 }
 
 /// The error that makes the session run a statement again.
-pub(crate) fn restart_error() -> SqlError {
+pub fn restart_error() -> SqlError {
     let text = "could not serialize access due to concurrent update";
     let object = ErrorObject { retry_reason: Some(RetryReason::Conflict), ..Default::default() };
     SqlError::new(SqlState::SERIALIZATION_FAILURE, text).about(object)

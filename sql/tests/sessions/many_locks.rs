@@ -50,6 +50,24 @@ async fn a_flush_blocks_no_more_than_the_locks_did() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_concurrent_duplicate_of_an_unlocked_key_precedes_a_missing_parent() {
+    let engine = engine(&LocalCluster::new());
+    let [open, bulk] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(open, TABLES).await;
+    ok(open, "create table t (id int primary key, p int references p (id))").await;
+    ok(open, "begin isolation level read committed; insert into t values (7, 1)").await;
+    // Taking a key from a parent stores the block's writes.
+    ok(open, "update p set id = 300 where id = 2").await;
+    ok(bulk, "set default_transaction_isolation = 'read committed'").await;
+    let insert = state(bulk, "insert into t select generate_series(1, 40), 0");
+    let commit = async {
+        pause(100).await;
+        ok(open, "select from p where id = 1; commit").await
+    };
+    assert_eq!(tokio::join!(Box::pin(insert), Box::pin(commit)).0, "23505");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
     for level in ["serializable", "read committed"] {
         let engine = engine(&LocalCluster::new());

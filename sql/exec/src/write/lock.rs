@@ -372,7 +372,7 @@ impl Run<'_> {
     /// in a bulk load, and takes no locks. If another transaction writes one of them, this one gets
     /// a serialization failure and takes the locks on retry.
     pub(super) async fn are_absent(&mut self, keys: &[Bytes], must_be: bool) -> SqlResult<bool> {
-        let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(false) };
+        let [first, .., last] = keys else { return Ok(false) };
         let is_enough = keys.len() >= self.txn.page_rows(ABSENT_KEYS)
             || must_be && keys.len() >= LOCAL_ABSENT_KEYS && self.txn.is_on_single_node();
         if !self.ctx.may_repeat

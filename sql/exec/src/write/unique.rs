@@ -187,6 +187,7 @@ impl Run<'_> {
     async fn try_claim(&mut self, rows: &[RowKeys<'_>], if_taken: IfTaken) -> SqlResult<bool> {
         let mut keys: Vec<Bytes> = rows.iter().flatten().map(|it| it.key.clone()).collect();
         if self.are_absent(&keys, if_taken == IfTaken::Fail).await? {
+            self.ctx.changes.note_unlocked();
             return self.know_all(&keys, vec![None; keys.len()]).map(|()| true);
         }
         if rows.iter().flatten().all(|key| self.needs_only_lock(key, if_taken)) {

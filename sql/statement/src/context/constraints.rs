@@ -146,9 +146,19 @@ impl StatementContext<'_> {
     /// Runs pending immediate constraint checks.
     pub(crate) async fn look_at_constraints(&mut self) -> SqlResult<()> {
         while let Some(queued) = self.open.constraints.now.pop_front() {
+            let has_unlocked_keys = queued.has_unlocked_keys;
             if let Err(error) = Box::pin(self.look_at(queued)).await {
                 self.open.constraints.now.clear();
                 self.open.constraints.triggers.forget();
+                // Another transaction may have taken a key meanwhile, and a duplicate goes first.
+                if has_unlocked_keys
+                    && error.state == SqlState::FOREIGN_KEY_VIOLATION
+                    && self.open.can_repeat_statement()
+                    && self.open.restarts == 0
+                    && !self.open.txn.try_catch_up().await.or_sql()?
+                {
+                    return Err(sql_exec::store::restart_error());
+                }
                 return Err(error);
             }
         }
