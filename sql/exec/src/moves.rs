@@ -124,6 +124,11 @@ pub(crate) fn watch(scan: &node::Scan, lock: RowLock, run: &mut Run<'_>) {
     }
 }
 
+/// True if MOVES-2 covers the rows of a locking scan even without a snapshot.
+pub(crate) fn is_watching(run: &Run<'_>) -> bool {
+    run.shared.watched_since.is_some() && has_markers(run.txn)
+}
+
 /// Enforces MOVES-3. Call before the statement returns rows or ends.
 pub(crate) async fn check_watched(run: &mut Run<'_>) -> SqlResult<()> {
     let Some(since) = run.shared.watched_since else { return Ok(()) };

@@ -318,6 +318,23 @@ async fn an_aborted_block_reports_a_savepoint_that_it_never_had() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_action_does_not_wait_for_a_stored_reference_under_a_deferred_key() {
+    let engine = engine(&LocalCluster::new());
+    let [open, remover] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(open, TABLES).await;
+    let child = "create table t (p int references p on delete cascade initially deferred, id int,
+        primary key (p, id)); insert into t values (1, 1), (1, 3)";
+    ok(open, child).await;
+    ok(open, "begin isolation level read committed; insert into t values (1, 2)").await;
+    ok(open, "update p set id = 300 where id = 2").await;
+    ok(remover, "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'")
+        .await;
+    ok(remover, "delete from p where id = 1").await;
+    assert_eq!(state(open, "commit").await, "23503");
+    assert_eq!(ok(open, "select count(*) from t").await[0], "0");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_bulk_change_does_not_wait_for_a_stored_insert() {
     let cluster = LocalCluster::new();
     let engine = configured(&cluster, Config { erase_from: 1, ..Config::default() });

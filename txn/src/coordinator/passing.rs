@@ -27,7 +27,7 @@ impl Txn {
 
     /// Returns whether the next plain read may pass intents. A read that the commit validates at
     /// every isolation level waits, because the writer's commit would invalidate it.
-    pub(super) fn may_pass(&self) -> bool {
+    pub fn may_pass(&self) -> bool {
         !self.statement.awaits_writers
             && (!self.statement.validates_reads || self.statement.passes_writers)
             && self.version().is_active(Gate::ReaderPush)

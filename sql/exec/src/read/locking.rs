@@ -11,7 +11,7 @@ use txn::mvcc::Order;
 use txn::rows::Rows;
 
 use crate::context::Run;
-use crate::store;
+use crate::{moves, store};
 
 /// Returns the lock to try first, if a wait could otherwise show in the statement's snapshot.
 fn without_wait(lock: db::RowLock, run: &Run<'_>) -> Option<db::RowLock> {
@@ -65,7 +65,13 @@ pub(crate) async fn span(
     run: &mut Run<'_>,
 ) -> Result<(Rows, Option<Bytes>), TxnError> {
     let lock = store::txn_lock(lock);
-    let first = without_wait(lock, run);
+    // A referential action has no snapshot, but must not wait for open inserts either.
+    let passes = lock.policy == WaitPolicy::Block
+        && !run.txn.has_snapshot()
+        && moves::is_watching(run)
+        && run.txn.may_pass();
+    let at_once = db::RowLock { policy: WaitPolicy::Error, ..lock };
+    let first = if passes { Some(at_once) } else { without_wait(lock, run) };
     match run.txn.scan_rows(span.clone(), order, limit, first.or(Some(lock))).await {
         Err(TxnError::Locked) if first.is_some() => run.shared.has_waited = true,
         rows => return rows.map(|rows| with_last(rows, limit)),
