@@ -13,7 +13,8 @@
 //! - MOVES-4. Before `Gate::MovedRows`, no markers are written, and a deletion counts as a move.
 //! - MOVES-5. A row that takes a key which its transaction has deleted looks like an update, while
 //!   the transaction's other new rows stay hidden. It deletes the marker of that key's marker. Only a
-//!   statement that can restart checks those, because any other would fail.
+//!   statement that can restart checks those, because any other would fail. Its first restart
+//!   releases its locks, because it has not selected the key's new row.
 
 use std::ops::Range;
 
@@ -75,8 +76,26 @@ pub(crate) async fn check_reuse(keys: &[Bytes], lock: RowLock, run: &mut Run<'_>
     let Some(since) = selected_at(lock, run).filter(|_| is_needed) else { return Ok(()) };
     let markers = keys.iter().filter_map(|key| marker(&marker(key)?));
     let spans = markers.map(|key| key.clone()..row::after(&key)).collect();
+    forbid_reuse(spans, since, run).await.or_sql()
+}
+
+/// Fails if spans of the markers of MOVES-5 have changed since a timestamp.
+async fn forbid_reuse(
+    spans: Vec<Range<Bytes>>,
+    since: Timestamp,
+    run: &mut Run<'_>,
+) -> Result<(), TxnError> {
     let now = run.txn.read_ts();
-    run.txn.ensure_unchanged(spans, since, now).await.or_sql()
+    let checked = run.txn.ensure_unchanged(spans, since, now).await;
+    if checked.is_err() && may_release(run) {
+        run.txn.release_at_restart();
+    }
+    checked
+}
+
+/// True for the first attempt of a statement whose locks would outlast it.
+fn may_release(run: &Run<'_>) -> bool {
+    run.txn.failed_attempts() == 0 && !run.ctx.may_repeat && !run.shared.is_paused
 }
 
 /// Fails if spans of markers have changed since a timestamp.
@@ -85,13 +104,19 @@ async fn check_markers(
     since: Timestamp,
     run: &mut Run<'_>,
 ) -> Result<(), TxnError> {
+    let mut further: Vec<Range<Bytes>> = Vec::new();
     if checks_reuse(run) {
         let of_reuse = |span: &Range<Bytes>| Some(marker(&span.start)?..marker(&span.end)?);
-        let further: Vec<_> = spans.iter().filter_map(of_reuse).collect();
-        spans.extend(further);
+        further.extend(spans.iter().filter_map(of_reuse));
+        spans.extend_from_slice(&further);
     }
     let now = run.txn.read_ts();
-    run.txn.ensure_unchanged(spans, since, now).await
+    let checked = run.txn.ensure_unchanged(spans, since, now).await;
+    // The failure does not say which kind of marker has changed.
+    if checked.as_ref().is_err_and(TxnError::is_retry) && !further.is_empty() && may_release(run) {
+        forbid_reuse(further, since, run).await?;
+    }
+    checked
 }
 
 /// False if a scan names one primary key of a table without siblings, which no moved row matches.

@@ -33,6 +33,27 @@ async fn a_full_lock_table_fails_no_statement_and_gives_a_job_to_one_worker() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_wait_for_a_deleted_row_leaves_the_next_row_with_its_key_unlocked() {
+    let engine = engine(&LocalCluster::new());
+    let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(writer, "create table t (id int primary key, n int)").await;
+    ok(writer, "insert into t values (1, 0), (2, 0), (3, 3); set lock_timeout = '1s'").await;
+    ok(writer, "begin isolation level read committed; delete from t where id = 2").await;
+    ok(waiter, "begin isolation level read committed; select from t where id = 3 for update").await;
+    let select = ok(waiter, "select id from t where n = 0 for update");
+    let replace = async {
+        pause(100).await;
+        ok(writer, "insert into t values (2, 2); commit").await
+    };
+    assert_eq!(tokio::join!(Box::pin(select), Box::pin(replace)).0, ["1", "SELECT 1"]);
+    ok(writer, "update t set n = 4 where id = 2").await;
+    for id in [1, 3] {
+        assert_eq!(state(writer, &format!("update t set n = 4 where id = {id}")).await, "55P03");
+    }
+    ok(waiter, "commit").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_flush_blocks_no_more_than_the_locks_did() {
     let engine = engine(&LocalCluster::new());
     let [writer, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));

@@ -79,6 +79,8 @@ pub(super) struct HeldLocks {
     pub(super) are_synchronous: bool,
     /// See [`super::Txn::allow_unlocked_reads`].
     pub(super) are_optional: bool,
+    /// See [`super::Txn::release_at_restart`].
+    pub(super) end_at_restart: bool,
     pub(super) numbers: LockNumbering,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,
@@ -100,6 +102,7 @@ impl HeldLocks {
             protection: Protection::None,
             are_synchronous: false,
             are_optional: false,
+            end_at_restart: false,
             numbers: LockNumbering::new(),
             releasing: None,
             sending: None,
