@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hashbrown::HashTable;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_rows::{OrSql, of_table};
 use sql_values::error::SqlResult;
 use txn::db::{PageRead, SpanPage, Txn};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The most reads of one round. A later pass asks for the others again.
 const MAX_READS: usize = 2_048;
@@ -26,7 +28,10 @@ pub(super) struct Fetches {
     wanted: BTreeSet<PageRead>,
     /// The tables of `wanted`.
     tables: Vec<Arc<TableDescriptor>>,
+    /// The results for spans.
     pub(super) found: BTreeMap<PageRead, SpanPage>,
+    /// The results for keys, which every later pass looks up again.
+    values: HashTable<(Bytes, Option<Bytes>)>,
     bytes: usize,
     kept_bytes: usize,
     rounds: usize,
@@ -61,10 +66,22 @@ impl Fetches {
 
     /// As [`Fetches::keep`], for one key.
     pub(super) fn keep_value(&mut self, key: &Bytes, value: Option<&Bytes>) {
-        if self.kept_bytes + value.map_or(0, Bytes::len) <= MAX_KEPT_BYTES {
-            let rows = value.map(|value| (key, value.clone())).into_iter().collect();
-            self.keep(PageRead::Key(key.clone()), (rows, None));
+        let bytes = self.kept_bytes + ENTRY_BYTES + key.len() + value.map_or(0, Bytes::len);
+        if bytes <= MAX_KEPT_BYTES {
+            self.kept_bytes = bytes;
+            // The value may be a slice of a much larger buffer.
+            self.insert_value(key.clone(), value.map(|value| Bytes::copy_from_slice(value)));
         }
+    }
+
+    /// Returns the result for a key, if it has been read.
+    pub(super) fn value(&self, key: &Bytes) -> Option<&Option<Bytes>> {
+        self.values.find(xxh3_64(key), |it| it.0 == *key).map(|it| &it.1)
+    }
+
+    fn insert_value(&mut self, key: Bytes, value: Option<Bytes>) {
+        let entry = self.values.entry(xxh3_64(&key), |it| it.0 == key, |it| xxh3_64(&it.0));
+        entry.insert((key, value));
     }
 
     /// Makes the wanted reads together. Returns false if the program must give up instead.
@@ -83,7 +100,12 @@ impl Fetches {
         for (read, page) in reads.into_iter().zip(pages) {
             let Some(page) = page else { continue };
             self.bytes += ENTRY_BYTES + page.0.bytes();
-            self.found.insert(read, page);
+            if let PageRead::Key(key) = read {
+                let value = page.0.into_value(&key);
+                self.insert_value(key, value);
+            } else {
+                self.found.insert(read, page);
+            }
         }
         Ok(true)
     }

@@ -144,11 +144,10 @@ impl<'p> IndexRead<'p> {
     fn get(&self, key: &Bytes, frame: &mut Frame<'_>) -> Step<Option<Bytes>> {
         let has_waited = frame.fetches.has_waited();
         if has_waited {
-            let read = PageRead::Key(key.clone());
-            if let Some((rows, _)) = frame.fetches.found.get(&read) {
-                return Ok(rows.clone().into_value(key));
+            if let Some(value) = frame.fetches.value(key) {
+                return Ok(value.clone());
             }
-            if frame.fetches.is_wanted(&read) {
+            if frame.fetches.is_wanted(&PageRead::Key(key.clone())) {
                 return Err(Stop::Blocked);
             }
         }
@@ -173,9 +172,9 @@ impl<'p> IndexRead<'p> {
             match self.get(key, frame) {
                 // The round reads the local keys among the rest faster, range by range.
                 Err(Stop::Blocked) if !frame.txn.has_writes() => {
-                    for read in keys[at + 1..].iter().cloned().map(PageRead::Key) {
-                        if !frame.fetches.found.contains_key(&read) {
-                            frame.fetches.want(read, &self.scan.table);
+                    for other in keys[at + 1..].iter().filter(|other| *other != key) {
+                        if frame.fetches.value(other).is_none() {
+                            frame.fetches.want(PageRead::Key(other.clone()), &self.scan.table);
                         }
                     }
                     return Err(Stop::Blocked);
