@@ -453,7 +453,7 @@ impl Core {
     /// Updates fortification state after the group has processed a message.
     pub(super) fn consider_fortifying(&mut self, range: RangeId, summary: &MessageSummary) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
-        let (group, fortifications) = (&replica.group, &mut replica.fortifications);
+        let (group, fortifications) = (&mut replica.group, &mut replica.fortifications);
         // Remember the promises that voters report, since a new lease must start after all of them
         // (STORE-LIVENESS-2).
         if !summary.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
@@ -466,7 +466,11 @@ impl Core {
             && group.is_leaderless()
             && group.is_ahead_of(summary.last_index, summary.led_in)
         {
-            fortifications.is_designated_candidate = true;
+            // Only the first campaign starts here, so that a repeated request cannot restart it.
+            let is_first = !std::mem::replace(&mut fortifications.is_designated_candidate, true);
+            if is_first && !fortifications.follows() && !self.shared.disk.is_suspected() {
+                group.campaign();
+            }
         }
         fortifications.is_reserve_candidate &= group.leader().is_none();
         // Ignore fortification from earlier terms.
