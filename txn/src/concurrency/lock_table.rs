@@ -84,13 +84,31 @@ pub struct Holder {
     held_since: Option<Timestamp>,
     /// Requests would find one of its locks nowhere else, so it must not be evicted (LOCK-TABLE-7).
     is_pinned: bool,
+    /// Its lock with number zero comes only from [`LockTable::reserve`].
+    is_reserved: bool,
 }
 
 impl Holder {
     /// A holder of nothing yet.
     fn new(txn: TxnMeta, last_active: Timestamp) -> Self {
         let (locks, replicated, held_since) = (Vec::new(), None, None);
-        Holder { txn, last_active, intent: None, locks, replicated, held_since, is_pinned: false }
+        Holder {
+            txn,
+            last_active,
+            intent: None,
+            locks,
+            replicated,
+            held_since,
+            is_pinned: false,
+            is_reserved: false,
+        }
+    }
+
+    /// Returns the locks that a rollback of `numbers` leaves.
+    fn left_without(&self, numbers: LockNumbers) -> Vec<(u32, LockStrength)> {
+        let is_released =
+            |n: u32| (numbers.first..=numbers.last).contains(&n) || n == 0 && self.is_reserved;
+        self.locks.iter().copied().filter(|(n, _)| !is_released(*n)).collect()
     }
 
     fn note_held(&mut self, since: Option<Timestamp>) {
@@ -376,6 +394,22 @@ impl LockTable {
         self.acquire_since(key, txn, lock, now, None)
     }
 
+    /// Like [`LockTable::acquire`], for a write whose batch waits for another key. A write has no lock
+    /// number, so any rollback of the key ends the reservation.
+    pub fn reserve(&self, key: &Bytes, txn: &TxnMeta, strength: LockStrength, now: Timestamp) {
+        let is_locked = self.with(key, |state| {
+            state.holder(key, &txn.id).is_some_and(|holder| {
+                !holder.is_reserved && holder.locks.iter().any(|(number, _)| *number == 0)
+            })
+        });
+        self.acquire(key, txn, (0, strength), now);
+        self.with(key, |state| {
+            if let Some(holder) = state.holder(key, &txn.id) {
+                holder.is_reserved = !is_locked;
+            }
+        });
+    }
+
     /// Like [`LockTable::acquire`]. With `since`, above which the key must have no version, the
     /// owner can later check that it has held the lock throughout.
     pub fn acquire_since(
@@ -454,7 +488,7 @@ impl LockTable {
                     if holder.txn.id != txn_id || holder.locks.is_empty() {
                         return true;
                     }
-                    holder.locks.retain(|(n, _)| !(numbers.first..=numbers.last).contains(n));
+                    holder.locks = holder.left_without(numbers);
                     // The replicated state has already been updated.
                     let left = Some(&holder.locks).filter(|locks| !locks.is_empty());
                     holder.replicated = holder.replicated.take().and_then(|_| left.cloned());
@@ -512,6 +546,7 @@ impl LockTable {
 
 impl Holder {
     fn add_lock(&mut self, number: u32, strength: LockStrength) {
+        self.is_reserved &= number > 0;
         let at = self.locks.partition_point(|(n, _)| *n < number);
         match self.locks.get_mut(at) {
             Some((n, held)) if *n == number => {

@@ -115,7 +115,7 @@ impl Evaluation<'_> {
         }
         let txn = owned(self.txn()?);
         for key in self.intents.keys().filter(|key| self.server.locks.has_room(key, true)) {
-            self.server.locks.acquire(key, &txn, (0, Mode::WRITE.strength), self.now);
+            self.server.locks.reserve(key, &txn, Mode::WRITE.strength, self.now);
         }
         Ok(())
     }

@@ -111,8 +111,7 @@ impl LockTable {
     ) -> Option<(KeyLocks, bool)> {
         self.with(key, |state| {
             let holder = state.holder(key, txn_id)?;
-            let mut left = holder.locks.clone();
-            left.retain(|(number, _)| !(numbers.first..=numbers.last).contains(number));
+            let left = holder.left_without(numbers);
             Some((listed(holder, &left), holder.replicated.is_some()))
         })
     }

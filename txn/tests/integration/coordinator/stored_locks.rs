@@ -431,3 +431,24 @@ async fn a_drain_catches_up_with_a_transaction_that_keeps_locking() {
     txn.get_many_for_update(&long[100..]).await.unwrap();
     assert!(cluster.server().prepare_transfer(&range).await.is_whole);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_frees_the_keys_of_writes_that_have_waited() {
+    let (cluster, db) = start(Config::default(), 4).await;
+    let [mut holder, mut writer] = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
+    holder.get_for_update(key(3)).await.unwrap();
+    writer.get_for_update(key(0)).await.unwrap();
+    let savepoint = writer.savepoint().unwrap();
+    writer.get_for_update(key(1)).await.unwrap();
+    let release = async {
+        sleep(Duration::from_millis(20)).await;
+        holder.rollback();
+    };
+    let writes = [0, 1, 2, 3].map(|n| (key(n), None));
+    tokio::join!(Box::pin(writer.write_through(writes)), release).0.unwrap();
+    writer.rollback_to(savepoint).unwrap();
+    writer.released().await;
+    assert_eq!(free_rows(&db, Update).await, keys(1..4));
+    writer.commit().await.unwrap();
+    assert_clean(&cluster).await;
+}
