@@ -142,6 +142,7 @@ impl RangeOptions {
         let garbage = GarbageConfig::with_age(self.garbage_age);
         let mut txn = txn::db::Config::default();
         txn.memory.column_bytes = self.engine.caches.columns;
+        txn.memory.cleanup_answer_period = Duration::from_millis(30);
         txn.memory.scan_tasks =
             std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
         NodeConfig {

@@ -63,6 +63,9 @@ pub struct CacheConfig {
     /// The base of the time that a cleanup request may wait for another write to its range
     /// (`server::deferred`).
     pub cleanup_delay: Duration,
+    /// The period at which carried cleanup requests are answered together (DEFERRED-5). Zero suits a
+    /// network whose messages cost no system calls.
+    pub cleanup_answer_period: Duration,
 }
 
 impl Default for CacheConfig {
@@ -78,6 +81,7 @@ impl Default for CacheConfig {
             run_keys: 2_048,
             scan_tasks: 4,
             cleanup_delay: Duration::from_millis(100),
+            cleanup_answer_period: Duration::ZERO,
         }
     }
 }

@@ -21,6 +21,8 @@
 //!   take a [`super::handoff`], or resolve the intent themselves.
 //! - DEFERRED-4. A deferred request runs within the delay that [`rates`] allows, even if its
 //!   gateway has gone.
+//! - DEFERRED-5. Only the record's deletion waits for the answer to a resolution. Such answers, and
+//!   those to deletions, leave together once in a period, so that they share socket writes.
 
 mod rates;
 
@@ -37,7 +39,7 @@ use kv::ids::RangeId;
 use kv::mutant::Mutant;
 use kv::rpc::RangeError;
 use prost::Message;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use self::rates::WriteRates;
 use super::evaluation::{Effect, Evaluation};
@@ -52,6 +54,8 @@ use crate::sync::{Mutex, MutexGuard};
 const MAX_DEFERRED: usize = 256;
 /// Maximum requests that one carrier evaluates, since its client waits for them.
 const MAX_CARRIED: usize = 32;
+/// Maximum answers that wait for their period. The deletions that follow must fit in the queue.
+const MAX_HELD_ANSWERS: usize = MAX_DEFERRED / 4;
 /// A larger request is worth an entry of its own.
 const MAX_REQUEST_BYTES: usize = 16 << 10;
 /// Maximum size of a command with carried requests.
@@ -65,6 +69,8 @@ pub(super) struct DeferredCleanup {
     /// The length of [`State::requests`], so that most writes skip the lock.
     count: AtomicUsize,
     state: Mutex<State>,
+    answer_period: Duration,
+    held_answers: Semaphore,
 }
 
 #[derive(Default)]
@@ -147,9 +153,15 @@ impl State {
 }
 
 impl DeferredCleanup {
-    pub(super) fn new(base_delay: Duration) -> Self {
+    pub(super) fn new(base_delay: Duration, answer_period: Duration) -> Self {
         let rates = WriteRates::new(base_delay);
-        DeferredCleanup { rates, count: AtomicUsize::new(0), state: Mutex::default() }
+        DeferredCleanup {
+            rates,
+            count: AtomicUsize::new(0),
+            state: Mutex::default(),
+            answer_period,
+            held_answers: Semaphore::new(MAX_HELD_ANSWERS),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -274,6 +286,13 @@ impl ServerState {
                 observer::report(&self.env, || {
                     TxnEvent::DeferredAnswered(range, request.clone(), responses.clone())
                 });
+                // The resolutions wait for the answer to the record's commit (DEFERRED-5).
+                if !self.deferred.answer_period.is_zero()
+                    && !matches!(sole_kind(request), Some(RequestKind::Recover(_)))
+                    && let Ok(_place) = self.deferred.held_answers.try_acquire()
+                {
+                    self.env.clock.pace(self.deferred.answer_period).await;
+                }
                 return Ok(BatchResponse { now, responses, ..BatchResponse::default() });
             }
         }

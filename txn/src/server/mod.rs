@@ -275,7 +275,7 @@ impl Server {
             quarantine: Quarantine::default(),
             receipts: Receipts::default(),
             finished: FinishedTxns::default(),
-            deferred: DeferredCleanup::new(memory.cleanup_delay),
+            deferred: DeferredCleanup::new(memory.cleanup_delay, memory.cleanup_answer_period),
             unloaded: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))

@@ -9,9 +9,12 @@ use kv::keys::Space;
 use kv::mutant::Mutant;
 use tokio::time::{Instant, sleep};
 use txn::api::RequestKind;
+use txn::concurrency::CacheConfig;
 use txn::db::{Config, Db, RowLock, TxnOptions, WaitPolicy};
 use txn::feed::FeedOptions;
-use txn_testing::{CrashableScope, FaultTrigger, LocalCluster, ProposalFault, SendFault};
+use txn_testing::{
+    CrashableScope, FaultTrigger, LocalCluster, ProposalFault, SendFault, TestTasks, paused_time,
+};
 
 use super::end_to_end::{bytes, db, get, number};
 
@@ -57,6 +60,21 @@ async fn a_commit_costs_one_entry_for_each_busy_range() {
     assert_eq!(entries(), 5 + 2 * 50);
     sleep(Duration::from_millis(350)).await;
     assert_eq!((leftovers(&cluster), cluster.count(Space::Data)), (0, 2 + 2 * 50));
+}
+
+#[tokio::test(start_paused = true)]
+async fn held_answers_delay_only_the_deletion_of_the_record() {
+    let cleanup_answer_period = Duration::from_millis(30);
+    let memory = CacheConfig { cleanup_answer_period, ..CacheConfig::default() };
+    let cluster = LocalCluster::within((paused_time(), Arc::new(TestTasks), None), &["m"], memory);
+    let (cluster, db) = deferred(cluster).await;
+    for carrier in ["c", "x", "d"] {
+        set(&db, &[carrier]).await;
+    }
+    assert_eq!((cluster.count(Space::Lock), leftovers(&cluster)), (0, 1));
+    sleep(2 * cleanup_answer_period).await;
+    set(&db, &["e"]).await;
+    assert_eq!(leftovers(&cluster), 0);
 }
 
 #[tokio::test(start_paused = true)]
