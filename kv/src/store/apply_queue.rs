@@ -10,9 +10,9 @@
 //!
 //! - APPLY-QUEUE-1. Deferral changes no order. The entry is durable, keeps its place in the queue,
 //!   and holds its latches until it is applied.
-//! - APPLY-QUEUE-2. A request that meets a deferred commit waits for two thread switches. After
-//!   each conflict, the next [`StoreConfig::prompt_applies`](super::StoreConfig) commits are
-//!   therefore not deferred.
+//! - APPLY-QUEUE-2. A request that meets a deferred commit waits for two thread switches. Frequent
+//!   conflicts therefore suspend deferral, for a number of commits that grows up to
+//!   [`StoreConfig::prompt_applies`](super::StoreConfig). A rare one costs less than deferral saves.
 
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ const MAX_TASKS: usize = 64;
 const MAX_BYTES: usize = 256 << 10;
 /// The most deferred commits. Each request checks the latches that they hold.
 const MAX_COMMITS: usize = 32;
+/// A conflict is rare if it follows this many commits without one.
+const CALM_COMMITS: usize = 16;
 
 pub(super) struct ApplyQueue {
     /// Dropped before `signal`, so that the woken loop finds the queue closed.
@@ -35,8 +37,10 @@ pub(super) struct ApplyQueue {
     signal: WakeOnDrop,
     backlog: Backlog,
     prompt_applies: usize,
-    /// The commits that remain of `prompt_applies` (APPLY-QUEUE-2).
-    prompt_left: usize,
+    /// The commits for which the last conflict has suspended deferral (APPLY-QUEUE-2).
+    suspension: usize,
+    /// The commits since that conflict.
+    calm: usize,
 }
 
 /// What was queued since this end last woke the loop.
@@ -62,7 +66,7 @@ impl ApplyQueue {
         prompt_applies: usize,
     ) -> Self {
         let (signal, backlog) = (WakeOnDrop(signal), Backlog::default());
-        ApplyQueue { queue, signal, backlog, prompt_applies, prompt_left: 0 }
+        ApplyQueue { queue, signal, backlog, prompt_applies, suspension: 0, calm: CALM_COMMITS }
     }
 
     /// Queues work in order. A stopped apply loop has recorded a failure, which the next turn sees.
@@ -90,10 +94,16 @@ impl ApplyQueue {
     /// Returns whether the commits that were just queued may wait.
     fn try_defer(&mut self, commits: usize) -> bool {
         if self.signal.0.take_demanded() {
-            self.prompt_left = self.prompt_applies;
+            // Prompt commits cause few conflicts, so the count starts again when deferral resumes.
+            let calm = self.calm.checked_sub(self.suspension).unwrap_or(self.calm);
+            self.suspension = match calm < CALM_COMMITS {
+                true => (2 * self.suspension + 1).min(self.prompt_applies),
+                false => self.suspension / 4,
+            };
+            self.calm = 0;
         }
-        let is_prompt = self.prompt_left > 0;
-        self.prompt_left = self.prompt_left.saturating_sub(commits);
+        let is_prompt = self.calm < self.suspension;
+        self.calm = self.calm.saturating_add(commits);
         self.backlog.commits += commits;
         !is_prompt && self.backlog.commits < MAX_COMMITS && self.signal.0.try_defer()
     }

@@ -155,7 +155,7 @@ pub struct StoreConfig {
     /// The base period for which a busy leader batches appends to followers that the quorum does not
     /// need. Zero disables it.
     pub append_batch_period: Duration,
-    /// The number of commits that are applied at once after a request has met a latch. Later ones
+    /// The most commits that are applied at once after requests have met latches. Later ones
     /// are applied in groups.
     pub prompt_applies: usize,
     /// Pause between two engine syncs.

@@ -602,8 +602,19 @@ fn commits_share_wakeups_of_the_apply_loop_until_a_request_meets_one() {
     assert_eq!(wakeups(300), 300, "a request waits");
     drop(demand);
     assert_eq!(wakeups(10), 0);
-    drop(signal.demand());
-    assert_eq!((wakeups(256), wakeups(10)), (256, 0));
+    let conflict = || {
+        drop(signal.demand());
+        signal.woken().now_or_never();
+    };
+    conflict();
+    assert_eq!(wakeups(10), 0, "one conflict does not suspend deferral");
+    for _ in 0..10 {
+        conflict();
+        assert_eq!(wakeups(1), 1);
+    }
+    assert_eq!((wakeups(255), wakeups(20)), (255, 0));
+    conflict();
+    assert_eq!((wakeups(64), wakeups(10)), (64, 0), "conflicts have become rare");
 }
 
 #[test]
