@@ -60,12 +60,20 @@ pub struct RangeSnapshot {
     end: Bytes,
     spans: Option<Arc<SpanEntries>>,
     write_bound: Option<(RangeId, Timestamp)>,
+    /// The range's applied index and the timestamp, if a store has admitted an evaluation.
+    pub(crate) admitted: Option<(u64, Timestamp)>,
 }
 
 impl RangeSnapshot {
     /// Creates a view of a half-open user span, without range tombstones.
     pub fn new(engine: Arc<dyn EngineSnapshot>, start: Bytes, end: Bytes) -> Self {
-        RangeSnapshot { engine, start, end, spans: None, write_bound: None }
+        RangeSnapshot { engine, start, end, spans: None, write_bound: None, admitted: None }
+    }
+
+    /// Declares another span of the same range.
+    pub(crate) fn moved_to(self, (start, end): (&[u8], &[u8])) -> Self {
+        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        RangeSnapshot { start, end, ..self }
     }
 
     /// Attaches range tombstones. They may predate the engine snapshot if none in this span changed
@@ -335,6 +343,18 @@ impl Eval {
     pub fn min_write_ts(&self) -> Timestamp {
         self.slot.min_write_ts()
     }
+
+    /// Ends a read, but keeps its admission for [`Ranges::resume_here`].
+    pub fn pause(self) -> PausedRead {
+        PausedRead { lease: self.lease, snapshot: self.snapshot, descriptor: self.descriptor }
+    }
+}
+
+/// The lease check and the snapshot of a finished read. No other work waits for it.
+pub struct PausedRead {
+    pub(crate) lease: Lease,
+    pub(crate) snapshot: RangeSnapshot,
+    pub(crate) descriptor: Arc<RangeDescriptor>,
 }
 
 /// Why a proposal was not applied.
@@ -429,6 +449,11 @@ pub trait Ranges: Send + Sync {
     /// Like [`Ranges::begin`] on the local range containing the span. Returns `None` on any
     /// refusal.
     fn begin_here(&self, _access: &Access<'_>) -> Option<Eval> {
+        None
+    }
+    /// Like [`Ranges::begin_here`] for a further read of one range at one timestamp. Returns `None`
+    /// if the range has applied an entry since, so the snapshot is as good as a new one.
+    fn resume_here(&self, _read: PausedRead, _access: &Access<'_>) -> Option<Eval> {
         None
     }
     /// Returns a follower read snapshot if the timestamp is closed and applied here, or else

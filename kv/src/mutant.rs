@@ -145,6 +145,9 @@ mutants! {
     /// A latch-free read skips the intent check when no intents are known (breaks
     /// FAST-READ-3). Also needs multiple threads.
     GlanceOverIntents "glance-over-intents" Nowhere 0;
+    /// A read reuses a snapshot of a range that has changed (breaks FAST-READ-4). Also needs
+    /// multiple threads.
+    ResumedReadIsStale "resumed-read-is-stale" Nowhere 0;
     /// A range is marked intent-free while intents are in flight (breaks INTENTS-1).
     IntentsUnderWay "intents-under-way" Keys 60;
     /// Latches are released at commit instead of application (breaks PROPOSE-1).

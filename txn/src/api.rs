@@ -10,6 +10,7 @@ mod provisional;
 mod put_run;
 mod read_lease;
 mod response;
+mod series;
 mod staging;
 mod stock;
 
@@ -28,6 +29,7 @@ pub use self::put_run::{PutRun, RunWrite};
 pub(crate) use self::read_lease::spans_covering;
 pub use self::read_lease::{ReadLease, ReadLeaseCall};
 pub use self::response::{BatchError, BatchResponse, ErrorKind, FailedLease, Response};
+pub use self::series::ReadSeries;
 pub use self::staging::{InFlight, QueryWrites, Recover, Stage};
 pub use self::stock::{Draw, Drawn, Restock};
 use crate::processor::ModifyRow;
@@ -101,6 +103,7 @@ pub trait LocalServer: Send + Sync {
         observed: Option<Timestamp>,
         key: &Bytes,
         to_write: bool,
+        series: Option<&mut ReadSeries>,
     ) -> Option<Option<Bytes>>;
 
     /// Like [`LocalServer::fast_read`] for ascending keys. Returns the values of the first ones,
@@ -110,6 +113,7 @@ pub trait LocalServer: Send + Sync {
         txn: &TxnMeta,
         observed: Option<Timestamp>,
         keys: &[Bytes],
+        series: Option<&mut ReadSeries>,
     ) -> Vec<Option<Bytes>>;
 
     /// Like [`LocalServer::fast_read_many`] for keys in any order within a half-open span. Returns
@@ -124,8 +128,13 @@ pub trait LocalServer: Send + Sync {
 
     /// Like [`LocalServer::fast_read`] for a scan of one range, without locks. It may cover less
     /// than its span even if it has not reached its limit.
-    fn fast_scan(&self, txn: &TxnMeta, observed: Option<Timestamp>, scan: Scan)
-    -> Option<FastScan>;
+    fn fast_scan(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        scan: Scan,
+        series: Option<&mut ReadSeries>,
+    ) -> Option<FastScan>;
 
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.

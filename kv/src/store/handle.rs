@@ -17,7 +17,8 @@ use tokio::sync::mpsc;
 
 use self::propose::Prepared;
 use crate::api::{
-    Access, DiskShortage, Eval, HeldRange, JointPart, ProposeError, RangeSnapshot, Ranges,
+    Access, DiskShortage, Eval, HeldRange, JointPart, PausedRead, ProposeError, RangeSnapshot,
+    Ranges,
 };
 use crate::apply_signal::ApplySignal;
 use crate::clock::{Clock, Timestamp};
@@ -605,9 +606,10 @@ impl StoreHandle {
         let (range, (start, end)) = (published.descriptor.id(), access.span);
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         // The earlier span entries and bound suffice: writers hold latches until publication.
-        let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
+        let mut snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
             .with_spans(published.spans.clone())
             .with_write_bound(range, published.write_bound);
+        snapshot.admitted = Some((published.applied_index, access.ts));
         if self.shared.hidden() != hidden {
             // The snapshot may show a replaced replica (STORE-SNAPSHOT-7).
             return Err(self.refuse(range, Some(&published), RangeErrorReason::Unavailable));
@@ -680,6 +682,24 @@ impl Ranges for StoreHandle {
         let hidden = self.shared.hidden();
         let published = self.shared.table().covering(access.span.0)?.clone();
         self.eval(self.admit_to(published, hidden, access).ok()?, access).ok()
+    }
+
+    fn resume_here(&self, read: PausedRead, access: &Access<'_>) -> Option<Eval> {
+        let (PausedRead { lease, snapshot, descriptor }, (start, end)) = (read, access.span);
+        let (index, ts) = snapshot.admitted?;
+        // The lease has covered this timestamp, so a takeover starts above it.
+        (ts == access.ts && descriptor.contains_span(start, end)).then_some(())?;
+        let published = self.shared.published(descriptor.id())?;
+        let is_current =
+            published.applied_index == index || self.env.mutation(Mutant::ResumedReadIsStale);
+        let gc_threshold = published.tracker.gc_threshold();
+        (is_current && ts > gc_threshold && self.shared.failure.get().is_none()).then_some(())?;
+        // A transfer may have summarized the reads meanwhile. It has then revoked the lease.
+        let slot = published.tracker.enter(lease.sequence, None)?;
+        published.load.note(start, end);
+        self.shared.key_sample.note(start);
+        let snapshot = snapshot.moved_to(access.span);
+        Some(Eval { lease, descriptor, snapshot, slot, gc_threshold })
     }
 
     fn look_back(

@@ -11,12 +11,14 @@ use tokio::sync::mpsc;
 
 use crate::api::{Access, LeaseTransferState, RangeEvent, RangeObserver, Ranges};
 use crate::ids::RangeId;
+use crate::mutant::Mutant;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, SYSTEM_RANGE};
 use crate::range::command::{Command, CommandKind, CommitMerge, LeaseChange, PrepareMerge, Split};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
 use crate::range::merge::MergeSource;
-use crate::sim::store::{batch, store};
+use crate::sim::disk::SimDisk;
+use crate::sim::store::{batch, store, store_with};
 use crate::store::StoreHandle;
 use crate::store::apply::{ApplyTask, Work};
 use crate::sync::{Mutex, explore};
@@ -54,6 +56,13 @@ fn lease(store: &StoreHandle) -> CommandKind {
     CommandKind::Lease(LeaseChange { next, ..LeaseChange::default() })
 }
 
+fn work(range: RangeId, index: u64, kind: CommandKind) -> Work {
+    let (max_lease_index, kind) = (index, Some(kind));
+    let command = Command { lease_sequence: 1, max_lease_index, kind, ..Command::default() };
+    let entry = Entry { index, term: 6, data: command.to_entry_data(), ..Entry::default() };
+    Work::Apply(ApplyTask { range, entries: vec![(entry, None)], bytes: 1 })
+}
+
 /// Applies the commands in one pass, each as a task of its own, while another thread reads [`KEY`].
 fn race(range: RangeId, commands: fn(&StoreHandle) -> Vec<CommandKind>) {
     explore(SCHEDULES, move || {
@@ -62,12 +71,7 @@ fn race(range: RangeId, commands: fn(&StoreHandle) -> Vec<CommandKind>) {
         let (queue, tasks) = mpsc::channel(8);
         let first = handle.shared.published(range).unwrap().applied_index + 1;
         for (index, kind) in (first..).zip(commands(&handle)) {
-            let (max_lease_index, kind) = (index, Some(kind));
-            let command =
-                Command { lease_sequence: 1, max_lease_index, kind, ..Command::default() };
-            let entry = Entry { index, term: 6, data: command.to_entry_data(), ..Entry::default() };
-            let task = ApplyTask { range, entries: vec![(entry, None)], bytes: 1 };
-            assert!(queue.try_send(Work::Apply(task)).is_ok());
+            assert!(queue.try_send(work(range, index, kind)).is_ok());
         }
         drop(queue);
         let (_core, applier, _inputs) = store.into_parts(observer.clone(), tasks);
@@ -110,4 +114,38 @@ fn a_merged_range_is_not_served_before_its_event() {
         let prepare = CommandKind::PrepareMerge(PrepareMerge { takes, generation: 1 });
         vec![lease(store), prepare, CommandKind::CommitMerge(commit)]
     });
+}
+
+#[test]
+fn a_paused_read_resumes_only_while_its_range_is_unchanged() {
+    for mutant in [None, Some(Mutant::ResumedReadIsStale)] {
+        let store = store_with(SimDisk::new(), mutant).0;
+        let handle = store.handle();
+        let (queue, tasks) = mpsc::channel(8);
+        let (_core, applier, _inputs) = store.into_parts(Arc::new(Observer::default()), tasks);
+        let mut applying = Box::pin(applier.run());
+        let published = || handle.shared.published(FIRST_DATA_RANGE).unwrap();
+        let mut apply = |kind| {
+            let index = published().applied_index + 1;
+            assert!(queue.try_send(work(FIRST_DATA_RANGE, index, kind)).is_ok());
+            handle.shared.apply_signal.wake();
+            assert!(applying.as_mut().now_or_never().is_none());
+            assert_eq!(published().applied_index, index);
+        };
+        apply(lease(&handle));
+        let ts = handle.clock().now();
+        let paused = || handle.begin_here(&Access::read((KEY, b"l"), ts)).unwrap().pause();
+        let next = Access::read((b"m", b"n"), ts);
+        assert!(handle.resume_here(paused(), &next).unwrap().snapshot.covers(b"m"));
+        assert!(handle.resume_here(paused(), &Access::read(next.span, ts.next())).is_none());
+        assert!(handle.resume_here(paused(), &Access::read((b"", b"n"), ts)).is_none());
+
+        let read = paused();
+        apply(CommandKind::Batch(batch(1).into()));
+        assert_eq!(handle.resume_here(read, &next).is_some(), mutant.is_some());
+
+        let (read, tracker) = (paused(), published().tracker.clone());
+        assert!(tracker.revoke(1) && tracker.drained().now_or_never().is_some());
+        assert!(handle.resume_here(read, &next).is_none());
+    }
 }

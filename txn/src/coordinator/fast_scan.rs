@@ -43,7 +43,8 @@ impl Txn {
         let reverse = order == Order::Descending;
         let scan = Scan { span, limit, lock: false, mode: None, reverse };
         let observed = self.state.observed(self.sender.env.node_id);
-        let read = server.fast_scan(&self.state.meta, observed, scan)?;
+        let read =
+            server.fast_scan(&self.state.meta, observed, scan, self.series.as_deref_mut())?;
         // The transaction may have been aborted and lost its intents. A request can find that out
         // (TXN-READ-3).
         if !self.has_its_intents() {

@@ -128,7 +128,7 @@ pub use tentative::TentativeLocks;
 pub use wait::LockWaitObserver;
 pub(crate) use wait::report_wait;
 
-use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Row, Span, TxnMeta};
+use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, ReadSeries, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
 use crate::observer::{self, TxnEvent};
@@ -178,6 +178,8 @@ pub struct Txn {
     snapshots: Snapshots,
     provisional: ProvisionalReads,
     read_log: Option<Box<ReadLog>>,
+    /// See [`Txn::share_admissions`].
+    series: Option<Box<ReadSeries>>,
     /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
     /// Covers the keys of writes that have left the buffer, and of `stored_locks`.
@@ -233,6 +235,7 @@ impl Txn {
             snapshots: Snapshots::default(),
             provisional: ProvisionalReads::default(),
             read_log: None,
+            series: None,
             erased: Vec::new(),
             sent_spans: SpanSet::default(),
             flight: None,

@@ -162,7 +162,8 @@ impl Txn {
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let here = self.sender.here()?;
-        let read = here.fast_read(&self.state.meta, observed, key, to_write)?;
+        let series = self.series.as_deref_mut();
+        let read = here.fast_read(&self.state.meta, observed, key, to_write, series)?;
         // The transaction may have been aborted and lost its intents. A request can find that out
         // (TXN-READ-3).
         if !self.has_its_intents() {
@@ -182,7 +183,8 @@ impl Txn {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
-        let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys);
+        let series = self.series.as_deref_mut();
+        let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys, series);
         let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         // Such reads enter only the read set, which sorts them if it is refreshed.
         let is_unrecorded =

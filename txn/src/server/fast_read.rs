@@ -16,6 +16,8 @@
 //! - FAST-READ-3. The intent lookup is skipped only if the range was known to be free of intents
 //!   before the snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be
 //!   resolved and the range marked free in between.
+//! - FAST-READ-4. The reads of a [`ReadSeries`] share a lease check and a snapshot while their
+//!   range applies nothing. Each checks that after the latches, in place of FAST-READ-2.
 
 use std::sync::Arc;
 
@@ -32,8 +34,8 @@ use super::view::{Leased, View};
 use super::wait::alone;
 use super::{ServerState, scan_load};
 use crate::api::{
-    ContendedLock, Draw, Drawn, FastScan, Get, LocalServer, LockMode, LockStrength, RequestKind,
-    Scan, Span, TxnMeta,
+    ContendedLock, Draw, Drawn, FastScan, Get, LocalServer, LockMode, LockStrength, ReadSeries,
+    RequestKind, Scan, Span, TxnMeta,
 };
 use crate::concurrency::{LatchGuard, LatchSpan, Passes, owned};
 use crate::mvcc::{Order, Outcome, Reader};
@@ -51,17 +53,19 @@ impl LocalServer for ServerState {
         observed: Option<Timestamp>,
         key: &Bytes,
         to_write: bool,
+        mut series: Option<&mut ReadSeries>,
     ) -> Option<Option<Bytes>> {
         let end = keys::successor(key);
         if to_write && !self.locks.has_nothing(key, &end) {
             return None;
         }
-        let eval = enter(self, txn, (key, &end), &[&key[..]], false)?;
+        let eval = enter(self, txn, (key, &end), &[&key[..]], false, series.as_deref_mut())?;
         let lock = to_write.then_some(LockStrength::Update);
         let reader = Reader { lock, ..self.reader(View::Leased(&eval, observed), txn) };
         // The fallback batch reports an engine error.
         let (value, outcome) = reader.value(key).ok()?;
         outcome.is_final().then(|| note_served(self, txn, key, value.as_deref()))?;
+        eval.pause(series);
         Some(value)
     }
 
@@ -70,6 +74,7 @@ impl LocalServer for ServerState {
         txn: &TxnMeta,
         observed: Option<Timestamp>,
         keys: &[Bytes],
+        mut series: Option<&mut ReadSeries>,
     ) -> Vec<Option<Bytes>> {
         let mut values = Vec::with_capacity(keys.len());
         while let rest @ [first, ..] = &keys[values.len()..]
@@ -78,7 +83,8 @@ impl LocalServer for ServerState {
             let count = rest.partition_point(|key| range.contains_key(key)).max(1);
             let here: Vec<&[u8]> = rest[..count].iter().map(|key| &key[..]).collect();
             let span = (first, &keys::successor(here[count - 1]));
-            let Some(rows) = read_rows(self, txn, observed, span, &here, false) else { break };
+            let read = read_rows(self, txn, observed, span, &here, false, series.as_deref_mut());
+            let Some(rows) = read else { break };
             let mut found = rows.to_vec().into_iter().peekable();
             for key in here {
                 values.push(found.next_if(|row| row.key == key).map(|row| row.value));
@@ -94,7 +100,7 @@ impl LocalServer for ServerState {
         span: (&Bytes, &Bytes),
         keys: &[&[u8]],
     ) -> Option<Rows> {
-        read_rows(self, txn, observed, span, keys, keys.len() >= MIN_KEYS_PER_SPAN)
+        read_rows(self, txn, observed, span, keys, keys.len() >= MIN_KEYS_PER_SPAN, None)
     }
 
     fn fast_scan(
@@ -102,15 +108,17 @@ impl LocalServer for ServerState {
         txn: &TxnMeta,
         observed: Option<Timestamp>,
         mut scan: Scan,
+        mut series: Option<&mut ReadSeries>,
     ) -> Option<FastScan> {
         // This mutant needs the batch path, where other tasks can interleave.
         if self.env.mutation(Mutant::LatchesOffBeforeReads) {
             return None;
         }
-        let (_latch, eval) = self.try_latch(txn, scan.span.clone(), false).or_else(|| {
+        let latched = self.try_latch(txn, scan.span.clone(), false, series.as_deref_mut());
+        let (_latch, eval) = latched.or_else(|| {
             // If the page reaches the nearest writer, the gateway asks for the rest.
             scan = self.before_writers(&scan)?;
-            self.try_latch(txn, scan.span.clone(), false)
+            self.try_latch(txn, scan.span.clone(), false, None)
         })?;
         let reader = self.reader(View::Leased(&eval, observed), txn);
         let (span, read_ts) = ((&scan.span.start, &scan.span.end), reader.read_ts);
@@ -126,12 +134,13 @@ impl LocalServer for ServerState {
             outcome.rows.append(rows.clone());
             self.report_read(&eval, txn, RequestKind::Scan(scan), outcome);
         }
+        eval.pause(series);
         Some(FastScan { rows, covered })
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<Option<Bytes>> {
         let span = Span { start: key.clone(), end: keys::successor(key) };
-        let (_latch, eval) = self.try_latch(txn, span, true)?;
+        let (_latch, eval) = self.try_latch(txn, span, true, None)?;
         if mode.replicated
             || self.ended.has(&txn.id)
             || !self.locks.has_room(key, false)
@@ -161,7 +170,7 @@ impl LocalServer for ServerState {
 
     fn fast_unlock(&self, txn: &TxnMeta, key: &Bytes) -> bool {
         let span = Span { start: key.clone(), end: keys::successor(key) };
-        let Some(_latched) = self.try_latch(txn, span, true) else { return false };
+        let Some(_latched) = self.try_latch(txn, span, true, None) else { return false };
         // A drain stores locks without telling their owners.
         if self.locks.is_replicated(key, &txn.id) || self.locks.may_be_spilled(key) {
             return false;
@@ -184,7 +193,7 @@ impl LocalServer for ServerState {
         // The snapshot follows, so it has every commit that is missing here.
         let passed = wait.is_none().then(|| latch.predecessors());
         let access = Access::read((&span.start, &span.end), self.env.clock.now());
-        let eval = self.admit(self.ranges.begin_here(&access)?)?;
+        let eval = self.admit_here(&access, None)?;
         let Some(passed) = passed else { return self.stocks.serve_during_refill(draw) };
         // The fallback batch meets the same error and stops the store.
         self.stocks.serve(draw, &eval.snapshot, eval.has_intents, &passed).ok()?
@@ -204,14 +213,20 @@ impl LocalServer for ServerState {
 }
 
 impl ServerState {
-    fn try_latch(&self, txn: &TxnMeta, span: Span, write: bool) -> Option<(LatchGuard, Leased)> {
+    fn try_latch(
+        &self,
+        txn: &TxnMeta,
+        span: Span,
+        write: bool,
+        series: Option<&mut ReadSeries>,
+    ) -> Option<(LatchGuard, Leased)> {
         let span = LatchSpan { start: span.start, end: span.end, write };
         let (latch, wait) = self.latches.enter(std::slice::from_ref(&span));
         if wait.is_some() || !self.env.tasks.is_running() {
             return None;
         }
         let access = Access::read((&span.start, &span.end), Timestamp::from_raw(txn.read_ts));
-        Some((latch, self.admit(self.ranges.begin_here(&access)?)?))
+        Some((latch, self.admit_here(&access, series)?))
     }
 
     /// Lets the simulator check the equivalent batch.
@@ -231,6 +246,7 @@ fn enter(
     (start, end): (&Bytes, &Bytes),
     wanted: &[&[u8]],
     records_span: bool,
+    series: Option<&mut ReadSeries>,
 ) -> Option<Leased> {
     // This mutant needs the batch path, where other tasks can interleave.
     if server.env.mutation(Mutant::LatchesOffBeforeReads) {
@@ -247,7 +263,7 @@ fn enter(
         return None;
     }
     let findings = server.env.tasks.is_running().then(|| server.intents.findings())?;
-    let mut eval = server.admit(server.ranges.begin_here(&Access::read((start, end), ts))?)?;
+    let mut eval = server.admit_here(&Access::read((start, end), ts), series)?;
     eval.has_intents |=
         server.intents.findings() != findings && !server.env.mutation(Mutant::GlanceOverIntents);
     if eval.has_intents && wanted.len() > 1 {
@@ -264,9 +280,11 @@ pub(super) fn read_rows(
     span: (&Bytes, &Bytes),
     keys: &[&[u8]],
     records_span: bool,
+    mut series: Option<&mut ReadSeries>,
 ) -> Option<Rows> {
-    let eval = enter(server, txn, span, keys, records_span)?;
+    let eval = enter(server, txn, span, keys, records_span, series.as_deref_mut())?;
     let rows = server.reader(View::Leased(&eval, observed), txn).rows(span, keys).ok()??;
+    eval.pause(series);
     let mut found = rows.iter().peekable();
     if server.env.tasks.observer().is_some() || server.env.mutation(Mutant::GlanceRememberedLate) {
         for key in keys {

@@ -59,10 +59,10 @@ pub(super) fn try_serve(
     let observed = server.observed(request);
     let mut rows = match keys.len() {
         1 => {
-            let read = server.fast_read(txn, observed, first, false)?;
+            let read = server.fast_read(txn, observed, first, false, None)?;
             read.iter().map(|value| (first, value)).collect::<Rows>()
         }
-        _ => read_rows(server, txn, observed, (first, &successor(last)), &keys, false)
+        _ => read_rows(server, txn, observed, (first, &successor(last)), &keys, false, None)
             .filter(|rows| rows.bytes() < MAX_ANSWER_BYTES)?,
     };
     let answer = |key: &[u8]| {

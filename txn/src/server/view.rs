@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 
 use bytes::Bytes;
-use kv::api::{Eval, RangeSnapshot};
+use kv::api::{Access, Eval, RangeSnapshot};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::mutant::Mutant;
 use kv::rpc::RangeError;
 
 use super::{ServerState, read_lease};
-use crate::api::{BatchRequest, TxnMeta};
+use crate::api::{BatchRequest, ReadSeries, TxnMeta};
 use crate::mvcc::{Intent, Owners, Reader, Uncertainty};
 
 static NO_INTENTS: BTreeMap<Bytes, Intent> = BTreeMap::new();
@@ -27,6 +27,13 @@ pub(super) struct Leased {
 impl Leased {
     pub(super) fn into_eval(self) -> Eval {
         self.eval
+    }
+
+    /// Ends a plain read, and leaves its admission to the next one of a series.
+    pub(super) fn pause(self, series: Option<&mut ReadSeries>) {
+        if let Some(series) = series {
+            series.last = Some((self.eval.pause(), self.has_intents));
+        }
     }
 }
 
@@ -55,6 +62,23 @@ impl ServerState {
     pub(super) fn admit(&self, eval: Eval) -> Option<Leased> {
         let is_loaded = !self.unloaded.has(&eval.descriptor);
         is_loaded.then(|| Leased { has_intents: self.may_have_intents(&eval.descriptor), eval })
+    }
+
+    /// Admits a read of a local range, if possible as the last one of its series (FAST-READ-4).
+    pub(super) fn admit_here(
+        &self,
+        access: &Access<'_>,
+        series: Option<&mut ReadSeries>,
+    ) -> Option<Leased> {
+        if let Some((read, has_intents)) = series.and_then(|series| series.last.take())
+            && let Some(eval) = self.ranges.resume_here(read, access)
+        {
+            if has_intents {
+                self.intents.count_reads(eval.descriptor.id(), 1);
+            }
+            return Some(Leased { eval, has_intents });
+        }
+        self.admit(self.ranges.begin_here(access)?)
     }
 
     /// Returns a snapshot that needs no lease, for reads back to `oldest`, if this replica has one.

@@ -175,7 +175,9 @@ impl<'a> Frame<'a> {
         count: &dyn Fn(AccessKey, Access),
     ) -> Step<RowList> {
         let memory = self.inputs.context.map(|it| (it.eval.memory, it.eval.memory.scratch()));
+        self.txn.share_admissions(!self.query.is_point);
         let rows = self.collect(self.top, demand);
+        self.txn.share_admissions(false);
         if let Some((memory, scratch)) = memory {
             memory.set_scratch(scratch);
         }
