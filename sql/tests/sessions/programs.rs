@@ -298,11 +298,42 @@ async fn the_inserts_of_a_trigger_or_loop_share_their_requests() {
     ok(client, schema).await;
     ok(client, "delete from t where id = 100").await;
     let looping = "do $$ begin for n in 1..100 loop insert into log values (-n); end loop; end $$";
-    for statement in ["delete from t", looping] {
+    let deferred = "create table u (id int primary key);
+        insert into u select generate_series(101, 200);
+        create constraint trigger note after delete on u initially deferred
+            for each row execute function note()";
+    ok(client, deferred).await;
+    ok(client, "delete from u where id = 200").await;
+    for statement in ["delete from t", "delete from u", looping] {
         let sent = cluster.sent().len();
         ok(client, statement).await;
         let requests = cluster.sent().len() - sent;
         assert!(requests < 40, "{statement}: {requests}");
     }
-    assert_eq!(super::first(client, "select sum(id) from log").await, "5050");
+    assert_eq!(super::first(client, "select sum(id) from log").await, "35150");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_triggers_first_insert_is_checked_before_it_is_queued() {
+    let cluster = LocalCluster::new();
+    let client = &mut session(&engine_over(db(&cluster), &cluster.env));
+    let schema = "create table t (id int); create table log (id int, n int default 1);
+        create role plain; grant insert on t to plain;
+        create function note() returns trigger language plpgsql as $$ begin
+            insert into log (id) values (new.id); return null; end $$;
+        create trigger note after insert on t for each row execute function note()";
+    ok(client, schema).await;
+    let insert = "insert into t values (1), (2)";
+    for statement in [insert, insert, "alter table log alter n set default 10", insert] {
+        ok(client, statement).await;
+    }
+    assert_eq!(super::first(client, "select sum(n) from log").await, "24");
+    for (change, state) in
+        [("set role plain", "42501"), ("reset role; alter function note() stable", "0A000")]
+    {
+        ok(client, change).await;
+        for _ in 0..2 {
+            assert_eq!(super::state(client, insert).await, state);
+        }
+    }
 }

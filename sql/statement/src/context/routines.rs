@@ -86,6 +86,8 @@ pub(crate) struct Depth {
     all: usize,
     /// The number of nested trigger calls.
     pub(crate) triggers: i32,
+    /// The function is a trigger's, whose calls for further rows follow at once.
+    pub(crate) is_repeated: bool,
     /// The function is STABLE or IMMUTABLE.
     pub(crate) is_read_only: bool,
     /// For such a function, the transaction's writes that the calling statement sees.
@@ -106,6 +108,7 @@ impl Depth {
             return Ok(Depth {
                 all: self.all + 1,
                 triggers: self.triggers + i32::from(is_trigger),
+                is_repeated: false,
                 is_read_only: false,
                 pin: None,
                 snapshot: SnapshotSource::Transaction,

@@ -263,12 +263,13 @@ impl StatementContext<'_> {
         self.calls.pin = outside.triggers.view.as_ref().map(Suspended::from);
         let pin = self.open.txn.lift_pin();
         self.open.active_tables.push(firing.table.id);
-        // The function could defer a constraint trigger's remaining calls.
-        let takes_more = takes_more && firing.trigger.constraint.is_none();
         let running = (firing.table.id, firing.trigger.oid, firing.event, None);
+        let follows = move |Pending { fired, role }: &Pending| {
+            takes_more && (fired.table, fired.trigger, fired.event, *role) == running
+        };
+        self.calls.is_repeated = outside.triggers.now.front().is_some_and(follows);
         let mut following = || {
-            let Pending { fired, role } = outside.triggers.now.front().filter(|_| takes_more)?;
-            ((fired.table, fired.trigger, fired.event, *role) == running).then_some(())?;
+            outside.triggers.now.front().is_some_and(follows).then_some(())?;
             outside.triggers.now.pop_front().map(|next| next.fired)
         };
         let done = self.run_trigger(firing, &mut following).await;

@@ -1,7 +1,8 @@
 //! Runs consecutive executions of one INSERT, in a loop or a row trigger, as one statement.
 //!
 //! - INSERTS-1. An execution is queued only if the last instruction that could use the transaction
-//!   was the same INSERT. That one has checked the plan and acquired its tables.
+//!   was the same INSERT. That one has checked the plan and acquired its tables. A trigger
+//!   with further rows does both in advance, and so queues its first execution too.
 //! - INSERTS-2. The queue runs before any other such instruction, before an error is raised, and
 //!   before the call ends. Nothing can therefore miss a queued row, or its error.
 //! - INSERTS-3. A block with handlers queues nothing, because a handler would see the assignments
@@ -14,10 +15,12 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::Interpreter;
+use super::plans::Fragment;
 use super::state::Control;
 use crate::boxed::pin_in_place;
 use crate::call_state::Location;
 use crate::context::nested::{self, Wanted};
+use crate::plan_cache::Shape;
 use crate::plpgsql_code::program::Op;
 
 /// The queue runs once its parameters take this much memory.
@@ -44,6 +47,23 @@ impl Inserts {
 }
 
 impl Interpreter<'_, '_> {
+    /// Checks the plan of the current instruction, if it is an INSERT to queue (INSERTS-1).
+    pub(super) async fn prepare_insert(&mut self, op: &Op) -> SqlResult<()> {
+        let Op::Sql(sql) = op else { return Ok(()) };
+        let source = &sql.source;
+        let bound = self.instance.bindings.sites[source.site].bound.as_deref();
+        // With INTO or in a STABLE function, it must run to report its error.
+        let is_allowed = sql.into.is_none() && !self.cx.calls.is_read_only;
+        if is_allowed && bound.is_some_and(|it| it.is_independent_insert) {
+            self.mark();
+            let frame = self.cx.open.call_state.push(Location::Statement(source.text.clone()));
+            let plan = self.plan(Fragment::Source(source), &Shape::Plain).await;
+            plan.map_err(|error| frame.locate(error))?;
+            self.last_step = Some(self.state.at);
+        }
+        Ok(())
+    }
+
     /// Queues the current instruction, or returns false if it must run now.
     pub(super) fn queue_insert(&mut self, op: &Op) -> bool {
         let (Op::Sql(sql), state) = (op, &mut self.state) else { return false };

@@ -72,6 +72,9 @@ impl Interpreter<'_, '_> {
                 }
             }
             let op = &program.ops[self.state.at];
+            if self.cx.calls.is_repeated && self.last_step.is_none() {
+                Box::pin(self.prepare_insert(op)).await?;
+            }
             let is_queued = self.queue_insert(op);
             if self.inserts.as_ref().is_some_and(|queue| !is_queued || queue.is_full()) {
                 self.flush_inserts().await?;

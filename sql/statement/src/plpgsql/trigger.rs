@@ -153,7 +153,11 @@ impl Interpreter<'_, '_> {
             // Another setting or schema may change the trigger, its function or its SET clauses.
             let may_continue =
                 self.state.returned.is_some() && self.cx.open.assignments.latest() == latest_change;
-            let next = if may_continue { following() } else { None };
+            // The function may have deferred a constraint trigger's remaining calls.
+            let is_deferred = first.trigger.constraint.is_some_and(|deferral| {
+                self.cx.open.constraints.is_deferred(first.trigger.oid, deferral)
+            });
+            let next = if may_continue && !is_deferred { following() } else { None };
             let Some(next) = next else { break };
             let (old, new) = (next.old.as_deref(), next.new.as_deref());
             self.begin_trigger(&TriggerCall { old, new, ..*first }, row)?;
