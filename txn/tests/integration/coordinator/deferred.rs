@@ -13,7 +13,7 @@ use txn::concurrency::CacheConfig;
 use txn::db::{Config, Db, RowLock, TxnOptions, WaitPolicy};
 use txn::feed::FeedOptions;
 use txn_testing::{
-    CrashableScope, FaultTrigger, LocalCluster, ProposalFault, SendFault, TestTasks, paused_time,
+    CrashableScope, FaultTrigger, LocalCluster, ProposalFault, SendFault, paused_time,
 };
 
 use super::end_to_end::{bytes, db, get, number};
@@ -66,7 +66,11 @@ async fn a_commit_costs_one_entry_for_each_busy_range() {
 async fn held_answers_delay_only_the_deletion_of_the_record() {
     let cleanup_answer_period = Duration::from_millis(30);
     let memory = CacheConfig { cleanup_answer_period, ..CacheConfig::default() };
-    let cluster = LocalCluster::within((paused_time(), Arc::new(TestTasks), None), &["m"], memory);
+    let cluster = LocalCluster::within(
+        (paused_time(), LocalCluster::new().env.tasks.clone(), None),
+        &["m"],
+        memory,
+    );
     let (cluster, db) = deferred(cluster).await;
     for carrier in ["c", "x", "d"] {
         set(&db, &[carrier]).await;
