@@ -354,7 +354,8 @@ impl Eval {
 pub struct PausedRead {
     pub(crate) lease: Lease,
     pub(crate) snapshot: RangeSnapshot,
-    pub(crate) descriptor: Arc<RangeDescriptor>,
+    /// The range that was read.
+    pub descriptor: Arc<RangeDescriptor>,
 }
 
 /// Why a proposal was not applied.
@@ -507,6 +508,10 @@ pub trait Ranges: Send + Sync {
         Arc::default()
     }
 
+    /// Returns false if this node has no lease, valid or not, on the range of `key`.
+    fn may_serve(&self, _key: &[u8]) -> bool {
+        true
+    }
     /// Returns the range of the local replica that holds `key`.
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>>;
     /// Like [`Ranges::propose`] for one range, or for distinct ones whose only replicas are here.

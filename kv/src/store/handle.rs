@@ -781,6 +781,10 @@ impl Ranges for StoreHandle {
         self.shared.apply_signal.clone()
     }
 
+    fn may_serve(&self, key: &[u8]) -> bool {
+        self.shared.table().covering(key).is_some_and(|replica| self.own_lease(replica).is_some())
+    }
+
     fn local_range(&self, key: &[u8]) -> Option<Arc<RangeDescriptor>> {
         self.shared.table().covering(key).map(|replica| replica.descriptor.clone())
     }

@@ -92,6 +92,7 @@ mod watch;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -200,6 +201,8 @@ struct ServerState {
     finished: FinishedTxns,
     deferred: DeferredCleanup,
     unloaded: UnloadedRanges,
+    /// A direct read has been for a range that this node did not serve.
+    has_missed_lease: AtomicBool,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
 }
@@ -277,6 +280,7 @@ impl Server {
             finished: FinishedTxns::default(),
             deferred: DeferredCleanup::new(memory.cleanup_delay, memory.cleanup_answer_period),
             unloaded: UnloadedRanges::default(),
+            has_missed_lease: AtomicBool::new(false),
             sweeps: Mutex::default(),
         })))
     }

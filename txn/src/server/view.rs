@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kv::api::{Access, Eval, RangeSnapshot};
@@ -78,7 +79,20 @@ impl ServerState {
             }
             return Some(Leased { eval, has_intents });
         }
-        self.admit(self.ranges.begin_here(access)?)
+        let Some(eval) = self.ranges.begin_here(access) else {
+            self.has_missed_lease.store(true, Ordering::Relaxed);
+            return None;
+        };
+        self.admit(eval)
+    }
+
+    /// Returns true if a direct read of `key` need not be tried, which saves its latch or its entry
+    /// in the timestamp cache. A node that has served all its reads skips the lookup.
+    pub(super) fn is_served_elsewhere(&self, key: &[u8], series: Option<&ReadSeries>) -> bool {
+        let last = series.and_then(|series| series.last.as_ref());
+        self.has_missed_lease.load(Ordering::Relaxed)
+            && last.is_none_or(|(read, _)| !read.descriptor.contains_key(key))
+            && !self.ranges.may_serve(key)
     }
 
     /// Returns a snapshot that needs no lease, for reads back to `oldest`, if this replica has one.
