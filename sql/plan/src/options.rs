@@ -42,6 +42,11 @@ pub struct PlanOptions {
     pub time: Option<i64>,
     /// Rows satisfy their CHECK constraints. The queries that validate them must not assume that.
     pub trusts_checks: bool,
+    /// A wait for a row lock does not fail the transaction merely because the row's index entry has
+    /// changed meanwhile. False in a SERIALIZABLE block.
+    pub tolerates_stale_entries: bool,
+    /// Set by the optimizer if that has decided between two plans.
+    pub depends_on_tolerance: bool,
     /// Whether plans depend on parameter values.
     pub mode: PlanCacheMode,
     /// The methods that the session's settings turn off.

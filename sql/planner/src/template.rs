@@ -36,6 +36,8 @@ pub fn plan(
     let mut own = bind::bind(original, without_parameters).ok()?;
     let mut bound = bind::bind(query, environment).ok()?;
     (own.options, bound.options) = (options.clone(), options.clone());
+    // A bound template serves all transactions, because each instance is optimized for its own.
+    (own.options.depends_on_tolerance, bound.options.depends_on_tolerance) = (false, false);
     note_partitions(&mut bound);
     // Binding many partitions costs more than copying their scans.
     let has_partitions = bound.variants.common_tables.is_some();
@@ -66,10 +68,12 @@ pub fn instantiate(
     template: &Plan,
     sharing: Sharing,
     query: &Query,
+    tolerates_stale_entries: bool,
     environment: &Environment<'_>,
 ) -> Option<Plan> {
     let mut plan = with_literals(template, query, environment)?;
     if sharing == Sharing::Bound {
+        plan.options.tolerates_stale_entries = tolerates_stale_entries;
         optimize(&mut plan, environment).ok()?;
     }
     Some(plan)

@@ -16,7 +16,7 @@ use crate::spill::Sorter;
 
 pub(crate) struct Sort {
     input: Input,
-    /// The evaluated limit, or `usize::MAX`.
+    /// What remains of the evaluated limit, or `usize::MAX`.
     limit: Option<usize>,
     /// The sorted rows of a chunk, and the number of their slots that precede the computed keys.
     sorted: Option<(Sorter, usize)>,
@@ -67,10 +67,15 @@ impl Sort {
             if let Some((sorter, width)) = &mut self.sorted
                 && let Some(batch) = sorter.next(&run.ctx.eval).await?
             {
+                if limit != usize::MAX {
+                    self.limit = Some(limit.saturating_sub(batch.len()));
+                }
                 return Ok(Some(batch.truncate(*width)));
             }
-            self.sorted = None;
-            if chunks.input.is_none() {
+            // The limit may have cut the last chunk short, so no later chunk can follow it.
+            let is_at_limit = self.sorted.take().is_some() && limit == 0;
+            if is_at_limit || chunks.input.is_none() {
+                chunks.input = None;
                 return Ok(None);
             }
             self.sorted = Some(Box::pin(read(chunks, node, limit, run)).await?);

@@ -22,7 +22,7 @@ pub struct Sort {
 }
 
 /// How a [`Sort`] uses the order that its input already has. Except for `Whole`, the keys that
-/// have this order are slots, and the input has no side effects. Only that of a merge locks rows.
+/// have this order are slots, and the input has no side effects other than row locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SortMethod {
     /// Reads all rows before it yields one.

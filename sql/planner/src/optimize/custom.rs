@@ -49,7 +49,9 @@ pub(crate) fn with_variants(
         && roots(plan).any(|root| root.contains(&|node| matches!(node, Node::Scan(_))));
     let bound = may_pay.then(|| grow_stack(|| plan.clone()));
     let estimates = optimize_with(plan, statistics, &[], environment)?;
-    let Some(bound) = bound else { return Ok(()) };
+    let Some(mut bound) = bound else { return Ok(()) };
+    // Only the generic plan is validated, so a variant may assume no more than it does.
+    bound.options.tolerates_stale_entries &= plan.options.depends_on_tolerance;
     let mut questions = Vec::new();
     if !roots(plan).all(|root| reads_by_key(root, true)) {
         roots(&bound).for_each(|root| add_conditions(root, &mut questions));

@@ -51,6 +51,8 @@ pub(crate) struct Facts<'a> {
     pub(super) questions: RefCell<Vec<Question>>,
     /// The settings and hints that apply.
     pub(super) options: PlanOptions,
+    /// See [`PlanOptions::depends_on_tolerance`].
+    pub(super) depends_on_tolerance: Cell<bool>,
     /// Set once the statement is cancelled. The remaining choices are then made without a search.
     pub(super) interruption: OnceCell<SqlError>,
 }
@@ -120,6 +122,7 @@ impl<'a> Facts<'a> {
             values: &[],
             questions: RefCell::default(),
             options: PlanOptions::default(),
+            depends_on_tolerance: Cell::new(false),
             interruption: OnceCell::new(),
         }
     }

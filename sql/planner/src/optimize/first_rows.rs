@@ -14,7 +14,9 @@ use super::estimate::{Profile, profile};
 use super::facts::{Facts, conjuncts_of};
 use super::join_graph::Planner;
 use super::limit::{needs_reversal, provide_order, through};
-use super::properties::{is_constant, is_reorderable};
+use super::properties::{
+    has_movable_exprs, is_constant, is_reorderable, may_stop_early, waits_as_safely,
+};
 use super::pushdown::push;
 use super::selectivity::{column_of, groups};
 
@@ -144,7 +146,9 @@ pub(super) fn source(node: &Node, demand: Demand<'_>, facts: &Facts<'_>) -> Opti
         Node::Distinct(distinct) => &distinct.input,
         _ => return None,
     };
-    (is_reorderable(node, facts) && facts.spend(input.size())).then(|| (**input).clone())
+    let may_stop = is_reorderable(node, facts)
+        || matches!(node, Node::Sort(_)) && has_movable_exprs(node) && may_stop_early(input, facts);
+    (may_stop && facts.spend(input.size())).then(|| (**input).clone())
 }
 
 /// Replaces the planned input of a node by a plan of `source` that stops early, if that is cheaper.
@@ -165,7 +169,9 @@ pub(super) fn improve(
             (*sort.input, sort.method) = (1..=most).rev().find_map(|count| {
                 let keys = &sort.keys[..count];
                 let ties = trial.group_size(keys.iter().map(|key| &key.expr));
-                Some((trial.plan(keys, wanted + ties, 1.0)?, SortMethod::Incremental(count)))
+                let input = trial.plan(keys, wanted + ties, 1.0)?;
+                waits_as_safely(&input, &sort.input, facts)
+                    .then_some((input, SortMethod::Incremental(count)))
             })?;
         }
         Node::Aggregate(node::Aggregate { input, keys, .. }) => {

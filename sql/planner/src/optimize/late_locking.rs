@@ -16,12 +16,13 @@
 //!
 //! `lock_sources` handles joins, tables with partitions or children, and locks that wait.
 
-use sql_plan::{Expr, Node, SortKey, WaitPolicy, node};
+use sql_plan::node::{self, SortMethod};
+use sql_plan::{Expr, Node, SortKey, WaitPolicy};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, slots};
-use super::limit::total;
+use super::limit::{through, total};
 use super::pushdown::{MAX_SUBSTITUTED, substitute};
 
 /// Minimum number of lock candidates that a sort keeps. It keeps twice the limit if that is more.
@@ -110,19 +111,27 @@ pub(super) fn below_projections(
             (size <= MAX_SUBSTITUTED).then_some((found, exprs))
         }
         Node::Sort(sort) if sort.merged().is_some() => Some((base(node), slots(node))),
-        Node::Sort(node::Sort { input, keys, limit: None, .. }) => {
+        Node::Sort(node::Sort { input, keys, limit: None, method }) => {
             let (found, below) = below_projections(input, base)?;
             let key = |key: &SortKey| SortKey {
                 expr: substitute(key.expr.clone(), &below),
                 ..key.clone()
             };
-            let keys: Vec<SortKey> = keys.iter().map(key).collect();
+            // The keys by which the input is ordered must remain slots.
+            let presorted = match *method {
+                SortMethod::Incremental(count) => through(&below, &keys[..count]),
+                _ => None,
+            };
+            let method = if presorted.is_some() { *method } else { SortMethod::Whole };
+            let presorted = presorted.unwrap_or_default();
+            let rest = keys[presorted.len()..].iter().map(key);
+            let keys: Vec<SortKey> = presorted.into_iter().chain(rest).collect();
             // A volatile sort key must have the same value in the output.
             let volatile = keys.iter().any(|key| key.expr.is_volatile());
             if volatile && below.iter().any(Expr::is_volatile) {
                 return None;
             }
-            Some((node::Sort::of(found, keys), below))
+            Some((node::Sort::by(method, found, keys), below))
         }
         Node::Sort(_) => None,
         _ => Some((base(node), slots(node))),

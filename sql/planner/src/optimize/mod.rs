@@ -125,6 +125,7 @@ fn optimize_with(
     computed::ask_about_arguments(plan, &facts);
     plan.ctes.iter_mut().chain([&mut plan.root]).for_each(covering::read_copies);
     plan.unread = unread::columns(plan);
+    plan.options.depends_on_tolerance = facts.depends_on_tolerance.get();
     Ok(facts.questions.take())
 }
 

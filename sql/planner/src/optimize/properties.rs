@@ -82,6 +82,24 @@ pub(super) fn has_movable_exprs(node: &Node) -> bool {
     is_steady && node.subplans().into_iter().all(super::with::is_free)
 }
 
+/// False if `new` could fail with 40001 where `old` only waits. A scan reads the entries of a
+/// secondary index before it waits for their rows, whose holders may change those entries.
+pub(super) fn waits_as_safely(new: &Node, old: &Node, facts: &Facts<'_>) -> bool {
+    let adds_index = new.contains(&|node| {
+        let Node::Scan(scan) = node else { return false };
+        let is_same = |other: &Node| {
+            matches!(other, Node::Scan(it) if it.table.id == scan.table.id && it.index == scan.index)
+        };
+        scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Block)
+            && scan.index != scan.table.primary_id()
+            && !old.contains(&is_same)
+    });
+    if adds_index {
+        facts.depends_on_tolerance.set(true);
+    }
+    !adds_index || facts.options.tolerates_stale_entries
+}
+
 /// True if the node streams the rows of a SKIP LOCKED scan, and has no other locks or effects.
 pub(super) fn reads_queue(node: &Node, facts: &Facts<'_>) -> bool {
     let mut applies = grow_stack(|| match node {

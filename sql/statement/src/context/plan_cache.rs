@@ -48,7 +48,18 @@ pub(super) fn key(
 pub(super) fn options(cx: &StatementContext<'_>, text: &str) -> PlanOptions {
     let query_id = || sql_auth::normalize::planned_query_id(text);
     let options = cx.session.settings.present().planning.options(cx.session.database, &query_id);
-    PlanOptions { time: Some(cx.session.statement_time), trusts_checks: true, ..options }
+    PlanOptions {
+        time: Some(cx.session.statement_time),
+        trusts_checks: true,
+        tolerates_stale_entries: tolerates_stale_entries(cx),
+        ..options
+    }
+}
+
+/// See [`PlanOptions::tolerates_stale_entries`]. A function may have been called from a block.
+pub(super) fn tolerates_stale_entries(cx: &StatementContext<'_>) -> bool {
+    cx.open.txn.isolation() != txn::db::Isolation::Serializable
+        || !(cx.open.explicit || cx.calls.is_nested())
 }
 
 /// Binds a plan, and also returns the owner of its types and of those in its key.
@@ -135,7 +146,7 @@ async fn instantiate(
     {
         return Ok(Some(plan));
     }
-    let engine = cx.session.engine;
+    let (engine, is_tolerant) = (cx.session.engine, tolerates_stale_entries(cx));
     let instance = |environment: &Environment<'_>| {
         let (plan, types) = Held::collect(|| {
             shared.types.hold();
@@ -151,6 +162,7 @@ async fn instantiate(
                 variant.as_deref().unwrap_or(shared),
                 sharing,
                 query,
+                is_tolerant,
                 environment,
             )?;
             // An instance runs with these literals only, so it needs no other partition.

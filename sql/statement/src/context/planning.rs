@@ -140,6 +140,9 @@ impl StatementContext<'_> {
         let is_deferred =
             (self.defers_leaves || is_template) && plan.variants.common_tables.is_some();
         Ok(plan.options.stamp == self.session.settings.present().planning.stamp()
+            && (!plan.options.depends_on_tolerance
+                || plan.options.tolerates_stale_entries
+                    == plan_cache::tolerates_stale_entries(self))
             && self.is_current_as(plan, is_template).await?
             && (is_deferred || self.open.catalog.statistics.are_current(&plan.statistics))
             && self.resolves_alike(plan).await?)

@@ -5,7 +5,7 @@ use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::partial::keys_read;
-use crate::support::{engine, first, ok, pause, session, state, unfinalized};
+use crate::support::{engine, first, ok, pause, rows, session, state, unfinalized};
 
 const BLOG: &str = "
     create table author (id int primary key, name varchar(9) not null);
@@ -51,6 +51,31 @@ impl Pair {
 
     async fn same(&mut self, text: &str) {
         assert_eq!(ok(&mut self.optimized, text).await, ok(&mut self.plain, text).await, "{text}");
+    }
+
+    /// For statements whose unoptimized plans take too long.
+    async fn find_within(&mut self, cases: &[(u64, &str, &str)]) {
+        for (most, query, expected) in cases {
+            assert_eq!(rows(&mut self.optimized, query).await.join(" "), *expected, "{query}");
+            let plan = ok(&mut self.optimized, &format!("explain analyze {query}")).await;
+            assert!(keys_read(&plan) <= *most, "{query}: {plan:#?}");
+        }
+    }
+
+    /// Runs `waiter` in a block while another block makes a `change`, which commits meanwhile.
+    async fn race(&mut self, level: &str, change: &str, waiter: &str) -> Vec<String> {
+        let Pair { optimized, plain } = self;
+        ok(plain, "reset all").await;
+        ok(plain, &format!("begin; {change}")).await;
+        ok(optimized, &format!("begin isolation level {level}")).await;
+        ok(optimized, "select from author where id = 0").await;
+        let commit = async {
+            pause(200).await;
+            ok(plain, "commit").await
+        };
+        let (found, _) = tokio::join!(rows(optimized, waiter), commit);
+        ok(optimized, "rollback").await;
+        found
     }
 
     async fn plan(&mut self, query: &str) -> String {
@@ -438,6 +463,34 @@ async fn a_limit_stops_joins_that_lock() {
     pair.read_at_most(&cases).await;
     pair.same("set default_transaction_isolation = 'read committed'").await;
     pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locking_page_sorts_only_the_ties_of_its_index() {
+    let mut pair = Pair::new(BLOG).await;
+    let page = "select id from post where state <> 'x' order by at, id desc limit 3 for update";
+    let cases = [
+        (80, page, "2 1 5"),
+        (
+            80,
+            "select id from post order by at desc, state, id limit 3 for update skip locked",
+            "999 1000 996",
+        ),
+        (80, "select id from post order by at, -id limit 2 offset 2 for share nowait", "5 4"),
+        (
+            160,
+            "select p.id from post p left join author a on a.id = p.author order by p.at, a.name, p.id limit 3 for update of p",
+            "1 2 3",
+        ),
+    ];
+    pair.find_within(&cases).await;
+    pair.same("set default_transaction_isolation = 'read committed'").await;
+    pair.find_within(&cases).await;
+    let change = "update post set state = 'x' where id = 2; update post set at = 900 where id = 1";
+    assert_eq!(pair.race("read committed", change, page).await, ["1", "5", "4"]);
+    // The cached plan would fail here, because it reads the index entry before it waits.
+    let change = "update post set at = 900 where id = 5";
+    assert_eq!(pair.race("serializable", change, page).await, ["4", "3", "8"]);
 }
 
 #[tokio::test(start_paused = true)]
