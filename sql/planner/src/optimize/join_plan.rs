@@ -152,6 +152,19 @@ fn over(expr: &Expr, slots: &[usize]) -> Expr {
     expr
 }
 
+/// Copies a lookup for an outer plan that yields `slots`.
+fn inner_plan(lookup: &Node, slots: &[usize]) -> Box<Node> {
+    let mut inner = Box::new(lookup.clone());
+    inner.change(1, &mut |expr, depth| {
+        if let Some((slot, ty)) = sql_plan::walk::own_slot(expr, depth) {
+            *expr = unmapped::slot(position(slots, slot), ty);
+            expr.lift(depth);
+        }
+        true
+    });
+    inner
+}
+
 fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
     let Some((left, right, method)) = &candidate.join else {
         let relation = &mut graph.relations[candidate.set.trailing_zeros() as usize];
@@ -179,6 +192,24 @@ fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
             condition: condition_without(&|at| key(at).is_some()),
             method: *method,
         }),
+        Method::Candidates(lookup) => {
+            let subquery = grow_stack(|| input.clone());
+            let equal: Vec<_> = keys.map(|(a, b)| (over(b, &both), over(a, &left.slots))).collect();
+            let on = equal.iter().map(|(_, key)| key.clone()).collect();
+            let input = Box::new(Node::Distinct(node::Distinct { input, on }));
+            let inner = inner_plan(&lookup.node, &left.slots);
+            let condition =
+                condition_without(&|at| key(at).is_none() || lookup.predicates.contains(at));
+            let found = Box::new(batched(node::Apply { kind, input, inner, condition }, facts));
+            // The test reads the second copy of the subquery, whose slots come last.
+            let moved =
+                |slot: usize| if slot < left.slots.len() { slot + both.len() } else { slot };
+            let mut test = condition_without(&|at| key(at).is_some());
+            if let Some(test) = &mut test {
+                test.map_slots(&mut |slot, ty| Expr::Slot(moved(slot), ty));
+            }
+            Node::Join(node::Join::new(JoinKind::Semi, found, subquery, equal, test))
+        }
         Method::Lookup(lookup) => {
             let is_reversed = graph.dependent(left_set).is_some();
             let may_repeat = is_reversed && !edge.on.iter().all(|at| key(at).is_some());
@@ -186,14 +217,7 @@ fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
                 let on = keys.map(|(key, _)| over(key, &left.slots)).collect();
                 input = Box::new(Node::Distinct(node::Distinct { input, on }));
             }
-            let mut inner = Box::new(lookup.node.clone());
-            inner.change(1, &mut |expr, depth| {
-                if let Some((slot, ty)) = sql_plan::walk::own_slot(expr, depth) {
-                    *expr = unmapped::slot(position(&left.slots, slot), ty);
-                    expr.lift(depth);
-                }
-                true
-            });
+            let inner = inner_plan(&lookup.node, &left.slots);
             let condition = condition_without(&|at| lookup.predicates.contains(at));
             let pairs = batched(node::Apply { kind, input, inner, condition }, facts);
             match may_repeat.then(|| graph.row_key(right_set)).flatten() {

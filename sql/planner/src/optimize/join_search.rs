@@ -4,13 +4,14 @@
 use std::rc::Rc;
 
 use sql_plan::node::JoinMethod;
-use sql_plan::{JoinKind, PlanMethod};
+use sql_plan::{JoinKind, Node, PlanMethod};
 
 use super::cost::{self, Cost};
 use super::facts::Facts;
 use super::few_rows::is_narrow;
 use super::join_graph::{Edge, Graph, Set, is_open_ended, is_subset};
 use super::join_lookup::{Lookup, Lookups};
+use super::properties::waits_as_safely;
 
 /// The most relations for dynamic programming, which examines 3^n pairs of sets.
 const MAX_EXHAUSTIVE: usize = 8;
@@ -37,6 +38,9 @@ pub(super) enum Method {
     Hash(JoinMethod),
     /// If the left side is a semi join's subquery, its distinct keys look up the other side.
     Lookup(Rc<Lookup>),
+    /// The distinct keys of a semi join's subquery look up candidates. A hash join with the same
+    /// subquery then tests the whole condition, so that no row is repeated.
+    Candidates(Rc<Lookup>),
 }
 
 pub(super) struct Search<'a> {
@@ -246,8 +250,12 @@ impl Search<'_> {
         if !edge.on.iter().all(|at| graph.predicates[*at].key(left.set, right.set).is_some()) {
             // The conditions now see the pairs after a row's first match too.
             let is_safe = |at: &usize| self.facts.never_fails(&graph.predicates[*at].expr);
-            (graph.pinned == 0 && edge.on.iter().all(is_safe)).then_some(())?;
-            graph.row_key(right.set)?;
+            if graph.pinned != 0
+                || !edge.on.iter().all(is_safe)
+                || graph.row_key(right.set).is_none()
+            {
+                return self.semi_join_of_candidates(edge, left, right);
+            }
         }
         let lookup = self.lookup(right.set, &edge)?;
         let (matching, kept) = graph.selectivity(&edge, right.set, left.set);
@@ -255,6 +263,40 @@ impl Search<'_> {
         let keys = left.cost.streaming(cost::HASH_ROW, left.cost.rows);
         let cost = keys.apply(JoinKind::Inner, lookup.cost, lookup.is_batched, rows);
         Some(candidate(left, right, Method::Lookup(lookup), cost, self.facts))
+    }
+
+    /// See [`Method::Candidates`]. Row locks and rechecks treat it as two ordinary joins.
+    fn semi_join_of_candidates(
+        &mut self,
+        mut edge: Edge,
+        left: &Rc<Candidate>,
+        right: &Rc<Candidate>,
+    ) -> Option<Candidate> {
+        let (graph, facts) = (self.graph, self.facts);
+        let [subquery, table] = [left, right].map(|it| &graph.relations[it.set.ilog2() as usize]);
+        // Both runs of the subquery must yield the same rows.
+        let may_differ = |node: &Node| match node {
+            Node::Limit(limit) => !limit.is_barrier(),
+            Node::Distinct(_) | Node::Window(_) | Node::Aggregate(_) => true,
+            Node::WorkTableScan(_) | Node::ScopedWith(_) => true,
+            _ => false,
+        };
+        if graph.pinned & left.set != 0 || subquery.source.as_ref()?.contains(&may_differ) {
+            return None;
+        }
+        let (matching, kept) = graph.selectivity(&edge, right.set, left.set);
+        let rows = matching.rows(JoinKind::Semi, right.cost.rows, left.cost.rows) * kept;
+        edge.on.retain(|at| graph.predicates[*at].key(left.set, right.set).is_some());
+        let lookup = self.lookup(right.set, &edge)?;
+        let keys = left.cost.streaming(cost::HASH_ROW, left.cost.rows);
+        let count = keys.rows * lookup.cost.rows;
+        let found = keys.apply(JoinKind::Inner, lookup.cost, lookup.is_batched, count);
+        // The lookups may lock candidates that fail the test, so the scan's surcharge does not count.
+        let pays = waits_as_safely(&lookup.node, &table.node, facts)
+            && found.total() - keys.total() < right.cost.total() - table.surcharge
+            && facts.spend(subquery.node.size());
+        let cost = found.hash_join(left.cost, true, rows);
+        pays.then(|| candidate(left, right, Method::Candidates(lookup), cost, facts))
     }
 }
 
@@ -278,7 +320,7 @@ fn candidate(
     }
     cost.startup += facts.penalty(match method {
         Method::Hash(_) => PlanMethod::HashJoin,
-        Method::Lookup(_) => PlanMethod::LookupJoin,
+        Method::Lookup(_) | Method::Candidates(_) => PlanMethod::LookupJoin,
     });
     Candidate { set: left.set | right.set, cost, join: Some((left.clone(), right.clone(), method)) }
 }

@@ -509,6 +509,35 @@ async fn a_limit_stops_merges_that_lock_or_have_parameters() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_exists_with_an_inequality_finds_the_rows_to_lock_by_its_keys() {
+    let mut pair = Pair::new(BLOG).await;
+    // Five rows of the subquery have the same key, and several of them match one post.
+    let test = "exists (select from post q where q.id in (5, 205, 405, 605, 805)
+        and q.author = p.author and q.at + 1 < p.at)";
+    let update = format!(
+        "with w as (update post p set state = 'x' where {test} returning id) select * from w order by 1"
+    );
+    let lock = format!("select id from post p where {test} order by id for update");
+    let count = format!("select count(*) from post p where {test}");
+    let cases =
+        [(60, &*update, "205 405 605 805"), (60, &*lock, "205 405 605 805"), (60, &*count, "4")];
+    pair.find_within(&cases).await;
+    pair.same("set default_transaction_isolation = 'read committed'").await;
+    pair.find_within(&cases).await;
+    let change = "update post set at = 0 where id = 205; update post set author = 6 where id = 405;
+        update post set at = 900 where id = 605";
+    assert_eq!(pair.race("read committed", change, &update).await, ["605", "805"]);
+    let change = "update post set at = 0 where id = 605";
+    assert_eq!(pair.race("read committed", change, &lock).await, ["805"]);
+    let delete = "delete from post p where exists
+        (select from author a where a.name = 'n7' and a.id = p.author and a.id > p.at) returning id";
+    assert_eq!(
+        pair.race("serializable", "update post set at = 3 where id = 7", delete).await,
+        ["7"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn checks_exclude_inheritance_children() {
     let mut pair = Pair::new(
         "create table t (n int, s varchar(9));
