@@ -14,6 +14,7 @@
 
 use std::ops::Range;
 
+use sql_catalog::function::Function;
 use sql_plan::{Expr, IndexSpan, JoinKind, Node, WaitPolicy, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Form, SqlType};
@@ -119,15 +120,29 @@ pub(super) struct Graph {
     room: usize,
 }
 
-/// True for a join that can be flattened, or a filter over one. A key whose type has no equality
-/// function of its own, such as an array, can only be hashed, so its join stays as it is.
+/// Returns the function that compares a join's keys of this type.
+fn key_equality(ty: SqlType, facts: &Facts<'_>) -> Option<&'static Function> {
+    facts.equality(ty).or_else(|| {
+        let name = match ty.form() {
+            Form::Array => "array_eq",
+            Form::Record => "record_eq",
+            Form::Range => "range_eq",
+            Form::Multirange => "multirange_eq",
+            _ => return None,
+        };
+        facts.functions.function(facts.functions.functions(name).first()?.oid)
+    })
+}
+
+/// True for a join that can be flattened, or a filter over one. A key without an equality function
+/// can only be hashed, so its join stays as it is.
 pub(super) fn is_root(node: &Node, facts: &Facts<'_>) -> bool {
     let node = match node {
         Node::Filter(filter) if has_movable_exprs(node) => &*filter.input,
         node => node,
     };
     matches!(node, Node::Join(join) if join.kind != JoinKind::Full
-        && join.equal.iter().all(|(key, _)| facts.equality(key.ty()).is_some()))
+        && join.equal.iter().all(|(key, _)| key_equality(key.ty(), facts).is_some()))
 }
 
 /// Returns the slots that a projection selects, if it computes nothing.
@@ -267,7 +282,7 @@ impl Graph {
         let owner = (join.kind != JoinKind::Inner).then_some(self.relations.len());
         let right = self.flatten(*join.right, join.kind, facts);
         for (one, other) in join.equal {
-            let function = facts.equality(one.ty()).expect("`is_root` found the function");
+            let function = key_equality(one.ty(), facts).expect("`is_root` found the function");
             let args = vec![renumbered(one, &left), renumbered(other, &right)];
             self.add_predicate(
                 Expr::Call { function: function.into(), args, ty: SqlType::Bool },

@@ -444,6 +444,33 @@ async fn expressions_null_orders_and_unions_use_their_indexes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn joins_on_arrays_ranges_and_records_use_indexes() {
+    let mut pair = Pair::new(
+        "create type point2 as (x int, y int);
+        create table t (id int primary key, path int[] unique, tags text[], span int4range, at point2);
+        insert into t select g, array[g, null], array['t' || g / 2], int4range(g, g + 2), (g, null)::point2
+            from generate_series(1, 600) g;
+        create index on t using gin (tags); create index on t (span)",
+    ).await;
+    let cases = [
+        (5, "select b.id from t a join t b using (path) where a.id = 5", "5"),
+        (9, "select b.id from t a join t b using (tags) where a.id = 5 order by 1", "4 5"),
+        (5, "select b.id from t a left join t b using (span) where a.id = 5", "5"),
+        (
+            5,
+            "select b.id from t a join t b on b.at = a.at and b.id = a.path[1] where a.id = 5",
+            "5",
+        ),
+        (
+            9,
+            "select id from t where path in (select path from t where id in (5, 6)) order by 1",
+            "5 6",
+        ),
+    ];
+    pair.find_within(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_limit_stops_joins_that_lock() {
     let mut pair = Pair::new(BLOG).await;
     let cases = [
