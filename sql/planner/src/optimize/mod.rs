@@ -38,6 +38,7 @@ mod merge_projections;
 mod min_max;
 mod one_time;
 mod outer_join;
+mod page_bound;
 mod partition;
 mod physical;
 mod postpone_effects;
@@ -135,6 +136,7 @@ fn whole(node: Node, rows: Option<f64>, facts: &Facts<'_>) -> Node {
     let has_locks = node.contains(&lock_sources::has_lock);
     let node = if has_subqueries { hashed_subquery::row_conditions(node, facts) } else { node };
     let not_in = if has_locks && has_subqueries { NotIn::of(&node) } else { NotIn::Absent };
+    let node = if has_subqueries { page_bound::hoist(node, facts) } else { node };
     let node = subquery::decorrelate(node, not_in == NotIn::Kept, facts);
     let node = decorrelate_aggregate::join_groups(node, facts);
     let node = if has_subqueries { hashed_subquery::remaining(node, facts) } else { node };

@@ -18,17 +18,23 @@ pub(crate) fn decorrelate(node: Node, keeps_not_in: bool, facts: &Facts<'_>) -> 
     rewrite(node, keeps_not_in, false, facts)
 }
 
-/// `stops_early` is true if a LIMIT, `min` or `max` may need only the node's first rows.
-fn rewrite(node: Node, keeps_not_in: bool, stops_early: bool, facts: &Facts<'_>) -> Node {
-    let below = match &node {
-        Node::Limit(limit) => stops_early || limit.limit.is_some(),
+/// True for a LIMIT, `min` or `max`, which may need only the first rows of its input.
+pub(super) fn needs_first_rows(node: &Node) -> bool {
+    match node {
+        Node::Limit(limit) => limit.limit.is_some(),
         Node::Aggregate(all) => {
             all.keys.is_empty()
                 && all.aggregates.iter().all(|call| matches!(&*call.function.name, "min" | "max"))
         }
-        Node::Project(_) | Node::Sort(_) | Node::Filter(_) => stops_early,
         _ => false,
-    };
+    }
+}
+
+/// `stops_early` is true if a LIMIT, `min` or `max` may need only the node's first rows.
+fn rewrite(node: Node, keeps_not_in: bool, stops_early: bool, facts: &Facts<'_>) -> Node {
+    let passes =
+        matches!(node, Node::Limit(_) | Node::Project(_) | Node::Sort(_) | Node::Filter(_));
+    let below = needs_first_rows(&node) || stops_early && passes;
     let node = super::over_inputs(node, &mut |input| rewrite(input, keeps_not_in, below, facts));
     let node = tests_above_join(node, facts);
     let Node::Filter(node::Filter { input, predicate }) = node else { return node };
@@ -141,7 +147,7 @@ fn must_wait_for_row(plan: &Node, slots: &[usize], input: &Node, facts: &Facts<'
 }
 
 /// False if no index or partition key can find rows by the value in this slot.
-fn may_be_key(slot: usize, node: &Node) -> bool {
+pub(super) fn may_be_key(slot: usize, node: &Node) -> bool {
     grow_stack(|| match node {
         Node::Scan(node::Scan { table, columns, .. }) => {
             let mut keys = table.indexes.iter().flat_map(|index| index.declared());

@@ -226,6 +226,49 @@ async fn partitions_are_read_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_page_of_partitions_starts_at_the_value_of_a_subquery() {
+    let cases = [
+        (
+            10,
+            "select id from log where id < (select id from log where id = 302) order by id desc limit 5",
+            "301 300 299 298 297",
+        ),
+        (
+            60,
+            "select at from log where at > (select at from log where id = 9) order by at limit 5",
+            "64 65 66 67 68",
+        ),
+        (5, "select max(id) from log where id < (select max(id) from log)", "498"),
+        (
+            1,
+            "select id from log where id > (select id from log where id = -1) order by id limit 5",
+            "",
+        ),
+        (
+            10,
+            "select id from log where id > (select id from log3 where id = 160) + 9 order by id limit 5",
+            "170 171 172 173 174",
+        ),
+        (
+            100,
+            "select id from log where (at, id) > (select at, id from log0 where id = 9) order by at, id limit 5",
+            "152 295 438 81 224",
+        ),
+        (
+            20,
+            "select (select id + k from log where id > (select min(id) from log3) order by id limit 1) from generate_series(1, 2) k",
+            "152 153",
+        ),
+        (
+            50,
+            "select id from log where n = 0 or at > (select id from log0) order by id limit 1",
+            "0",
+        ),
+    ];
+    Pair::new(LOG).await.find_within(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn plans_for_one_partition_follow_schema_changes() {
     let Pair { optimized: mut one, plain: mut other } = Pair::new(LOG).await;
     let prepare = "prepare get (int) as select sum(n) from log where id = $1;
