@@ -1,16 +1,18 @@
 //! Dissolves simple subqueries in FROM that would fix the order of a join: a single row of computed
-//! values becomes a projection, and a LATERAL subquery that only filters becomes a plain join.
+//! values becomes a projection, and a LATERAL subquery that joins and filters becomes a join.
 //! LATERAL VALUES moves next to the table that it reads.
 
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::function::Function;
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
-use super::facts::{Facts, conjunction, filtered, slots};
+use super::facts::{Facts, conjunction, conjuncts_of, filtered, slots};
 use super::properties::is_reorderable;
 use super::pushdown::{MAX_SUBSTITUTED, substitute};
-use super::subquery::{beside, free};
+use super::subquery::{beside, free, refers_out};
 use super::take;
 use crate::bind::is_leakproof;
 
@@ -92,21 +94,94 @@ fn lateral(apply: &mut node::Apply, facts: &Facts<'_>) -> Option<Node> {
     let is_safe =
         |it: &Expr| facts.never_fails(it) || is_leakproof(it, facts.functions, facts.catalog);
     exprs.extend(columns.into_iter().map(|column| beside(column, width)));
-    exprs[width..].iter().all(is_safe).then_some(())?;
+    let are_columns_safe = exprs[width..].iter().all(is_safe);
     if is_one_row(below) {
-        return Some(projected(take(&mut apply.input), exprs, apply.condition.take()));
+        return are_columns_safe
+            .then(|| projected(take(&mut apply.input), exprs, apply.condition.take()));
     }
     let Node::Filter(filter) = below else { return None };
-    let is_plain = matches!(*filter.input, Node::Scan(_))
+    let is_plain = is_joinable(&filter.input, facts)
+        && (are_columns_safe || below.contains(&has_own_condition))
         && apply.condition.iter().chain([&filter.predicate]).all(Expr::is_pure)
         && apply.condition.iter().chain([&beside(filter.predicate.clone(), width)]).all(is_safe);
     let (right, outer) =
         (is_plain && is_reorderable(&apply.input, facts)).then(|| free(below))??;
     let mut parts: Vec<_> = outer.into_iter().map(|part| beside(part, width)).collect();
-    parts.extend(apply.condition.take().map(|condition| substitute(condition, &exprs)));
+    parts.extend(apply.condition.take_if(|_| are_columns_safe).map(|it| substitute(it, &exprs)));
     let (left, right) = (Box::new(take(&mut apply.input)), Box::new(right));
-    let join = node::Join::new(kind, left, right, Vec::new(), conjunction(parts));
-    Some(projected(Node::Join(join), exprs, None))
+    let mut rows = Node::Join(node::Join::new(kind, left, right, Vec::new(), conjunction(parts)));
+    // The other columns stay lateral, so that they are computed only for joined rows.
+    let (first, mut computed) = (rows.types().len(), Vec::<Expr>::new());
+    for column in exprs.iter_mut().filter(|column| !is_safe(column)) {
+        let slot = Expr::Slot(first + computed.len(), column.ty());
+        column.lift(1);
+        computed.push(std::mem::replace(column, slot));
+    }
+    if !computed.is_empty() {
+        let types = computed.iter().map(Expr::ty).collect();
+        let inner = Box::new(Node::Values(node::Values { rows: vec![computed], types }));
+        rows = Node::Apply(node::Apply { kind, input: Box::new(rows), inner, condition: None });
+    }
+    Some(projected(rows, exprs, apply.condition.take()))
+}
+
+/// True for a filter that selects rows whatever the outer row is, and so could lead a join.
+fn has_own_condition(node: &Node) -> bool {
+    let is_own = |part: &Expr| !refers_out(part) && !part.slots().is_empty();
+    matches!(node, Node::Filter(filter) if conjuncts_of(&filter.predicate).iter().any(is_own))
+}
+
+/// True for joined tables whose rows may be computed even if no outer row asks for them.
+fn is_joinable(node: &Node, facts: &Facts<'_>) -> bool {
+    let may_fail = |node: &Node| {
+        let mut is_safe = match node {
+            Node::Aggregate(all) => all.aggregates.iter().all(|call| is_total(&call.function)),
+            Node::Scan(_) | Node::Values(_) | Node::Filter(_) | Node::Project(_) => true,
+            Node::Join(_) | Node::Apply(_) | Node::Append(_) | Node::Sort(_) | Node::Limit(_) => {
+                true
+            }
+            _ => false,
+        };
+        node.exprs(&mut |expr| is_safe = is_safe && accepts_all_rows(expr, facts));
+        !is_safe
+    };
+    only_joins(node) && !node.contains(&may_fail)
+}
+
+/// True if a join's keys can reach the node's tables, and the node promises no order.
+fn only_joins(node: &Node) -> bool {
+    grow_stack(|| match node {
+        Node::Scan(_) => true,
+        Node::Append(append) => append.choice.is_some(),
+        Node::Join(join) => only_joins(&join.left) && only_joins(&join.right),
+        Node::Filter(node::Filter { input, .. })
+        | Node::Project(node::Project { input, .. })
+        | Node::Apply(node::Apply { input, .. }) => only_joins(input),
+        _ => false,
+    })
+}
+
+/// True for the built-in functions with which queries nest rows. They accept every value.
+fn is_total(function: &Function) -> bool {
+    const NAMES: [&str; 7] =
+        ["count", "min", "max", "json_agg", "json_build_array", "row_to_json", "to_json"];
+    function.oid < FIRST_USER_OID && NAMES.contains(&&*function.name)
+}
+
+fn accepts_all_rows(expr: &Expr, facts: &Facts<'_>) -> bool {
+    let mut is_safe = match expr {
+        Expr::And(_) | Expr::Case { .. } | Expr::Coalesce(..) | Expr::Row(..) => true,
+        Expr::Call { function, .. } if is_total(function) => true,
+        // `is_leakproof` takes the values of outer rows for constants.
+        _ => {
+            return facts.never_fails(expr)
+                || expr.is_pure()
+                    && !refers_out(expr)
+                    && is_leakproof(expr, facts.functions, facts.catalog);
+        }
+    };
+    grow_stack(|| expr.parts(&mut |part| is_safe = is_safe && accepts_all_rows(part, facts)));
+    is_safe
 }
 
 /// True for a VALUES list that may be computed for any row.

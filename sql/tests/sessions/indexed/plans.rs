@@ -457,6 +457,25 @@ async fn subqueries_and_lateral_items_reach_indexes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nested_lateral_subqueries_select_the_outer_rows() {
+    let cases = [
+        (60, "select p.id, x.j ->> 'at' from post p join lateral (select a.name, row_to_json(q.*) j from author a
+            left join lateral (select at from post where id = a.id) q on true
+            where a.name = 'n5' and a.id = p.author) x on true order by 1", "5,1 205,1 405,1 605,1 805,1"),
+        (60, "select p.id, x.at from post p, lateral (select y.at from author a,
+            lateral (select at from post q where q.author = a.id and q.id = 205) y
+            where a.id = p.author) x order by 1", "5,68 205,68 405,68 605,68 805,68"),
+        (60, "select p.id, x.n from post p, lateral (select y.n from author a,
+            lateral (select count(*) n from post q where q.author = a.id) y
+            where a.id = p.author and a.name = 'n5') x order by 1", "5,5 205,5 405,5 605,5 805,5"),
+        // No post has the ID 0, so nothing is divided by zero.
+        (60, "select p.id, n from post p, lateral (select 6 / a.id n from author a
+            where a.id = p.id and a.id < 4) x where n > 2 order by 1", "1,6 2,3"),
+    ];
+    Pair::new(BLOG).await.find_within(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn expressions_null_orders_and_unions_use_their_indexes() {
     let mut pair = Pair::new(TASKS).await;
     let later = "create function later(task) returns setof task stable language sql
