@@ -138,6 +138,12 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// Returns [`PlanOptions::tolerates_stale_entries`], and notes that the plan depends on it.
+    pub(super) fn tolerates_stale_entries(&self) -> bool {
+        self.depends_on_tolerance.set(true);
+        self.options.tolerates_stale_entries
+    }
+
     /// True if a setting or a hint turns the method off.
     pub(super) fn avoids(&self, method: PlanMethod) -> bool {
         self.options.disabled.contains(&method) || self.options.avoided.contains(&method)

@@ -94,10 +94,7 @@ pub(super) fn waits_as_safely(new: &Node, old: &Node, facts: &Facts<'_>) -> bool
             && scan.index != scan.table.primary_id()
             && !old.contains(&is_same)
     });
-    if adds_index {
-        facts.depends_on_tolerance.set(true);
-    }
-    !adds_index || facts.options.tolerates_stale_entries
+    !adds_index || facts.tolerates_stale_entries()
 }
 
 /// True if the node streams the rows of a SKIP LOCKED scan, and has no other locks or effects.

@@ -84,15 +84,22 @@ fn tests_above_join(mut node: Node, facts: &Facts<'_>) -> Node {
 
 /// True if a value that is compared with these slots is better a bound of their scan, which keeps the
 /// order of its index. Only a join's value prunes partitions and leaves lookups batched.
-fn bounds_scan(comparison: Comparison, slots: &[usize], input: &Node) -> bool {
+fn bounds_scan(comparison: Comparison, slots: &[usize], input: &Node, facts: &Facts<'_>) -> bool {
     let needs_join = |node: &Node| match node {
         Node::Append(_) | Node::VirtualScan(_) => true,
         Node::Join(_) | Node::Apply(_) => comparison == Comparison::Equal,
         _ => false,
     };
     matches!(slots, [slot] if may_be_key(*slot, input))
-        && !input.contains(&needs_join)
-        && super::with::is_free(input)
+        && match super::with::is_free(input) {
+            true => !input.contains(&needs_join),
+            // A join would read, and might lock, the rows before the bound.
+            false => {
+                comparison != Comparison::Equal
+                    && super::properties::may_stop_early(input, facts)
+                    && facts.tolerates_stale_entries()
+            }
+        }
 }
 
 pub(super) fn is_not_in(expr: &Expr) -> bool {
@@ -115,7 +122,9 @@ fn compute_once(input: Node, parts: &mut [Expr], stops_early: bool, facts: &Fact
             if plan.is_correlated() || must_wait_for_row(plan, &slots, &input, facts) {
                 continue;
             }
-            if stops_early && super::with::is_free(plan) && bounds_scan(comparison, &slots, &input)
+            if stops_early
+                && super::with::is_free(plan)
+                && bounds_scan(comparison, &slots, &input, facts)
             {
                 continue;
             }

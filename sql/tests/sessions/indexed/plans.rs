@@ -533,6 +533,17 @@ async fn joins_on_arrays_ranges_and_records_use_indexes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_locking_page_starts_at_the_value_of_a_subquery() {
+    let mut pair = Pair::new(BLOG).await;
+    let page = "select id from post where at > (select at from post where id = 90) order by at, id limit 3 for update";
+    let claim = format!("{page} skip locked");
+    pair.find_within(&[(10, page, "93 94 95"), (50, &*claim, "93 94 95")]).await;
+    let change =
+        "update post set at = 5 where id = 93; update post set at = 800 where id in (90, 94)";
+    assert_eq!(pair.race("read committed", change, page).await, ["94", "95", "96"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_limit_stops_joins_that_lock() {
     let mut pair = Pair::new(BLOG).await;
     let cases = [
