@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::SinkExt;
 use tokio_postgres::{Client, Error};
 
+use crate::backup::{backup, start};
 use crate::harness::{Cluster, connect};
 
 /// Time limit for a statement rejected at the gateway, sized for a debug build on a busy machine.
@@ -117,4 +118,39 @@ async fn large_values_succeed_or_fail_without_stopping_a_range() {
     cluster.node(0).sql("SELECT 1");
     large_things(&cluster).await;
     assert_eq!(cluster.terminate(), [Some(0); 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a release build, and gigabytes of memory and disk"]
+async fn a_value_of_256_mib_survives_an_update_and_a_restore() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), &[]);
+    node.sql("CREATE TABLE t (id int PRIMARY KEY, n int, body text)");
+    let client = connect(&node.sql).await.unwrap();
+    // All blocks differ, so that a misplaced chunk shows.
+    let body: String = (0..4_096).map(|block| format!("{block:08}").repeat(8_192)).collect();
+    assert_eq!(body.len(), 256 << 20);
+    let check = async |table: &str, n: i32| {
+        let row = client.query_one(&format!("SELECT n, body FROM {table}"), &[]).await.unwrap();
+        assert_eq!(row.get::<_, i32>(0), n);
+        assert!(row.get::<_, &str>(1) == body, "the value in {table} differs");
+    };
+    let run = |flags: &[&str]| backup(&node, directory.path(), flags).unwrap();
+    client.execute("INSERT INTO t VALUES (1, 0, $1)", &[&body]).await.unwrap();
+    check("t", 0).await;
+    run(&["create", "backups"]);
+
+    let plan = node.sql("EXPLAIN ANALYZE UPDATE t SET n = n + 1");
+    let counts = plan.split_whitespace().filter_map(|word| word.strip_prefix("bytes="));
+    let read: u64 = counts.map(|count| count.parse::<u64>().unwrap()).sum();
+    assert!((1..4_096).contains(&read), "{plan}");
+    // An increment holds all that the update has written.
+    let increment = run(&["create", "backups", "--incremental"]);
+    let data = directory.path().join("backups/data").join(increment.split('\t').next().unwrap());
+    let files = std::fs::read_dir(data).unwrap();
+    let written: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+    assert!((1..16_384).contains(&written), "{increment}");
+
+    run(&["restore", "backups", "--table", "t", "--new-table-name", "restored"]);
+    check("restored", 1).await;
 }
