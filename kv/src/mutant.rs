@@ -354,6 +354,9 @@ mutants! {
     /// timestamp (breaks ISOLATION-5). Needs a lease to end mid-race: see
     /// `txn/testdata/transactions/kept_key`.
     KeptKeyUnchecked "kept-key-unchecked" Nowhere 0;
+    /// A removal commits although its key was referenced while its lock was lost (breaks FENCE-3).
+    /// Needs a lease to end mid-race: see `sql/tests/sessions/calls/removals.rs`.
+    FenceUnchecked "fence-unchecked" Nowhere 0;
     /// A read does not wait for its transaction's pipelined writes (breaks
     /// TXN-PIPELINE-2).
     ReadPassesWrites "read-passes-writes" Keys 30;

@@ -495,6 +495,9 @@ pub struct HeldLock {
     /// The lock strength.
     #[prost(enumeration = "LockStrength", tag = "811")]
     pub strength: i32,
+    /// As [`Refresh::fenced_at`].
+    #[prost(fixed64, tag = "812")]
+    pub fenced_at: u64,
 }
 
 /// A transaction's locks on one key. Replicated locks are stored under the key, after a version
@@ -725,6 +728,12 @@ pub struct Refresh {
     /// `Gate::AsyncLocks`.
     #[prost(message, optional, tag = "810")]
     pub lock: Option<LockMode>,
+    /// The timestamp of the lock's fence (`coordinator::fence`), or zero. Requires `Gate::StoredLocks`.
+    #[prost(fixed64, tag = "812")]
+    pub fenced_at: u64,
+    /// The fence is new. The response is `skipped` if the key has no row, and so needs none.
+    #[prost(bool, tag = "813")]
+    pub sets_fence: bool,
 }
 
 /// Reads a span's committed changes. No further commit can occur there at or below the response's

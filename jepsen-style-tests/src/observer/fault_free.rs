@@ -134,6 +134,10 @@ pub(super) fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) 
             RequestKind::Refresh(refresh) if !is_answered => {
                 let span = (&refresh.span.start[..], &refresh.span.end[..]);
                 model.txn(id).has_stale_read |= is_written(model, id, span, refresh.from_ts);
+                // A key that is kept without a lock yields to FOR UPDATE (FENCE-2).
+                let mut locks = model.locks.get(span.0).into_iter().flatten();
+                let has_rival = refresh.is_kept && locks.any(|lock| lock.owner != id);
+                model.txn(id).is_contended |= has_rival;
                 continue;
             }
             _ => continue,

@@ -1,5 +1,7 @@
 //! Statements that run at their leaseholder, in one call.
 
+mod removals;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -825,7 +827,10 @@ async fn a_block_with_intents_goes_on_calling() {
         ok(&mut client, "create table c (k int references t)").await;
         ok(&mut client, "update t set v = 0").await;
         ok(&mut client, "begin isolation level read committed").await;
+        // With this setting, the removal of a referenced key writes intents.
+        ok(&mut client, "set synchronous_locks = on").await;
         ok(&mut client, "update t set v = 1 where k = 2; delete from t where k <> 2").await;
+        ok(&mut client, "set synchronous_locks = off").await;
         ok(&mut client, "savepoint s; delete from t; rollback to s").await;
         assert_eq!(place(&mut client, "update t set v = v + 1").await, "node 1");
         assert_eq!(place(&mut client, "insert into t values (1, 6)").await, "node 1");

@@ -8,6 +8,13 @@ const TABLES: &str =
     "create table p (id int primary key, n int); create table c (p int references p);
     insert into p select generate_series(1, 200), 0";
 
+/// Removes a referenced key so that all writes of a READ COMMITTED block become intents.
+pub(super) async fn remove_with_intents(session: &mut Session, removal: &str) {
+    for statement in ["set synchronous_locks = on", removal, "reset synchronous_locks"] {
+        ok(session, statement).await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_full_lock_table_fails_no_statement_and_gives_a_job_to_one_worker() {
     let mut config = Config { max_locks: 50, ..Config::default() };
@@ -60,7 +67,7 @@ async fn a_flush_blocks_no_more_than_the_locks_did() {
     ok(writer, TABLES).await;
     ok(other, "set lock_timeout = '1s'").await;
     ok(writer, "begin isolation level read committed; update p set n = 1 where id = 1").await;
-    ok(writer, "delete from p where id = 2").await;
+    remove_with_intents(writer, "delete from p where id = 2").await;
     ok(writer, "savepoint s; delete from p where id in (1, 3); rollback to s").await;
     ok(other, "insert into c values (1)").await;
     ok(other, "begin isolation level read committed; insert into c values (1); commit").await;
@@ -78,7 +85,7 @@ async fn a_concurrent_duplicate_of_an_unlocked_key_precedes_a_missing_parent() {
     ok(open, "create table t (id int primary key, p int references p (id))").await;
     ok(open, "begin isolation level read committed; insert into t values (7, 1)").await;
     // Taking a key from a parent stores the block's writes.
-    ok(open, "update p set id = 300 where id = 2").await;
+    remove_with_intents(open, "update p set id = 300 where id = 2").await;
     ok(bulk, "set default_transaction_isolation = 'read committed'").await;
     let insert = state(bulk, "insert into t select generate_series(1, 40), 0");
     let commit = async {
@@ -347,7 +354,7 @@ async fn an_action_does_not_wait_for_a_stored_reference_under_a_deferred_key() {
         primary key (p, id)); insert into t values (1, 1), (1, 3)";
     ok(open, child).await;
     ok(open, "begin isolation level read committed; insert into t values (1, 2)").await;
-    ok(open, "update p set id = 300 where id = 2").await;
+    remove_with_intents(open, "update p set id = 300 where id = 2").await;
     ok(remover, "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'")
         .await;
     ok(remover, "delete from p where id = 1").await;
@@ -364,7 +371,7 @@ async fn a_bulk_change_does_not_wait_for_a_stored_insert() {
     ok(open, "create table t (id int primary key, n int); insert into t values (1, 0)").await;
     // Deleting a referenced key stores the block's writes.
     ok(open, "begin isolation level read committed; insert into t values (2, 0)").await;
-    ok(open, "delete from p where id = 1").await;
+    remove_with_intents(open, "delete from p where id = 1").await;
     ok(bulk, "set default_transaction_isolation = 'read committed'; set lock_timeout = '1s'").await;
     ok(bulk, "update t set n = 1 where n = 0").await;
     ok(open, "commit").await;

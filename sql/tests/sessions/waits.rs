@@ -313,7 +313,7 @@ async fn a_delete_does_not_wait_for_a_child_whose_check_is_deferred() {
     // The removal of a referenced key turns all of the block's writes into intents.
     let is_put = |request: &RequestKind| matches!(request, RequestKind::Put(_));
     let before = count(&cluster, is_put);
-    ok(first, "delete from c where parent = 2").await;
+    super::many_locks::remove_with_intents(first, "delete from c where parent = 2").await;
     assert!(count(&cluster, is_put) >= before + 2);
     ok(second, "set default_transaction_isolation = 'read committed'; set lock_timeout = '2s'")
         .await;

@@ -193,4 +193,6 @@ pub(crate) struct LentGrant {
     pub(crate) strength: i32,
     #[prost(fixed64, tag = "4")]
     pub(crate) since: u64,
+    #[prost(fixed64, tag = "5")]
+    pub(crate) fenced_at: u64,
 }

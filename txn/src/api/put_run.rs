@@ -11,6 +11,8 @@ use super::{HeldLock, Put};
 
 const HAS_VALUE: u8 = 1;
 const HAS_LOCK: u8 = 2;
+/// The timestamp of the lock's fence follows the lock.
+const HAS_FENCE: u8 = 4;
 
 /// Writes the intents that need no wait. The response's `rows` has the other keys, which the
 /// gateway must write individually. A batch may contain only such requests, in key order. Requires
@@ -47,6 +49,10 @@ impl PutRun {
             if let Some(lock) = lock {
                 write.put_u64(lock.since);
                 write.put_u8(lock.strength as u8);
+                if lock.fenced_at != 0 {
+                    write[0] |= HAS_FENCE;
+                    write.put_u64(lock.fenced_at);
+                }
             }
             write.extend_from_slice(value.as_deref().unwrap_or_default());
             run.push(key, &write);
@@ -57,16 +63,19 @@ impl PutRun {
 
 impl<'r> RunWrite<'r> {
     /// The most bytes that precede the new value.
-    pub(crate) const HEADER_BYTES: usize = 15;
+    pub(crate) const HEADER_BYTES: usize = 23;
 
     /// Decodes the value of a pair. Returns `None` if it is malformed.
     pub fn decode(mut write: &'r [u8]) -> Option<Self> {
-        let flags = write.try_get_u8().ok().filter(|flags| *flags <= HAS_VALUE | HAS_LOCK)?;
+        let flags = write.try_get_u8().ok()?;
+        [0, HAS_LOCK, HAS_LOCK | HAS_FENCE].contains(&(flags & !HAS_VALUE)).then_some(())?;
         let sequence = u32::try_from(decode_varint(&mut write).ok()?).ok().filter(|it| *it > 0)?;
         let mut lock = None;
         if flags & HAS_LOCK != 0 {
             let since = write.try_get_u64().ok()?;
-            lock = Some(HeldLock { since, strength: write.try_get_u8().ok()?.into() });
+            let strength = write.try_get_u8().ok()?.into();
+            let fenced_at = if flags & HAS_FENCE == 0 { 0 } else { write.try_get_u64().ok()? };
+            lock = Some(HeldLock { since, strength, fenced_at });
         }
         Some(RunWrite { value: (flags & HAS_VALUE != 0).then_some(write), sequence, lock })
     }

@@ -76,16 +76,20 @@ pub(super) struct Grant {
     pub(super) strength: LockStrength,
     /// The timestamp of the locking read.
     pub(super) since: Timestamp,
+    /// The read timestamp at which the lock became a `fence`, or zero.
+    pub(super) fenced_at: u64,
 }
 
 impl Grant {
     /// Returns the request that takes the lock again.
-    fn check(&self, replicated: bool) -> Refresh {
+    pub(super) fn check(&self, replicated: bool) -> Refresh {
         let lock = RowLock { strength: self.strength, policy: WaitPolicy::Error };
         Refresh {
             span: Span { start: self.key.clone(), end: successor(&self.key) },
             from_ts: self.since.raw(),
             is_kept: false,
+            fenced_at: self.fenced_at,
+            sets_fence: false,
             lock: Some(LockMode { replicated, ..lock.mode(self.number, Replication::Async) }),
         }
     }
@@ -151,6 +155,10 @@ pub(super) struct AsyncLocks {
     is_aborted: bool,
     /// The transaction has a new ID, and has not taken its locks again under it.
     is_renewed: bool,
+    /// A lock is or was a `fence`.
+    pub(super) has_fence: bool,
+    /// The anchor's clock before the gateway first settled a commit (FENCE-4).
+    pub(super) settled_after: Option<u64>,
 }
 
 impl AsyncLocks {
@@ -169,6 +177,7 @@ impl AsyncLocks {
             let held = |grant: &Grant| HeldLock {
                 since: grant.since.raw(),
                 strength: grant.strength as i32,
+                fenced_at: grant.fenced_at,
             };
             // FOR KEY SHARE admits changes, so the write cannot check it.
             let locks = state.at_least(&put.key, LockStrength::Share).map(held);
@@ -183,6 +192,7 @@ impl AsyncLocks {
             number: it.number,
             strength: it.strength as i32,
             since: it.since.raw(),
+            fenced_at: it.fenced_at,
         };
         self.state().map(|state| state.grants.values().map(lent).collect()).unwrap_or_default()
     }
@@ -190,14 +200,29 @@ impl AsyncLocks {
     /// Adds the pending locks of a borrower, unless earlier ones cover them.
     pub(super) fn import(&mut self, grants: Vec<LentGrant>) {
         // A key's weaker lock is the earlier one, and must not count as covered by its stronger one.
-        for LentGrant { key, number, strength, since } in grants.into_iter().rev() {
+        for LentGrant { key, number, strength, since, fenced_at } in grants.into_iter().rev() {
             let strength = LockStrength::try_from(strength).unwrap_or(LockStrength::Update);
-            let mut state = state_of(self.pending.get_or_insert_default());
-            if state.at_least(&key, strength).next().is_none() {
-                let grant = Grant { key, number, strength, since: Timestamp::from_raw(since) };
-                state.grants.insert(grant.slot(), grant);
-            }
+            self.add(Grant { key, number, strength, since: Timestamp::from_raw(since), fenced_at });
         }
+    }
+
+    /// Adds a pending lock, unless an earlier one covers it. A lock keeps its first fence.
+    pub(super) fn add(&mut self, grant: Grant) {
+        self.has_fence |= grant.fenced_at != 0;
+        let mut state = state_of(self.pending.get_or_insert_default());
+        if state.at_least(&grant.key, grant.strength).next().is_none() {
+            state.grants.insert(grant.slot(), grant);
+        } else if let Some(earlier) = state.grants.get_mut(&grant.slot())
+            && earlier.fenced_at == 0
+        {
+            earlier.fenced_at = grant.fenced_at;
+        }
+    }
+
+    /// Returns whether a key has a pending lock that is a fence.
+    pub(super) fn is_fenced(&self, key: &Bytes) -> bool {
+        let Some(state) = self.state() else { return false };
+        state.grants.get(&(key.clone(), LockStrength::Update)).is_some_and(|it| it.fenced_at != 0)
     }
 
     /// Forgets the lock that the write of an intent has checked.
@@ -378,8 +403,8 @@ impl Txn {
         for key in keys {
             // The check of an earlier lock covers this one, and also the time between the two.
             if state.at_least(&key, strength).next().is_none() {
-                let grant =
-                    Grant { number: self.locks.number(&key, strength), key, strength, since };
+                let number = self.locks.number(&key, strength);
+                let grant = Grant { number, key, strength, since, fenced_at: 0 };
                 state.grants.insert(grant.slot(), grant);
             }
         }
@@ -461,7 +486,7 @@ impl Txn {
         Box::pin(self.ensure_lost_with_anchor(&lost)).await
     }
 
-    /// Enforces ASYNC-LOCKS-8.
+    /// Enforces ASYNC-LOCKS-8 and FENCE-4.
     async fn ensure_lost_with_anchor(
         &self,
         lost: &[(FailedLease, Timestamp)],
@@ -472,9 +497,12 @@ impl Txn {
         let batch = Arc::new(BatchRequest { requests, ..BatchRequest::default() });
         let sent = self.sender.send_to_key(anchor, batch, true, self.op_deadline()).await;
         let response = sent.map_err(TxnError::from_send)?.response.responses.pop();
+        let locks = &self.locks.asynchronous;
         let is_one_failure = response.and_then(|it| it.failed_lease).is_some_and(|of_anchor| {
             lost.iter().all(|(lease, since)| {
-                (*lease == *of_anchor || lease.holder != 0 && lease.holder == of_anchor.holder)
+                let is_same_node = lease.holder != 0 && lease.holder == of_anchor.holder;
+                (*lease == *of_anchor || is_same_node && !locks.has_fence)
+                    && locks.settled_after.is_none_or(|ts| of_anchor.end <= ts)
                     && of_anchor.start <= since.raw()
                     && lease.end < since.saturating_add(TXN_EXPIRY).raw()
             })

@@ -399,6 +399,11 @@ impl Txn {
     async fn settle_one_phase(&mut self, receipt: Option<&Receipt>) -> Result<Attempt, TxnError> {
         let timed_out = self.deadline.is_some_and(|end| self.sender.env.clock.monotonic() >= end);
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
+        // Settling may abort the transaction, whose locks then pass to rivals (FENCE-4).
+        if self.locks.asynchronous.has_fence && self.locks.asynchronous.settled_after.is_none() {
+            let now = self.query(false, deadline).await.map_or(0, |it| it.response.now);
+            self.locks.asynchronous.settled_after = Some(now);
+        }
         let Ok(asked) = self.query(true, deadline).await else { return Err(TxnError::Ambiguous) };
         let mut found = status(&asked.response);
         // This answer covers all deliveries. Another query would meet its marker, and learn nothing.

@@ -29,7 +29,7 @@
 //!   the key writes an intent and checks for references once, above that intent. Committing at a
 //!   lower timestamp than the remover is therefore not enough: if the lock was lost, a refresh
 //!   fails on any other transaction's write to the key. A reference written too late for the check
-//!   lands above it and forces that refresh.
+//!   lands above it and forces that refresh. A `fence` can replace the intent.
 //! - ISOLATION-6. A write that may remove a key waits for FOR KEY SHARE, even if its own lock was
 //!   lost or is weaker. The holder would otherwise commit a reference without any check. A deletion
 //!   always waits, and an update does if it names its FOR UPDATE lock.

@@ -219,7 +219,8 @@ impl HeldLocks {
     pub(super) fn attach(&self, puts: &mut [Put]) {
         self.asynchronous.attach(puts);
         // The row's first lock, or the commit's refresh, already rules out a change.
-        let unchecked = HeldLock { since: u64::MAX, strength: LockStrength::Update as i32 };
+        let unchecked =
+            HeldLock { since: u64::MAX, strength: LockStrength::Update as i32, fenced_at: 0 };
         for put in puts.iter_mut().filter(|put| self.exclusive.contains(&put.key)) {
             put.lock =
                 Some(HeldLock { strength: unchecked.strength, ..put.lock.unwrap_or(unchecked) });

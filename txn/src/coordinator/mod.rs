@@ -60,6 +60,7 @@ mod deadline;
 mod delete_span;
 mod error;
 mod fast_scan;
+mod fence;
 mod fetch;
 mod flush;
 mod heartbeat;

@@ -75,7 +75,7 @@ impl Txn {
         if !self.state.reads.is_empty() && !self.mutation(Mutant::SkipReadRefresh) {
             let (reads, from_ts) = (self.reads_to_refresh(), self.state.meta.read_ts);
             for (spans, is_kept) in [(reads.spans, false), (reads.kept, true)] {
-                let refresh = |span| Refresh { span, from_ts, is_kept, lock: None };
+                let refresh = |span| Refresh { span, from_ts, is_kept, ..Refresh::default() };
                 checks.extend(spans.into_iter().map(refresh));
             }
         }
@@ -128,7 +128,7 @@ impl Txn {
                 span: span.clone(),
                 from_ts: from.raw(),
                 is_kept,
-                lock: None,
+                ..Refresh::default()
             };
             let requests = spans.iter().map(refresh).map(RequestKind::Refresh).map(request);
             leased.mark(BatchRequest { requests: requests.collect(), ..at_goal.clone() })

@@ -56,10 +56,14 @@ impl LocalServer for ServerState {
         mut series: Option<&mut ReadSeries>,
     ) -> Option<Option<Bytes>> {
         let end = keys::successor(key);
+        if to_write {
+            self.locks.has_nothing(key, &end).then(|| self.locks.note_kept(key, txn))?;
+        }
+        let eval = enter(self, txn, (key, &end), &[&key[..]], false, series.as_deref_mut())?;
+        // A fence that has missed this read had its latch by then, or has its lock now (FENCE-2).
         if to_write && !self.locks.has_nothing(key, &end) {
             return None;
         }
-        let eval = enter(self, txn, (key, &end), &[&key[..]], false, series.as_deref_mut())?;
         let lock = to_write.then_some(LockStrength::Update);
         let reader = Reader { lock, ..self.reader(View::Leased(&eval, observed), txn) };
         // The fallback batch reports an engine error.

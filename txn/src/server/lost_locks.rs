@@ -34,10 +34,28 @@ impl Evaluation<'_> {
     ) -> Result<bool, Stop> {
         // Such a lock only sets the strength of the write (ISOLATION-6).
         let Some(lock) = lock.filter(|lock| lock.since != u64::MAX) else { return Ok(false) };
+        if self.is_fence_broken(key, txn, lock.fenced_at)? {
+            return Ok(true);
+        }
         let since = Timestamp::from_raw(lock.since);
         // For the same reason, the named strength may exceed the granted one.
         Ok(!self.is_held_since(key, &txn.id, LockStrength::Share, since)?
             && self.is_disturbed(key, txn, lock.strength(), since))
+    }
+
+    /// Returns whether a lock has a fence, since which a rival may have used the key (FENCE-3).
+    pub(super) fn is_fence_broken(
+        &self,
+        key: &Bytes,
+        txn: &TxnMeta,
+        fenced_at: u64,
+    ) -> Result<bool, Stop> {
+        if fenced_at == 0 || self.server.env.mutation(Mutant::FenceUnchecked) {
+            return Ok(false);
+        }
+        let since = Timestamp::from_raw(fenced_at);
+        let is_held = self.is_held_since(key, &txn.id, LockStrength::Update, since)?;
+        Ok(!self.server.locks.is_fence_intact(key, txn, since, is_held))
     }
 
     /// Returns whether a rival may have held a lock that `txn` took at `since` and lost.

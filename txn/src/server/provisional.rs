@@ -78,6 +78,14 @@ impl Release {
         if !is_small_commit(plan) || !evaluations.iter().all(is_plain) {
             return None;
         }
+        // If the proposal is lost, its fences must still hold (FENCE-4).
+        let is_fenced = |request: &Request| match &request.kind {
+            Some(RequestKind::Put(put)) => put.lock.is_some_and(|lock| lock.fenced_at != 0),
+            _ => false,
+        };
+        if evaluations.iter().any(|it| it.request.requests.iter().any(is_fenced)) {
+            return None;
+        }
         let unlocked = evaluations.iter().flat_map(|it| &it.effects).map(|effect| match effect {
             Effect::Release { keys, .. } => keys.len(),
             _ => 0,

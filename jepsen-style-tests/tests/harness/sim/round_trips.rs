@@ -52,11 +52,14 @@ const SPLITS: &str = "ALTER TABLE tenants SPLIT AT VALUES (0);
     ALTER INDEX by_post SPLIT AT VALUES (0);
     ALTER TABLE jobs SPLIT AT VALUES (0)";
 
+/// Across ranges, a removal outlasts the background rounds of its locks, which blur its count.
+const UNCOUNTED: u64 = u64::MAX;
+
 const INSERT: &str = "INSERT INTO posts (author, title) VALUES (#, 'new') RETURNING id, uid";
 
 /// Each request's name, its most round trips for each [`Placement`], and its statements. `#` stands
 /// for the number of the run.
-const REQUESTS: [(&str, [u64; 3], &[&str]); 6] = [
+const REQUESTS: [(&str, [u64; 3], &[&str]); 7] = [
     ("unique read", [0, 1, 2], &["SELECT * FROM users WHERE email = 'u#'"]),
     (
         "page",
@@ -92,6 +95,11 @@ const REQUESTS: [(&str, [u64; 3], &[&str]); 6] = [
             "DELETE FROM jobs WHERE id =
                 (SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING payload",
         ],
+    ),
+    (
+        "removal",
+        [1, 3, UNCOUNTED],
+        &["BEGIN", "DELETE FROM posts WHERE id = (SELECT max(id) FROM posts)", "COMMIT"],
     ),
 ];
 
@@ -167,7 +175,7 @@ async fn check(placement: Placement) {
             last.sort_unstable();
             last[RUNS / 2]
         });
-        if waited > limit || shown != waited {
+        if limit != UNCOUNTED && (waited > limit || shown != waited) {
             failed.push(name);
         }
     }

@@ -14,7 +14,7 @@
 //! - CONSTRAINTS-3. Only checks are deferred. Referential actions and RESTRICT run at statement
 //!   end.
 //! - CONSTRAINTS-4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is
-//!   therefore written as an intent, and referencing rows are read at a later timestamp
+//!   therefore fenced or written as an intent, and referencing rows are read at a later timestamp
 //!   (ISOLATION-5). If that is impossible, the commit validates that none remain, even after an
 //!   action.
 //! - CONSTRAINTS-5. A key of a reference table is not locked, because that would leave the region.
@@ -44,7 +44,7 @@ use self::actions::{conditions, listed, most_listed};
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
-use super::removals::is_easy_to_validate;
+use super::removals::{is_easy_to_validate, row_spans};
 use super::{RunMode, StatementContext, by_id, quote};
 use crate::plan_cache::Shape;
 use crate::sinks::Collected;
@@ -360,7 +360,16 @@ impl StatementContext<'_> {
             Isolation::Snapshot => Ok(false),
             Isolation::ReadCommitted if link.is_validated => Ok(false),
             Isolation::ReadCommitted => {
-                txn.write_through([]).await.or_sql()?;
+                // A schema change may have moved the rows, and a deferred check may not know their
+                // partitions.
+                let may_fence = link.uses_locks()
+                    && self.open.catalog.is_committed_catalog()
+                    && (link.key.deferral == Deferral::Never
+                        || !link.referred.table.is_partitioned());
+                let spans = row_spans(&self.open.catalog, &link.referred.table);
+                if !(may_fence && txn.fence_removals(&spans).await) {
+                    txn.write_through([]).await.or_sql()?;
+                }
                 Ok(txn.try_catch_up().await.or_sql()?
                     && link.uses_locks()
                     && !self.may_miss_moved_rows())

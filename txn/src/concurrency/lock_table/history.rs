@@ -43,6 +43,20 @@ struct Grant {
     since: u64,
     #[prost(enumeration = "LockStrength", tag = "4")]
     strength: i32,
+    /// No lock was granted. With FOR UPDATE this is a fence, and otherwise a kept key (FENCE-2).
+    #[prost(bool, tag = "5")]
+    is_note: bool,
+}
+
+impl Grant {
+    fn new(key: &[u8], txn: &TxnMeta, strength: LockStrength, since: u64) -> Grant {
+        let strength = strength as i32;
+        Grant { key_hash: xxh3_64(key), owner: owner(txn), since, strength, is_note: false }
+    }
+
+    fn fence(key: &[u8], txn: &TxnMeta, ts: Timestamp) -> Grant {
+        Grant { is_note: true, ..Grant::new(key, txn, LockStrength::Update, ts.raw()) }
+    }
 }
 
 /// What is known of a span's grants before a tenure. Sending it requires `Gate::StoredLocks`.
@@ -57,6 +71,10 @@ pub struct GrantHistory {
     complete_from: Option<u64>,
     #[prost(message, optional, tag = "3")]
     failed_lease: Option<FailedLease>,
+    /// No failure has lost a lock that was held at a later timestamp. Unlike `failed_lease`, this
+    /// outlasts a merge.
+    #[prost(fixed64, tag = "4")]
+    lost_until: u64,
 }
 
 impl GrantHistory {
@@ -64,7 +82,12 @@ impl GrantHistory {
     pub fn after_failover(holder: u64, period: Range<Timestamp>) -> Self {
         let (start, end) = (period.start.raw(), period.end.raw());
         let failed_lease = Some(FailedLease { holder, start, end });
-        GrantHistory { grants: Vec::new(), complete_from: Some(start), failed_lease }
+        GrantHistory {
+            grants: Vec::new(),
+            complete_from: Some(start),
+            failed_lease,
+            lost_until: end,
+        }
     }
 }
 
@@ -96,11 +119,14 @@ impl RecentGrants {
         strength: LockStrength,
         since: Option<Timestamp>,
     ) {
+        let since = since.map_or(txn.read_ts, Timestamp::raw);
+        self.push(tenures, key, Grant::new(key, txn, strength, since));
+    }
+
+    fn push(&mut self, tenures: &Tenures, key: &[u8], grant: Grant) {
         if self.0.len() == MAX_GRANTS {
             self.0.pop_front();
         }
-        let (since, strength) = (since.map_or(txn.read_ts, Timestamp::raw), strength as i32);
-        let grant = Grant { key_hash: xxh3_64(key), owner: owner(txn), since, strength };
         self.0.push_back((tenures.latest.load(Ordering::SeqCst), prefix(key), grant));
     }
 
@@ -128,7 +154,11 @@ impl Tenures {
         let spans = self.spans.lock().expect("lock poisoned");
         // Of merged ranges, only the time since the later tenure began is known for all keys.
         let all = spans.within(start, end).cloned();
-        all.reduce(|one, other| (one.0.max(other.0), Arc::default())).unwrap_or_default()
+        let merged = all.reduce(|one, other| {
+            let lost_until = one.1.lost_until.max(other.1.lost_until);
+            (one.0.max(other.0), Arc::new(GrantHistory { lost_until, ..GrantHistory::default() }))
+        });
+        merged.unwrap_or_default()
     }
 }
 
@@ -156,11 +186,45 @@ impl LockTable {
     ) -> bool {
         let (key_hash, own) = (xxh3_64(key), owner(txn));
         let verdict = |grant: &Grant| match grant.owner == own {
-            _ if grant.key_hash != key_hash => None,
+            _ if grant.key_hash != key_hash || grant.is_note => None,
             // A later grant to the same transaction says nothing about the time before it.
             true => (grant.since <= since.raw()).then_some(true),
             false => grant.strength().conflicts(strength).then_some(false),
         };
+        self.search(key, since, &verdict)
+    }
+
+    /// Records that a transaction relies on a key that it has not locked (FENCE-2).
+    pub fn note_kept(&self, key: &[u8], txn: &TxnMeta) {
+        let grant = Grant::new(key, txn, LockStrength::KeyShare, txn.read_ts);
+        let note = Grant { is_note: true, ..grant };
+        self.with(key, |state| state.grants.push(&self.0.tenures, key, note));
+    }
+
+    /// Records that a transaction's lock has become a fence at `ts`.
+    pub fn note_fence(&self, key: &[u8], txn: &TxnMeta, ts: Timestamp) {
+        self.with(key, |state| state.grants.push(&self.0.tenures, key, Grant::fence(key, txn, ts)));
+    }
+
+    /// Returns true if no rival can have held or kept a key since the fence at `ts` (FENCE-3).
+    /// `is_held` says that the transaction has the lock now.
+    pub fn is_fence_intact(&self, key: &[u8], txn: &TxnMeta, ts: Timestamp, is_held: bool) -> bool {
+        let fence = Grant::fence(key, txn, ts);
+        let verdict = |grant: &Grant| match grant.owner == fence.owner {
+            true => (*grant == fence).then_some(true),
+            false => (grant.key_hash == fence.key_hash).then_some(false),
+        };
+        is_held && self.0.tenures.of(key, &successor(key)).1.lost_until < ts.raw()
+            || self.search(key, ts, &verdict)
+    }
+
+    /// Returns the verdict on the newest grant that has one, or else that of LOCK-TABLE-HISTORY-2.
+    fn search(
+        &self,
+        key: &[u8],
+        since: Timestamp,
+        verdict: &dyn Fn(&Grant) -> Option<bool>,
+    ) -> bool {
         let (tenure, inherited) = self.0.tenures.of(key, &successor(key));
         let recent = self.with(key, |state| {
             let (mut grants, is_complete) = state.grants.during(tenure);
@@ -187,6 +251,7 @@ impl LockTable {
             grants.extend(&inherited.grants);
         }
         let complete_from = inherited.complete_from.filter(|_| is_complete);
-        GrantHistory { grants, complete_from, failed_lease: inherited.failed_lease }
+        let (failed_lease, lost_until) = (inherited.failed_lease, inherited.lost_until);
+        GrantHistory { grants, complete_from, failed_lease, lost_until }
     }
 }

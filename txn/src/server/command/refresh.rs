@@ -36,7 +36,10 @@ impl Command for Refresh {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         if let Some(mode) = Mode::of_read(self.lock.is_some(), self.lock) {
-            return self.lock_again(evaluation, mode);
+            return match self.sets_fence {
+                true => self.set_fence(evaluation, mode),
+                false => self.lock_again(evaluation, mode),
+            };
         }
         // After a lost FOR KEY SHARE lock, later writes conflict too
         // (ISOLATION-5).
@@ -46,11 +49,44 @@ impl Command for Refresh {
             && !evaluation.server.env.mutation(Mutant::KeptKeyUnchecked);
         let until = if is_lost { Timestamp::MAX } else { evaluation.read_ts };
         self.check(evaluation, Timestamp::from_raw(self.from_ts), until)?;
+        if is_lost {
+            self.keep_without_lock(evaluation)?;
+        }
         Ok(Response::default())
     }
 }
 
 impl Refresh {
+    /// Enforces FENCE-2. A stored lock does not show whether it is a fence.
+    fn keep_without_lock(&self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
+        let (txn, key, locks) = (evaluation.txn()?, &self.span.start, &evaluation.server.locks);
+        let rivals = locks.conflicting_holders(key, &txn.id, LockStrength::KeyShare);
+        if rivals.iter().any(|rival| !evaluation.owners.finished.contains_key(&rival.txn.id))
+            || !evaluation.spilled_conflicts(key, &txn.id, LockStrength::KeyShare)?.is_empty()
+        {
+            let message = "a concurrent transaction has locked a referenced row";
+            return Err(refresh_failed(evaluation.server, key, message));
+        }
+        locks.note_kept(key, txn);
+        Ok(())
+    }
+
+    /// Takes the lock again, and makes it a fence (FENCE-1).
+    fn set_fence(&self, evaluation: &mut Evaluation<'_>, mode: Mode) -> Result<Response, Stop> {
+        let (txn, key) = (evaluation.txn()?, &self.span.start);
+        // The lock of an insertion is weaker, and must not begin to block foreign key checks.
+        if !evaluation.is_held_since(key, &txn.id, mode.strength, evaluation.read_ts)?
+            && mvcc::newest(&evaluation.eval.snapshot, key)?.is_none_or(|it| it.value.is_none())
+        {
+            return Ok(Response { skipped: true, ..Response::default() });
+        }
+        self.lock_again(evaluation, mode)?;
+        evaluation.server.locks.note_fence(key, txn, Timestamp::from_raw(self.fenced_at));
+        let read = evaluation.server.reads.max(key).0.max(evaluation.read_ts);
+        evaluation.write_ts = evaluation.write_ts.max(read.next());
+        Ok(Response::default())
+    }
+
     /// Takes the lock again (REFRESH-1). The response is `skipped` if the transaction's intent
     /// replaces it.
     fn lock_again(&self, evaluation: &mut Evaluation<'_>, mode: Mode) -> Result<Response, Stop> {
@@ -62,6 +98,13 @@ impl Refresh {
             false => None,
         };
         let own = found.filter(|intent| intent.txn.id == txn.id);
+        // The write of an intent has checked the fence.
+        if own.is_none()
+            && !self.sets_fence
+            && evaluation.is_fence_broken(key, txn, self.fenced_at)?
+        {
+            return Err(refresh_failed(evaluation.server, key, LOCK_LOST));
+        }
         let shares_key = mode.strength == LockStrength::KeyShare;
         let intent_since = own.as_ref().and_then(|own| own.held_since).filter(|_| shares_key);
         let is_held = intent_since.is_some_and(|held| held <= self.from_ts)

@@ -172,12 +172,8 @@ impl TestTxn {
     }
 
     async fn refresh(&mut self, from: &str, to: &str, from_ts: u64) -> Result<(), BatchError> {
-        let refresh = RequestKind::Refresh(Refresh {
-            span: span(from, to),
-            from_ts,
-            is_kept: false,
-            lock: None,
-        });
+        let refresh =
+            RequestKind::Refresh(Refresh { span: span(from, to), from_ts, ..Refresh::default() });
         self.send(from, vec![refresh]).await.map(drop)
     }
 

@@ -175,7 +175,7 @@ impl Client {
             }
             "refresh" => {
                 let (span, from_ts) = (span(&positions), self.moved_from);
-                vec![RequestKind::Refresh(Refresh { span, from_ts, is_kept: false, lock: None })]
+                vec![RequestKind::Refresh(Refresh { span, from_ts, ..Refresh::default() })]
             }
             "beat" => {
                 vec![RequestKind::Heartbeat(Heartbeat { now: now.raw(), is_committing: false })]

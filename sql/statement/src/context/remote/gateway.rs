@@ -293,9 +293,8 @@ pub async fn send_checks(
     else {
         return Ok(());
     };
-    // At READ COMMITTED, a removed key needs an intent (CONSTRAINTS-4), which a host cannot write.
-    let removes = cx.open.constraints.later.iter().any(|it| it.concern.side == Side::Referenced);
-    if removes && cx.open.is_read_committed() {
+    // A host cannot write the intents of removed keys (CONSTRAINTS-4).
+    if cx.open.is_read_committed() && needs_intents(cx.open) {
         cx.open.txn.write_through([]).await.or_sql()?;
     }
     let state = describe_state(
@@ -317,6 +316,17 @@ pub async fn send_checks(
     output.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
+/// True if a deferred check has removed keys that a host is sure not to fence.
+fn needs_intents(open: &OpenTxn) -> bool {
+    let table = |id: TableId| open.catalog.known_by_id(id).and_then(|it| it.relation());
+    open.constraints.later.iter().filter(|it| it.concern.side == Side::Referenced).any(|check| {
+        let key = table(check.concern.table)
+            .and_then(|child| child.foreign_keys.iter().find(|key| key.oid == check.concern.oid));
+        !open.txn.may_fence()
+            || key.and_then(|key| table(key.target)).is_none_or(|parent| parent.is_partitioned())
+    })
+}
+
 fn site_of_checks(cx: &mut StatementContext<'_>) -> Option<Site> {
     let (session, open) = (&cx.session, &mut *cx.open);
     let checks = &open.constraints.later;
@@ -325,7 +335,7 @@ fn site_of_checks(cx: &mut StatementContext<'_>) -> Option<Site> {
     let first_removal = checks.iter().position(|it| it.concern.side == Side::Referenced);
     if checks.len() < 2
         || keys > MAX_CHECKED_KEYS
-        || open.is_read_committed() && first_removal > Some(0)
+        || open.is_read_committed() && first_removal > Some(0) && needs_intents(open)
     {
         return None;
     }
