@@ -370,25 +370,3 @@ async fn a_bulk_change_does_not_wait_for_a_stored_insert() {
     ok(open, "commit").await;
     assert_eq!(ok(open, "select n from t order by id").await[..2], ["1", "0"]);
 }
-
-#[tokio::test(start_paused = true)]
-async fn an_action_that_violates_not_null_fails_without_a_wait() {
-    for rest in [
-        "set null)",
-        "set default); create index on t (p)",
-        "set null) partition by list (id); create table t1 partition of t default",
-    ] {
-        let engine = engine(&LocalCluster::new());
-        let [holder, remover] = &mut *Box::new([(); 2].map(|()| session(&engine)));
-        ok(holder, TABLES).await;
-        let child = "create table t (id int primary key, p int not null references p on delete";
-        ok(holder, &format!("{child} {rest}")).await;
-        ok(holder, "insert into t values (1, 1)").await;
-        ok(holder, "begin; select from t for update").await;
-        ok(remover, "set default_transaction_isolation = 'read committed'").await;
-        ok(remover, "set lock_timeout = '1s'").await;
-        assert_eq!(state(remover, "delete from p where id = 1").await, "23502", "{rest}");
-        ok(holder, "delete from t; commit").await;
-        ok(remover, "delete from p where id = 1").await;
-    }
-}

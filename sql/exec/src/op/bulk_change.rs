@@ -27,7 +27,7 @@ use crate::store;
 const CHECKED_KEYS: usize = 1_000;
 
 /// Returns whether the node's expressions depend only on their row, and have no effects.
-pub(super) fn is_pure(node: &Node) -> bool {
+fn is_pure(node: &Node) -> bool {
     let mut is_pure = true;
     node.exprs(&mut |expr| is_pure &= !expr.waits() && !expr.is_volatile());
     is_pure

@@ -32,7 +32,6 @@ mod lock_sources;
 mod lookup_join;
 mod materialize;
 mod merge_join;
-mod null_action;
 mod one_row;
 mod ordered;
 mod parts;

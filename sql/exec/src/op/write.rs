@@ -8,7 +8,7 @@ use sql_values::memory::row_bytes;
 use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::Datum;
 
-use super::{Input, bulk_change, null_action, one_row};
+use super::{Input, bulk_change, one_row};
 use crate::batch::{Batch, next_batch};
 use crate::bulk::{Load, SortedWriter};
 use crate::context::{AHEAD_ROWS, ExecContext, Run, Subplan};
@@ -53,11 +53,6 @@ pub(crate) async fn complete_write(
 ) -> SqlResult<WriteResult> {
     let mut written = WriteResult::new(run);
     run.begin_write(node).await?;
-    if let Node::Update(update) = node
-        && null_action::must_fail(update, run)
-    {
-        pin_in_place(|| null_action::check(update, run)).await?;
-    }
     if let Some(program) = program.filter(|it| it.is_single_row) {
         let update =
             matches!(node, Node::Update(it) if it.returning.is_none() || run.txn.is_optimistic())

@@ -9,15 +9,13 @@
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::partition::key_names;
-use sql_plan::{
-    Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, PolicyStage, WriteRules, node,
-};
+use sql_plan::{Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, PolicyStage, WriteRules};
 use sql_rows::Row;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::insert::Conflict;
-use super::modify::{row_key, stored_part};
+use super::modify::row_key;
 use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
@@ -225,30 +223,6 @@ impl Run<'_> {
         self.check_demands(table, &now, &rules.demands).await?;
         input.splice(..now.len(), now);
         Ok(Some(input))
-    }
-
-    /// Checks the update of an input row without writing it, unless it changes its partition.
-    pub(crate) async fn check_unwritten(
-        &mut self,
-        update: &node::Update,
-        input: &[Datum],
-    ) -> SqlResult<()> {
-        let node::Update { table, assignments, rules, .. } = update;
-        let Some(leaves) = update.leaves.as_deref() else {
-            let mut new = stored_part(table, input)?.to_vec();
-            super::assign(&mut new, assignments, input, None, self).await?;
-            self.generate(table, &mut new, rules).await?;
-            return self.check(table, &new, rules).await;
-        };
-        let (at, leaf, mut new) = lies_in(table, leaves, input)?;
-        super::assign(&mut new, assignments, input, Some(leaf), self).await?;
-        let now = shown(leaf, &new, self)?;
-        // A move deletes the row first, for which PostgreSQL waits too.
-        if leaves.division.is_some() && self.place_of(table, leaves, &now).await.ok() != Some(at) {
-            return Ok(());
-        }
-        self.generate(&leaf.table, &mut new, &leaf.rules).await?;
-        self.check(&leaf.table, &new, &leaf.rules).await
     }
 
     /// Deletes the row that an input row begins with, as [`Run::delete`] does.
