@@ -370,3 +370,23 @@ async fn a_bulk_change_does_not_wait_for_a_stored_insert() {
     ok(open, "commit").await;
     assert_eq!(ok(open, "select n from t order by id").await[..2], ["1", "0"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_action_that_a_wait_saves_from_not_null_has_a_serial_result() {
+    for action in ["set null", "set default"] {
+        let engine = engine(&LocalCluster::new());
+        let [holder, remover] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+        ok(holder, TABLES).await;
+        ok(holder, &format!("create table t (p int not null references p on delete {action})"))
+            .await;
+        ok(holder, "insert into t values (200)").await;
+        ok(holder, "begin isolation level read committed; delete from t").await;
+        ok(remover, "set default_transaction_isolation = 'read committed'").await;
+        let delete = ok(remover, "delete from p where id + n >= 200");
+        let commit = async {
+            pause(100).await;
+            ok(holder, "insert into p values (201, 0); commit").await
+        };
+        assert_eq!(tokio::join!(Box::pin(delete), Box::pin(commit)).0, ["DELETE 2"], "{action}");
+    }
+}

@@ -45,6 +45,18 @@ fn old_and_new(rows: &[Row], width: usize) -> (Vec<&Key>, Vec<&Key>) {
     (rows.iter().map(|row| &row[..width]).collect(), new.collect())
 }
 
+/// True if an action sets a NOT NULL column to NULL.
+fn violates_not_null(link: &Link, action: ReferentialAction, is_deleted: bool) -> bool {
+    let (table, some) = (&link.referring.table, &link.key.set_columns);
+    let set = if is_deleted && !some.is_empty() { some } else { &link.referring.ids };
+    let mut columns = table.columns.iter().filter(|it| it.not_null && set.contains(&it.id));
+    match action {
+        ReferentialAction::SetNull => columns.next().is_some(),
+        ReferentialAction::SetDefault => columns.any(|it| it.default.is_none()),
+        _ => false,
+    }
+}
+
 impl StatementContext<'_> {
     /// Runs the action for either the deletions or the updates of referenced keys, block by block.
     pub(super) async fn enforce_removals(
@@ -55,6 +67,11 @@ impl StatementContext<'_> {
         is_deleted: bool,
     ) -> SqlResult<()> {
         let (is_safe, width) = (self.shut_out_referring(link).await?, link.referred.ids.len());
+        // PostgreSQL fails before it waits for such a row. If the wait lets the action succeed, the
+        // statement runs again, so that it has the result of a serial order.
+        let watches = violates_not_null(link, action, is_deleted)
+            && self.open.can_repeat_statement()
+            && self.open.txn.failed_attempts() < sql_exec::MAX_WATCHED_ATTEMPTS;
         // A later block would move the rows again that an earlier one has given a contested key.
         let needs_all =
             !is_deleted && action == ReferentialAction::Cascade && part.has_contested_keys;
@@ -66,6 +83,9 @@ impl StatementContext<'_> {
                 kept.extend(rows);
             } else {
                 let (gone, new) = old_and_new(&rows, width);
+                if watches {
+                    Box::pin(self.watch_referring(link, &gone)).await?;
+                }
                 self.enforce_removal(link, action, &gone, &new, is_safe).await?;
             }
             block += 1;
@@ -73,7 +93,16 @@ impl StatementContext<'_> {
         let (mut gone, mut new) = old_and_new(&kept, width);
         gone.extend(part.changes.iter().filter_map(|change| change.old.as_deref()));
         new.extend(part.changes.iter().filter_map(|change| change.new.as_deref()));
+        if watches {
+            Box::pin(self.watch_referring(link, &gone)).await?;
+        }
         self.enforce_removal(link, action, &gone, &new, is_safe).await
+    }
+
+    /// Adds the rows that refer to keys to the read set, so that a change restarts the statement.
+    async fn watch_referring(&mut self, link: &Link, gone: &[&Key]) -> SqlResult<()> {
+        let what = format!("select pg_catalog.count(*) from {}", own(&link.referring.table));
+        self.change(link, &what, gone).await
     }
 
     /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
@@ -148,7 +177,7 @@ impl StatementContext<'_> {
         Ok(())
     }
 
-    /// Changes or deletes the rows that refer to keys.
+    /// Runs the statement `what` on the rows that refer to keys.
     pub(super) async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
         let types = link.referred.types();
         let last = types.len() - 1;
