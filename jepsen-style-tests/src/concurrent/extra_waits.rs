@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::meridian::Meridian;
 use super::postgres::Postgres;
-use super::script::{Rule, Schedule, Script};
+use super::script::{Definition, Rule, Schedule, Script};
 use super::trace::{DEADLOCK, Trace};
 
 /// A step that Meridian held up, although PostgreSQL answered it.
@@ -98,4 +98,43 @@ impl<'a> ExtraWait<'a> {
         }
         Ok(false)
     }
+}
+
+/// Returns a step up to `last` that has failed after its referential action waited, where PostgreSQL
+/// reports 23502 at once. PostgreSQL must wait too if a trigger makes it lock the child first.
+pub(super) fn failing_action(
+    script: &Script,
+    last: usize,
+    ours: &Trace,
+    postgres: &mut Postgres,
+) -> Result<Option<usize>> {
+    let theirs = postgres.run(&script.setup, &script.schedule, &[])?;
+    for (at, (own, other)) in ours.outcomes.iter().zip(&theirs.outcomes).enumerate().take(last + 1)
+    {
+        let failure = other.failure().filter(|it| it.code == "23502");
+        let Some(child) = failure.and_then(|it| it.message.split('"').nth(3)) else { continue };
+        let turn = other.ended;
+        let is_held_up = own.ended > turn
+            || ours.outcomes.iter().any(|it| it.ended == turn && it.code() == DEADLOCK);
+        // The names of partitions and views begin with that of their table.
+        let table = child.trim_end_matches(|it: char| it.is_ascii_digit());
+        let is_target = ["UPDATE", "INTO"]
+            .iter()
+            .any(|word| script.schedule.steps[at].sql.contains(&format!("{word} {table}")));
+        if !is_held_up || is_target || !["23502", DEADLOCK].contains(&own.code()) {
+            continue;
+        }
+        let sql = format!(
+            "CREATE FUNCTION lock_first() RETURNS trigger LANGUAGE plpgsql AS \
+             $$ BEGIN RETURN new; END $$; CREATE TRIGGER lock_first BEFORE UPDATE ON {child} \
+             FOR EACH ROW EXECUTE FUNCTION lock_first()"
+        );
+        let mut setup = script.setup.clone();
+        setup.definitions.push(Definition { sql, is_shared: true, rules: Vec::new() });
+        let locking = postgres.run(&setup, &script.schedule, &[at])?;
+        if locking.outcomes[at].ended > turn || locking.outcomes[at].code() == DEADLOCK {
+            return Ok(Some(at));
+        }
+    }
+    Ok(None)
 }

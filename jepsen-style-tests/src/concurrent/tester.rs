@@ -7,7 +7,7 @@ use anyhow::Result;
 use kv::mutant::Mutant;
 
 use super::checks::{ORPHAN, TWO_HOLDERS};
-use super::extra_waits::ExtraWait;
+use super::extra_waits::{ExtraWait, failing_action};
 use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
@@ -138,7 +138,12 @@ impl Tester {
                     let step = problem.step.filter(|_| !self.is_strict);
                     let wait = step.and_then(|at| ExtraWait::of(&script, at, &ours, &theirs));
                     let cause = wait.map(|wait| wait.cause(meridian, postgres)).transpose()?;
-                    let Some((at, cause)) = step.zip(cause.flatten()) else {
+                    let explained = match (step, cause.flatten()) {
+                        (Some(last), None) => failing_action(&script, last, &ours, postgres)?
+                            .map(|at| (at, "the child of a failing action")),
+                        (step, cause) => step.zip(cause),
+                    };
+                    let Some((at, cause)) = explained else {
                         return Ok(Some(Finding { script, problem, ours, theirs: Some(theirs) }));
                     };
                     (at, format!("an extra wait for {cause}"))
