@@ -379,23 +379,21 @@ async fn a_bulk_change_does_not_wait_for_a_stored_insert() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_action_that_violates_not_null_fails_without_a_wait() {
-    for rest in [
-        "set null)",
-        "set default); create index on t (p)",
-        "set null) partition by list (id); create table t1 partition of t default",
-    ] {
+async fn an_action_that_a_wait_saves_from_not_null_has_a_serial_result() {
+    for action in ["set null", "set default"] {
         let engine = engine(&LocalCluster::new());
         let [holder, remover] = &mut *Box::new([(); 2].map(|()| session(&engine)));
         ok(holder, TABLES).await;
-        let child = "create table t (id int primary key, p int not null references p on delete";
-        ok(holder, &format!("{child} {rest}")).await;
-        ok(holder, "insert into t values (1, 1)").await;
-        ok(holder, "begin; select from t for update").await;
+        ok(holder, &format!("create table t (p int not null references p on delete {action})"))
+            .await;
+        ok(holder, "insert into t values (200)").await;
+        ok(holder, "begin isolation level read committed; delete from t").await;
         ok(remover, "set default_transaction_isolation = 'read committed'").await;
-        ok(remover, "set lock_timeout = '1s'").await;
-        assert_eq!(state(remover, "delete from p where id = 1").await, "23502", "{rest}");
-        ok(holder, "delete from t; commit").await;
-        ok(remover, "delete from p where id = 1").await;
+        let delete = ok(remover, "delete from p where id + n >= 200");
+        let commit = async {
+            pause(100).await;
+            ok(holder, "insert into p values (201, 0); commit").await
+        };
+        assert_eq!(tokio::join!(Box::pin(delete), Box::pin(commit)).0, ["DELETE 2"], "{action}");
     }
 }
