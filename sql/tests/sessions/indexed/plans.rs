@@ -5,7 +5,7 @@ use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::partial::keys_read;
-use crate::support::{engine, first, ok, pause, session, state, unfinalized};
+use crate::support::{engine, first, ok, pause, rows, session, state, unfinalized};
 
 const BLOG: &str = "
     create table author (id int primary key, name varchar(9) not null);
@@ -51,6 +51,31 @@ impl Pair {
 
     async fn same(&mut self, text: &str) {
         assert_eq!(ok(&mut self.optimized, text).await, ok(&mut self.plain, text).await, "{text}");
+    }
+
+    /// For statements whose unoptimized plans take too long.
+    async fn find_within(&mut self, cases: &[(u64, &str, &str)]) {
+        for (most, query, expected) in cases {
+            assert_eq!(rows(&mut self.optimized, query).await.join(" "), *expected, "{query}");
+            let plan = ok(&mut self.optimized, &format!("explain analyze {query}")).await;
+            assert!(keys_read(&plan) <= *most, "{query}: {plan:#?}");
+        }
+    }
+
+    /// Runs `waiter` in a block while another block makes a `change`, which commits meanwhile.
+    async fn race(&mut self, level: &str, change: &str, waiter: &str) -> Vec<String> {
+        let Pair { optimized, plain } = self;
+        ok(plain, "reset all").await;
+        ok(plain, &format!("begin; {change}")).await;
+        ok(optimized, &format!("begin isolation level {level}")).await;
+        ok(optimized, "select from author where id = 0").await;
+        let commit = async {
+            pause(200).await;
+            ok(plain, "commit").await
+        };
+        let (found, _) = tokio::join!(rows(optimized, waiter), commit);
+        ok(optimized, "rollback").await;
+        found
     }
 
     async fn plan(&mut self, query: &str) -> String {
@@ -198,6 +223,49 @@ async fn partitions_are_read_in_order() {
         (11, "select max(id), min(at) from log"),
     ];
     Pair::new(LOG).await.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_of_partitions_starts_at_the_value_of_a_subquery() {
+    let cases = [
+        (
+            10,
+            "select id from log where id < (select id from log where id = 302) order by id desc limit 5",
+            "301 300 299 298 297",
+        ),
+        (
+            60,
+            "select at from log where at > (select at from log where id = 9) order by at limit 5",
+            "64 65 66 67 68",
+        ),
+        (5, "select max(id) from log where id < (select max(id) from log)", "498"),
+        (
+            1,
+            "select id from log where id > (select id from log where id = -1) order by id limit 5",
+            "",
+        ),
+        (
+            10,
+            "select id from log where id > (select id from log3 where id = 160) + 9 order by id limit 5",
+            "170 171 172 173 174",
+        ),
+        (
+            100,
+            "select id from log where (at, id) > (select at, id from log0 where id = 9) order by at, id limit 5",
+            "152 295 438 81 224",
+        ),
+        (
+            20,
+            "select (select id + k from log where id > (select min(id) from log3) order by id limit 1) from generate_series(1, 2) k",
+            "152 153",
+        ),
+        (
+            50,
+            "select id from log where n = 0 or at > (select id from log0) order by id limit 1",
+            "0",
+        ),
+    ];
+    Pair::new(LOG).await.find_within(&cases).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -389,6 +457,25 @@ async fn subqueries_and_lateral_items_reach_indexes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nested_lateral_subqueries_select_the_outer_rows() {
+    let cases = [
+        (60, "select p.id, x.j ->> 'at' from post p join lateral (select a.name, row_to_json(q.*) j from author a
+            left join lateral (select at from post where id = a.id) q on true
+            where a.name = 'n5' and a.id = p.author) x on true order by 1", "5,1 205,1 405,1 605,1 805,1"),
+        (60, "select p.id, x.at from post p, lateral (select y.at from author a,
+            lateral (select at from post q where q.author = a.id and q.id = 205) y
+            where a.id = p.author) x order by 1", "5,68 205,68 405,68 605,68 805,68"),
+        (60, "select p.id, x.n from post p, lateral (select y.n from author a,
+            lateral (select count(*) n from post q where q.author = a.id) y
+            where a.id = p.author and a.name = 'n5') x order by 1", "5,5 205,5 405,5 605,5 805,5"),
+        // No post has the ID 0, so nothing is divided by zero.
+        (60, "select p.id, n from post p, lateral (select 6 / a.id n from author a
+            where a.id = p.id and a.id < 4) x where n > 2 order by 1", "1,6 2,3"),
+    ];
+    Pair::new(BLOG).await.find_within(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn expressions_null_orders_and_unions_use_their_indexes() {
     let mut pair = Pair::new(TASKS).await;
     let later = "create function later(task) returns setof task stable language sql
@@ -419,6 +506,44 @@ async fn expressions_null_orders_and_unions_use_their_indexes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn joins_on_arrays_ranges_and_records_use_indexes() {
+    let mut pair = Pair::new(
+        "create type point2 as (x int, y int);
+        create table t (id int primary key, path int[] unique, tags text[], span int4range, at point2);
+        insert into t select g, array[g, null], array['t' || g / 2], int4range(g, g + 2), (g, null)::point2
+            from generate_series(1, 600) g;
+        create index on t using gin (tags); create index on t (span)",
+    ).await;
+    let cases = [
+        (5, "select b.id from t a join t b using (path) where a.id = 5", "5"),
+        (9, "select b.id from t a join t b using (tags) where a.id = 5 order by 1", "4 5"),
+        (5, "select b.id from t a left join t b using (span) where a.id = 5", "5"),
+        (
+            5,
+            "select b.id from t a join t b on b.at = a.at and b.id = a.path[1] where a.id = 5",
+            "5",
+        ),
+        (
+            9,
+            "select id from t where path in (select path from t where id in (5, 6)) order by 1",
+            "5 6",
+        ),
+    ];
+    pair.find_within(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locking_page_starts_at_the_value_of_a_subquery() {
+    let mut pair = Pair::new(BLOG).await;
+    let page = "select id from post where at > (select at from post where id = 90) order by at, id limit 3 for update";
+    let claim = format!("{page} skip locked");
+    pair.find_within(&[(10, page, "93 94 95"), (50, &*claim, "93 94 95")]).await;
+    let change =
+        "update post set at = 5 where id = 93; update post set at = 800 where id in (90, 94)";
+    assert_eq!(pair.race("read committed", change, page).await, ["94", "95", "96"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_limit_stops_joins_that_lock() {
     let mut pair = Pair::new(BLOG).await;
     let cases = [
@@ -441,6 +566,34 @@ async fn a_limit_stops_joins_that_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_locking_page_sorts_only_the_ties_of_its_index() {
+    let mut pair = Pair::new(BLOG).await;
+    let page = "select id from post where state <> 'x' order by at, id desc limit 3 for update";
+    let cases = [
+        (80, page, "2 1 5"),
+        (
+            80,
+            "select id from post order by at desc, state, id limit 3 for update skip locked",
+            "999 1000 996",
+        ),
+        (80, "select id from post order by at, -id limit 2 offset 2 for share nowait", "5 4"),
+        (
+            160,
+            "select p.id from post p left join author a on a.id = p.author order by p.at, a.name, p.id limit 3 for update of p",
+            "1 2 3",
+        ),
+    ];
+    pair.find_within(&cases).await;
+    pair.same("set default_transaction_isolation = 'read committed'").await;
+    pair.find_within(&cases).await;
+    let change = "update post set state = 'x' where id = 2; update post set at = 900 where id = 1";
+    assert_eq!(pair.race("read committed", change, page).await, ["1", "5", "4"]);
+    // The cached plan would fail here, because it reads the index entry before it waits.
+    let change = "update post set at = 900 where id = 5";
+    assert_eq!(pair.race("serializable", change, page).await, ["4", "3", "8"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_limit_stops_merges_that_lock_or_have_parameters() {
     let mut pair = Pair::new(LOG).await;
     pair.same("prepare page as select at from log order by at limit $1").await;
@@ -453,6 +606,35 @@ async fn a_limit_stops_merges_that_lock_or_have_parameters() {
     pair.read_at_most(&cases).await;
     pair.same("set default_transaction_isolation = 'read committed'").await;
     pair.read_at_most(&cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exists_with_an_inequality_finds_the_rows_to_lock_by_its_keys() {
+    let mut pair = Pair::new(BLOG).await;
+    // Five rows of the subquery have the same key, and several of them match one post.
+    let test = "exists (select from post q where q.id in (5, 205, 405, 605, 805)
+        and q.author = p.author and q.at + 1 < p.at)";
+    let update = format!(
+        "with w as (update post p set state = 'x' where {test} returning id) select * from w order by 1"
+    );
+    let lock = format!("select id from post p where {test} order by id for update");
+    let count = format!("select count(*) from post p where {test}");
+    let cases =
+        [(60, &*update, "205 405 605 805"), (60, &*lock, "205 405 605 805"), (60, &*count, "4")];
+    pair.find_within(&cases).await;
+    pair.same("set default_transaction_isolation = 'read committed'").await;
+    pair.find_within(&cases).await;
+    let change = "update post set at = 0 where id = 205; update post set author = 6 where id = 405;
+        update post set at = 900 where id = 605";
+    assert_eq!(pair.race("read committed", change, &update).await, ["605", "805"]);
+    let change = "update post set at = 0 where id = 605";
+    assert_eq!(pair.race("read committed", change, &lock).await, ["805"]);
+    let delete = "delete from post p where exists
+        (select from author a where a.name = 'n7' and a.id = p.author and a.id > p.at) returning id";
+    assert_eq!(
+        pair.race("serializable", "update post set at = 3 where id = 7", delete).await,
+        ["7"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
