@@ -115,7 +115,9 @@ impl LocalServer for ServerState {
         mut series: Option<&mut ReadSeries>,
     ) -> Option<FastScan> {
         // This mutant needs the batch path, where other tasks can interleave.
-        if self.env.mutation(Mutant::LatchesOffBeforeReads) {
+        if self.env.mutation(Mutant::LatchesOffBeforeReads)
+            || self.is_served_elsewhere(&scan.span.start, series.as_deref())
+        {
             return None;
         }
         let latched = self.try_latch(txn, scan.span.clone(), false, series.as_deref_mut());
@@ -143,6 +145,7 @@ impl LocalServer for ServerState {
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<Option<Bytes>> {
+        (!self.is_served_elsewhere(key, None)).then_some(())?;
         let span = Span { start: key.clone(), end: keys::successor(key) };
         let (_latch, eval) = self.try_latch(txn, span, true, None)?;
         if mode.replicated
@@ -253,7 +256,9 @@ fn enter(
     series: Option<&mut ReadSeries>,
 ) -> Option<Leased> {
     // This mutant needs the batch path, where other tasks can interleave.
-    if server.env.mutation(Mutant::LatchesOffBeforeReads) {
+    if server.env.mutation(Mutant::LatchesOffBeforeReads)
+        || server.is_served_elsewhere(start, series.as_deref())
+    {
         return None;
     }
     let ts = Timestamp::from_raw(txn.read_ts);
