@@ -61,6 +61,7 @@ const CASES: &[Case] = &[
     ("tpch", "tpch", 0.1, &[1], ""),
     ("orm", "orm", 1.0, &[1], ""),
     ("patterns", "patterns", 1.0, &[1], ""),
+    ("queue", "web", 1.0, &[8], "--request=queue"),
     ("large", "large", 1.0, &[1], ""),
     ("shapes", "shapes", 1.0, &[1], ""),
     ("search", "search", 1.0, &[1], ""),

@@ -85,6 +85,7 @@ pub(super) const STEPS: &[Step] = &[
     step("fuzz", Background, BOTH, "", &["fuzz --seed SEED"]),
     step("upgrade", Foreground, SCRIPTS, "pgbench", &["upgrade-release"]),
     step("compare-postgres", Foreground, BOTH, "psql", &["compare-postgres --seed SEED", "compare-postgres --seed SEED --expressions"]),
+    step("compare-costs", Foreground, BOTH, "psql", &["compare-postgres --costs --seed SEED --statements 2000"]),
     step("concurrent", Background, BOTH, "psql", &["concurrent --seed SEED --schedules 50000"]),
     step("regress", Foreground, &[PRODUCT, "sql/conformance"], "psql apt-get", &[
         "with-server meridian sql/conformance/regress.py --statement-timeout 20 --min-share 92 URL",
