@@ -145,6 +145,8 @@ impl Txn {
     #[kv::boxed]
     pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
         self.locks.are_optional = false;
+        // Another statement must not skip the rows that were locked before it (READ-AHEAD-2).
+        self.locks.reads_ahead = None;
         if self.isolation != Isolation::ReadCommitted {
             return Ok(());
         }

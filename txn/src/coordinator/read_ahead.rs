@@ -3,14 +3,17 @@
 //! - READ-AHEAD-1. A response only answers a read without locks that would send the same request
 //!   under the same [`ReadView`]. That read records it and adds the buffered writes as usual, so a
 //!   wrong prediction leaves no trace in the transaction.
+//! - READ-AHEAD-2. A response that may have skipped locked rows answers only one read, of the same
+//!   statement, because their locks may end.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use kv::keys::successor;
 
-use crate::api::{RequestKind, Response};
+use crate::api::{LockMode, RequestKind, Response};
 
 /// No more responses are kept beyond this size.
 const MAX_BYTES: usize = 1 << 20;
@@ -26,11 +29,20 @@ pub(super) struct ReadView {
     pub(super) writes: Option<(u32, u32, usize)>,
 }
 
-/// Complete responses to scans, with their numbers of rows.
+/// The complete response to a scan.
+struct Kept {
+    response: Response,
+    rows: usize,
+    /// Set if the scan skips locked rows.
+    look: Option<LockMode>,
+    is_used: AtomicBool,
+}
+
+/// The responses, by their spans.
 #[derive(Default)]
 pub(super) struct ReadsAhead {
     view: ReadView,
-    responses: BTreeMap<(Bytes, Bytes), (Response, usize)>,
+    responses: BTreeMap<(Bytes, Bytes), Kept>,
     bytes: usize,
 }
 
@@ -42,11 +54,18 @@ impl ReadsAhead {
         }
     }
 
-    pub(super) fn keep(&mut self, span: Range<Bytes>, response: Response, rows: usize) {
+    pub(super) fn keep(
+        &mut self,
+        span: Range<Bytes>,
+        look: Option<LockMode>,
+        response: Response,
+        rows: usize,
+    ) {
         let keys = span.start.len() + span.end.len();
         self.bytes += size_of::<Response>() + keys + prost::Message::encoded_len(&response);
         if self.bytes <= MAX_BYTES {
-            self.responses.insert((span.start, span.end), (response, rows));
+            let kept = Kept { response, rows, look, is_used: AtomicBool::new(false) };
+            self.responses.insert((span.start, span.end), kept);
         }
     }
 
@@ -61,18 +80,28 @@ impl ReadsAhead {
         requests: &[RequestKind],
     ) -> Option<Vec<Response>> {
         let answer = |request: &RequestKind| {
-            let (span, limit) = match request {
+            let (span, limit, look) = match request {
                 // Only the response to a get identifies the transaction's own intent.
-                RequestKind::Get(get) if get.mode.is_none() && view.writes.is_none() => {
-                    ((get.key.clone(), successor(&get.key)), 1)
+                RequestKind::Get(get) if view.writes.is_none() => {
+                    ((get.key.clone(), successor(&get.key)), 1, get.mode)
                 }
-                RequestKind::Scan(scan) if scan.mode.is_none() && !scan.reverse => {
-                    ((scan.span.start.clone(), scan.span.end.clone()), scan.limit as usize)
-                }
+                RequestKind::Scan(scan) if !scan.reverse => (
+                    (scan.span.start.clone(), scan.span.end.clone()),
+                    scan.limit as usize,
+                    scan.mode,
+                ),
                 _ => return None,
             };
-            let (response, rows) = self.responses.get(&span)?;
-            (*rows <= limit).then(|| response.clone())
+            let kept = self.responses.get(&span)?;
+            let fits = match kept.look {
+                None => look.is_none(),
+                // The key has not been skipped.
+                Some(_) if kept.rows == 1 && matches!(request, RequestKind::Get(_)) => {
+                    look.is_none() || look == kept.look
+                }
+                Some(_) => look == kept.look && !kept.is_used.swap(true, Ordering::Relaxed),
+            };
+            (fits && kept.rows <= limit).then(|| kept.response.clone())
         };
         if self.view == *view { requests.iter().map(answer).collect() } else { None }
     }

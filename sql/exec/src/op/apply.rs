@@ -1,6 +1,6 @@
 //! Apply: runs an inner plan for each input row.
 
-use sql_plan::{JoinKind, Node, node};
+use sql_plan::{JoinKind, Node, WaitPolicy, node};
 use sql_rows::Row;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
@@ -99,11 +99,20 @@ impl Apply {
             || pace.evaluates_singly(condition);
         // In a cluster, each batch of a join that locks rows costs round trips.
         let locks = |node: &Node| matches!(node, Node::Scan(scan) if scan.is_locking());
+        // Under SKIP LOCKED, a later node locks only the rows that it needs.
+        let skips = |node: &Node| {
+            matches!(node, Node::Scan(node::Scan { looks: Some(lock), .. })
+                if lock.policy == WaitPolicy::Skip)
+        };
+        let wanted = run.shared.likely_demand;
         let is_whole = self.outer_rows == 0
-            && run.shared.likely_demand == u64::MAX
-            && inner.contains(&locks)
+            && wanted > FIRST_ROWS as u64
+            && if wanted == u64::MAX { inner.contains(&locks) } else { inner.contains(&skips) }
             && read::ahead::pays(inner, run);
-        let enough = if is_whole { AHEAD_ROWS } else { FIRST_ROWS.max(2 * self.outer_rows) };
+        let enough = match is_whole {
+            true => wanted.min(AHEAD_ROWS as u64) as usize,
+            false => FIRST_ROWS.max(2 * self.outer_rows),
+        };
         while builder.wants_more(singly || self.current.is_none() && self.outer_rows >= enough) {
             let Some(current) = &mut self.current else {
                 let Some(row) = self.input.next(input, run).await? else {

@@ -97,7 +97,11 @@ pub(crate) async fn request(inner: &Node, outer: Vec<Row>, run: &mut Run<'_>) ->
                 }
             }
         }
-        let found = run.txn.read_ahead(&spans).await.or_sql()?;
+        let look = read.iter().find_map(|lookup| match ReadMode::of(lookup.scan, run) {
+            ReadMode::Looking(lock) => Some(store::txn_lock(lock)),
+            _ => None,
+        });
+        let found = run.txn.read_ahead(&spans, look).await.or_sql()?;
         for (Lookup { scan, outer: at, is_of_rows, .. }, rows) in read.into_iter().zip(found) {
             let Some(rows) = rows else { continue };
             if !is_of_rows && !scan.is_index_only() {
@@ -158,8 +162,7 @@ async fn add_lookups<'n>(
 
 fn may_go_ahead(scan: &node::Scan, run: &Run<'_>) -> bool {
     match ReadMode::of(scan, run) {
-        ReadMode::Plain => true,
-        ReadMode::Looking(_) => false,
+        ReadMode::Plain | ReadMode::Looking(_) => true,
         // A LIMIT above the join may never need the later rows.
         ReadMode::Locked(lock) => {
             lock.policy != WaitPolicy::Skip

@@ -51,7 +51,7 @@ impl Candidates {
                 for group in spans.chunks(page.clamp(1, AHEAD_ROWS)) {
                     run.step().await?;
                     if group.len() > 1 {
-                        run.txn.read_ahead(group).await.or_sql()?;
+                        run.txn.read_ahead(group, None).await.or_sql()?;
                     }
                     for span in group {
                         let (span, lock) =

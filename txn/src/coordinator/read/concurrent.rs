@@ -15,10 +15,11 @@ use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::{FAST_READS, SPANS_BYTES, SpanPage, covered, rows_of};
-use crate::api::{BatchRequest, Get, RequestKind, Response, Scan, Span};
+use crate::api::{BatchRequest, Get, LockMode, RequestKind, Response, Scan, Span};
 use crate::coordinator::Txn;
 use crate::coordinator::error::TxnError;
 use crate::coordinator::read_ahead::ReadView;
+use crate::coordinator::row_lock::RowLock;
 use crate::coordinator::sender::request;
 use crate::coordinator::wait::LockWait;
 use crate::mvcc::Order;
@@ -86,8 +87,9 @@ enum Goal {
     FirstRow,
     /// Like `FirstRow`, without the read set and the buffered writes.
     Hint,
-    /// Like `Hint` for all spans, and keeps the complete responses (`read_ahead`).
-    Ahead,
+    /// Like `Hint` for all spans, and keeps the complete responses (`read_ahead`). With a mode, it
+    /// skips locked rows.
+    Ahead(Option<LockMode>),
 }
 
 impl Txn {
@@ -111,16 +113,18 @@ impl Txn {
     }
 
     /// Requests short spans together, for the reads that will follow (READ-AHEAD-1). Returns the stored
-    /// rows of those that it has read in full, as a hint.
+    /// rows of those that it has read in full, as a hint. `look` is as for [`Txn::look_at_rows`].
     #[kv::boxed]
     pub async fn read_ahead(
         &mut self,
         spans: &[Range<Bytes>],
+        look: Option<RowLock>,
     ) -> Result<Vec<Option<Rows>>, TxnError> {
         if spans.is_empty() {
             return Ok(Vec::new());
         }
-        let pages = self.read_short_spans(spans, Goal::Ahead).await?;
+        let goal = Goal::Ahead(look.and_then(RowLock::look_mode));
+        let pages = self.read_short_spans(spans, goal).await?;
         Ok(pages.into_iter().map(|page| Some(page?.0)).collect())
     }
 
@@ -238,7 +242,7 @@ impl Txn {
         if self.must_end_uncertainty() {
             Box::pin(self.reduce_uncertainty()).await?;
         }
-        if goal == Goal::Ahead {
+        if matches!(goal, Goal::Ahead(_)) {
             // A cascade follows the first intents at once. Its responses need a heartbeat (TXN-READ-3).
             if !self.has_its_intents() {
                 Box::pin(self.confirm_liveness(self.op_deadline())).await?;
@@ -278,7 +282,13 @@ impl Txn {
             if places.is_empty() {
                 continue;
             }
-            let scans = places.iter().map(|at| request(reads[*at].request(&range.end))).collect();
+            let scan = |at: &usize| match (reads[*at].request(&range.end), goal) {
+                (RequestKind::Scan(scan), Goal::Ahead(mode)) => {
+                    request(RequestKind::Scan(Scan { mode, ..scan }))
+                }
+                (kind, _) => request(kind),
+            };
+            let scans = places.iter().map(scan).collect();
             let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.fixed_batch(scans) };
             let batch = Arc::new(wait.complete(batch, self.wait_budget(&wait)?));
             let (sender, range_id, end) = (self.sender.clone(), range.range_id, range.end.clone());
@@ -299,11 +309,11 @@ impl Txn {
             for (at, response) in places.into_iter().zip(answer.response.responses) {
                 let page = match goal {
                     Goal::Hint => Some((rows_of(response)?, None)),
-                    Goal::Ahead if !response.resume.is_empty() || end < spans[at].end => None,
-                    Goal::Ahead => {
+                    Goal::Ahead(_) if !response.resume.is_empty() || end < spans[at].end => None,
+                    Goal::Ahead(look) => {
                         let rows = rows_of(response.clone())?;
                         if let Some(ahead) = &mut self.locks.reads_ahead {
-                            ahead.keep(spans[at].clone(), response, rows.len());
+                            ahead.keep(spans[at].clone(), look, response, rows.len());
                         }
                         Some((rows, None))
                     }

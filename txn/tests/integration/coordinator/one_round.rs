@@ -138,7 +138,7 @@ async fn reads_ahead_answer_only_at_their_timestamp() {
     for mutant in [None, Some(Mutant::ReadAheadOutlivesView)] {
         let (cluster, db) = start(mutant).await;
         let mut txn = db.begin(TxnOptions::default());
-        txn.read_ahead(&["a".into().."c".into(), "n".into().."n\0".into()]).await.unwrap();
+        txn.read_ahead(&["a".into().."c".into(), "n".into().."n\0".into()], None).await.unwrap();
         assert!(!txn.has_read());
         txn.put("b".into(), bytes(5)).unwrap();
         let before = cluster.sent().len();

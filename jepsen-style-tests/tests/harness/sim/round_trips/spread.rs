@@ -40,7 +40,10 @@ const TRIGGER: &str = "CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql
     CREATE TRIGGER fill BEFORE INSERT ON j FOR EACH ROW EXECUTE FUNCTION fill()";
 
 /// Each statement, its most round trips, and the rows that it returns. `@` selects 30 outer rows.
-const STATEMENTS: [(&str, u64, usize); 16] = [
+const STATEMENTS: [(&str, u64, usize); 19] = [
+    ("SELECT n FROM o JOIN u ON u.id = o.u WHERE @ FOR UPDATE OF u SKIP LOCKED", 5, 30),
+    ("SELECT n FROM o JOIN u ON u.code = o.u WHERE @ FOR UPDATE SKIP LOCKED", 7, 30),
+    ("SELECT k FROM o JOIN c ON c.t = o.u WHERE @ LIMIT 20 FOR UPDATE SKIP LOCKED", 7, 20),
     ("SELECT n FROM o JOIN u ON u.id = o.u WHERE @ FOR UPDATE OF u", 5, 30),
     ("SELECT n FROM o JOIN u ON u.code = o.u WHERE @ FOR UPDATE OF u", 6, 30),
     ("UPDATE u SET n = 5 FROM o WHERE u.id = o.u AND @ RETURNING n", 3, 30),
@@ -94,6 +97,19 @@ async fn locks_subqueries_and_cascades_share_their_round_trips() {
             eprintln!("{least} round trips, limit {limit}: {text}");
             failed.extend((least > limit).then_some(text));
         }
+        // A row that is read ahead is skipped only while it is locked.
+        let mut rival = WireClient::open(&cluster, at).await.unwrap();
+        run(&mut rival, "BEGIN; SELECT FROM u WHERE id = 7 FOR UPDATE").await;
+        run(&mut client, "BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+        for (rows, next) in [(29, "ROLLBACK"), (30, "SELECT")] {
+            for (statement, ..) in &STATEMENTS[..2] {
+                let text = statement.replace('@', "o.id BETWEEN 1 AND 30");
+                assert_eq!(client.query(&text).await.unwrap().rows.len(), rows, "{text}");
+            }
+            run(&mut rival, next).await;
+            sleep(5 * ROUND).await;
+        }
+        run(&mut client, "ROLLBACK").await;
         run(&mut client, "UPDATE p SET t = t + 100, id = t; DELETE FROM p WHERE id > 20").await;
         let left = "SELECT count(*) || ' ' || bool_and(t = p + 100 AND p = k / 2) FROM c";
         assert_eq!(run(&mut client, left).await.unwrap(), "40 true");
