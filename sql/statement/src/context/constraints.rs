@@ -40,7 +40,7 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::Isolation;
 
-use self::actions::{conditions, listed, most_listed};
+use self::actions::{by_partition, conditions, listed, most_listed, pick};
 use super::constraint_keys::{CheckedKeys, Key, arrays, encoded};
 use super::derived_constraints::add_partition_constraints;
 use super::exemption::{Exemption, exempt};
@@ -551,16 +551,27 @@ impl StatementContext<'_> {
             false => " for key share",
         };
         let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
-        let most = if types.len() == 1 { BATCH_ROWS } else { most_listed(&link.referred) };
-        for keys in distinct.chunks(self.open.txn.page_rows(most)) {
-            if keys.len() > 1 && types.len() > 1 {
-                let tests = conditions(&link.referred, keys);
-                let text = format!("select 1 from {referred} where {}{lock}", tests.join(" or "));
-                let (types, values) = (types.repeat(tests.len()), listed(keys));
-                if self.count_referred(&text, &types, &values, validates).await? == keys.len() {
-                    continue;
+        if distinct.len() > 1 && types.len() > 1 {
+            let most = self.open.txn.page_rows(most_listed(&link.referred));
+            let mut doubted: Vec<usize> = Vec::new();
+            for group in by_partition(&link.referred, &types, &distinct) {
+                for (number, list) in group.chunks(most).enumerate() {
+                    let keys = pick(&distinct, list);
+                    let tests = conditions(&link.referred, &keys);
+                    let text =
+                        format!("select 1 from {referred} where {}{lock}", tests.join(" or "));
+                    let (types, values) = (types.repeat(tests.len()), listed(&keys));
+                    if self.count_referred(&text, &types, &values, validates).await? != keys.len() {
+                        doubted.extend(&group[number * most..]);
+                        break;
+                    }
                 }
             }
+            // The error names the first missing key.
+            doubted.sort_unstable();
+            distinct = pick(&distinct, &doubted);
+        }
+        for keys in distinct.chunks(self.open.txn.page_rows(BATCH_ROWS)) {
             if keys.len() > 1
                 && types.len() == 1
                 && let Some((types, values)) = arrays(&types, keys)

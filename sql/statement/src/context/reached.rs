@@ -270,13 +270,19 @@ pub(super) fn chosen(choice: &Choice, params: &[Datum]) -> Option<Vec<usize>> {
 /// Returns the keys by which the executor will prune an Append, if they are known.
 fn restrictions(choice: &Choice, params: &[Datum]) -> Option<Vec<KeyRestriction>> {
     // Several spans may each expand an array, and only the executor accounts for that memory.
-    let [span] = choice.spans.as_slice() else { return None };
-    let values = span.exprs().into_iter().map(|it| known(it, params)).collect::<Option<_>>()?;
+    let mut columns = choice.spans.iter().flat_map(|span| &span.prefix);
+    if choice.spans.is_empty() || choice.spans.len() > 1 && columns.any(|it| it.is_multiple()) {
+        return None;
+    }
     let needs_zone = Cell::new(false);
     let zone = || {
         needs_zone.set(true);
         Zone::UTC
     };
-    let ranges = span.ranges(values, &choice.key_types(), &zone);
-    (!needs_zone.get()).then(|| ranges.into_iter().map(KeyRestriction::from).collect())
+    let (types, mut asked) = (choice.key_types(), Vec::new());
+    for span in &choice.spans {
+        let values = span.exprs().into_iter().map(|it| known(it, params)).collect::<Option<_>>()?;
+        asked.extend(span.ranges(values, &types, &zone).into_iter().map(KeyRestriction::from));
+    }
+    (!needs_zone.get()).then_some(asked)
 }

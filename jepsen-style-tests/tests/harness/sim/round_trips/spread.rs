@@ -22,6 +22,11 @@ const SCHEMA: &str = "CREATE TABLE o (id int PRIMARY KEY, u int);
     CREATE TABLE h1 PARTITION OF h FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     CREATE TABLE i (id int PRIMARY KEY, code int UNIQUE, o int REFERENCES o, u int REFERENCES u);
     CREATE TABLE j (id int PRIMARY KEY, o int REFERENCES o, u int REFERENCES u);
+    CREATE TABLE q (t int, id int, PRIMARY KEY (t, id));
+    CREATE TABLE m (t int, q int, PRIMARY KEY (t, q),
+        FOREIGN KEY (t, q) REFERENCES q ON DELETE CASCADE ON UPDATE CASCADE) PARTITION BY RANGE (t);
+    CREATE TABLE r (t int, id int, PRIMARY KEY (t, id)) PARTITION BY RANGE (t);
+    CREATE TABLE of_r (t int, r int, FOREIGN KEY (t, r) REFERENCES r);
     CREATE SEQUENCE s CACHE 1000;
     INSERT INTO o SELECT g, g FROM generate_series(1, 30) g;
     INSERT INTO u SELECT g, g, g % 2 FROM generate_series(1, 30) g;
@@ -40,7 +45,7 @@ const TRIGGER: &str = "CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql
     CREATE TRIGGER fill BEFORE INSERT ON j FOR EACH ROW EXECUTE FUNCTION fill()";
 
 /// Each statement, its most round trips, and the rows that it returns. `@` selects 30 outer rows.
-const STATEMENTS: [(&str, u64, usize); 19] = [
+const STATEMENTS: [(&str, u64, usize); 22] = [
     ("SELECT n FROM o JOIN u ON u.id = o.u WHERE @ FOR UPDATE OF u SKIP LOCKED", 5, 30),
     ("SELECT n FROM o JOIN u ON u.code = o.u WHERE @ FOR UPDATE SKIP LOCKED", 7, 30),
     ("SELECT k FROM o JOIN c ON c.t = o.u WHERE @ LIMIT 20 FOR UPDATE SKIP LOCKED", 7, 20),
@@ -56,6 +61,9 @@ const STATEMENTS: [(&str, u64, usize); 19] = [
     ("SELECT pg_notify('x', (SELECT n FROM u WHERE id = o.u)::text) FROM o WHERE @", 3, 30),
     ("DELETE FROM p RETURNING t", 12, 30),
     ("UPDATE p SET id = 2 RETURNING t", 20, 30),
+    ("DELETE FROM q RETURNING t", 12, 30),
+    ("UPDATE q SET id = 2 RETURNING t", 20, 30),
+    ("INSERT INTO of_r TABLE p RETURNING t", 6, 30),
     ("INSERT INTO h VALUES (1, 0, 1) RETURNING id", 1, 1),
     ("INSERT INTO j VALUES (1, 1, 1) RETURNING id", 1, 1),
     ("WITH new AS (INSERT INTO i VALUES (1, 1, 1, 1) RETURNING id) TABLE new", 1, 1),
@@ -73,6 +81,16 @@ async fn locks_subqueries_and_cascades_share_their_round_trips() {
         let mut client = WireClient::open(&cluster, others[0]).await.unwrap();
         for statement in SCHEMA.split(';').chain([TRIGGER]) {
             run(&mut client, statement).await;
+        }
+        run(&mut client, "INSERT INTO q TABLE p").await;
+        for table in ["m", "r"] {
+            // The rows fill two of eight partitions.
+            for from in (0..128).step_by(16) {
+                let bound = format!("FOR VALUES FROM ({from}) TO ({})", from + 16);
+                let create = format!("CREATE TABLE {table}{from} PARTITION OF {table} {bound}");
+                run(&mut client, &create).await;
+            }
+            run(&mut client, &format!("INSERT INTO {table} TABLE p")).await;
         }
         sleep(Duration::from_secs(1)).await;
         deal_leases(&cluster, &[at, others[1]]).await;

@@ -1,7 +1,8 @@
 //! The statements of referential actions, each for as many keys as possible.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use sql_catalog::descriptor::family::{KeyPart, KeySource};
 use sql_catalog::descriptor::foreign_key::ReferentialAction;
 use sql_exec::changes::ConstraintChanges;
 use sql_rows::Row;
@@ -13,13 +14,44 @@ use crate::context::{StatementContext, quote};
 
 /// The keys of a statement that lists them, and may compare each row with all.
 const LISTED_KEYS: usize = 32;
-/// From this many partitions on, a plan drops those that its one key rules out.
+/// From this many partitions on, a plan drops those that its keys rule out.
 const MANY_PARTITIONS: usize = 8;
+/// Bounds the size of a plan, which has a span for each listed key in each partition.
+const MAX_SPANS: usize = 4_096;
 
-/// Returns how many keys a statement may list. Alternatives would make it lease every partition.
+/// Returns how many keys a statement may list.
 pub(super) fn most_listed(columns: &Columns) -> usize {
-    let has_many = columns.table.family.children.len() >= MANY_PARTITIONS;
-    if has_many && columns.ids.len() > 1 { 1 } else { LISTED_KEYS }
+    let partitions = columns.table.family.children.len().next_power_of_two();
+    if columns.ids.len() > 1 { (MAX_SPANS / partitions).clamp(1, LISTED_KEYS) } else { LISTED_KEYS }
+}
+
+/// Groups the positions of keys by their partitions, because a statement seeks each listed key in
+/// each of its partitions. There is one group if that saves little, or the keys do not decide.
+pub(super) fn by_partition(columns: &Columns, types: &[SqlType], keys: &[&Key]) -> Vec<Vec<usize>> {
+    let family = &columns.table.family;
+    let position = |part: &KeyPart| {
+        let KeySource::Column(id) = &part.of else { return None };
+        let at = columns.ids.iter().position(|own| own == id)?;
+        (types[at].oid() == part.ty.base().oid()).then_some(at)
+    };
+    let pays = keys.len() > 1 && types.len() > 1 && family.children.len() >= MANY_PARTITIONS;
+    let partitioning = family.partitioning.as_ref().filter(|_| pays);
+    let parts = partitioning.and_then(|it| it.key.iter().map(position).collect::<Option<Vec<_>>>());
+    let Some(parts) = parts else { return vec![(0..keys.len()).collect()] };
+    let mut groups = BTreeMap::<Option<usize>, Vec<usize>>::new();
+    for (at, key) in keys.iter().enumerate() {
+        let values: Vec<Datum> = parts.iter().map(|part| key[*part].clone()).collect();
+        groups.entry(family.place(&values)).or_default().push(at);
+    }
+    // Keys that are grouped already keep their order.
+    let mut groups: Vec<Vec<usize>> = groups.into_values().collect();
+    groups.sort_unstable();
+    groups
+}
+
+/// Returns the keys at these positions.
+pub(super) fn pick<'k>(keys: &[&'k Key], positions: &[usize]) -> Vec<&'k Key> {
+    positions.iter().map(|at| keys[*at]).collect()
 }
 
 /// Returns the last column of the keys as an array.
@@ -147,7 +179,12 @@ impl StatementContext<'_> {
             return self.ask_held(&text, &types, &values).await.map(drop);
         }
         if !meets && old.len() > 1 && most_listed(&link.referring) > 1 {
-            for (old, new) in old.chunks(LISTED_KEYS).zip(new.chunks(LISTED_KEYS)) {
+            let mut lists: Vec<Vec<usize>> = Vec::new();
+            for group in by_partition(&link.referring, &types, old) {
+                lists.extend(group.chunks(most_listed(&link.referring)).map(<[usize]>::to_vec));
+            }
+            for list in lists {
+                let (old, new) = (&pick(old, &list), &pick(new, &list));
                 let (tests, values) =
                     (conditions(&link.referring, old), [listed(old), listed(new)].concat());
                 let set = link.referring.set(|column| {
@@ -179,6 +216,14 @@ impl StatementContext<'_> {
 
     /// Runs the statement `what` on the rows that refer to keys.
     pub(super) async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
+        let groups = by_partition(&link.referring, &link.referred.types(), gone);
+        for group in groups {
+            self.change_group(link, what, &pick(gone, &group)).await?;
+        }
+        Ok(())
+    }
+
+    async fn change_group(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
         let types = link.referred.types();
         let last = types.len() - 1;
         // Keys that differ only in their last column, as those of a tenant do, share a statement.
