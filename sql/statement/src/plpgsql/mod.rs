@@ -128,7 +128,10 @@ fn instance_of<'a>(
         ParamType::Exact(SqlType::Void) => Some("returning void"),
         _ => None,
     };
-    let interface = Interface { name, variables: variables(), returns_nothing };
+    let is_record =
+        |at: &usize| matches!(routine.parameters[*at].ty, ParamType::Exact(SqlType::Record));
+    let records = (0..routine.parameters.len()).filter(is_record).collect();
+    let interface = Interface { name, variables: variables(), records, returns_nothing };
     let program = Arc::new(compile(&block, &routine.text, &interface));
     let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
     let tables = tables.iter().map(|name| (*name).to_owned()).collect();
@@ -226,7 +229,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         trees.grow(body_bytes(text))?;
         check_quotes(cx, text)?;
         let (variables, returns_nothing) = (vec![(FOUND, false)], Some("returning void"));
-        let interface = Interface { name: NAME, variables, returns_nothing };
+        let interface = Interface { name: NAME, variables, records: Vec::new(), returns_nothing };
         let program = Arc::new(compile(&validate(text, None)?, text, &interface));
         let instance = Instance::new(program, NAME.into(), None);
         let mut own = Interpreter::new(cx, instance, trees, None, SqlType::Void);

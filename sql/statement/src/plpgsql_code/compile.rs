@@ -29,6 +29,8 @@ pub(crate) struct Interface<'a> {
     pub(crate) name: &'a str,
     /// The names of its variables, including FOUND. The flag marks a transition table.
     pub(crate) variables: Vec<(&'a str, bool)>,
+    /// The positions of the parameters of type RECORD.
+    pub(crate) records: Vec<usize>,
     /// The reason that RETURN must not have a value, if any.
     pub(crate) returns_nothing: Option<&'static str>,
 }
@@ -47,10 +49,11 @@ pub(crate) fn compile(block: &Block, text: &str, interface: &Interface<'_>) -> P
     };
     let text = text.to_ascii_lowercase();
     let is_numbered = text.contains('$');
-    for &(name, is_table) in &interface.variables {
+    for (at, &(name, is_table)) in interface.variables.iter().enumerate() {
+        let is_record = interface.records.contains(&at);
         let is_unused = !is_numbered && !mentions(&text, name);
         let variable = named(name, Some(interface.name));
-        let slot = compiler.declare(Variable { is_table, is_unused, ..variable }).slot;
+        let slot = compiler.declare(Variable { is_table, is_unused, is_record, ..variable }).slot;
         if name == FOUND && !is_table {
             compiler.program.found = slot;
         }
