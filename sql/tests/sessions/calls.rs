@@ -287,7 +287,7 @@ const TRIGGERED: &str =
     create function note() returns trigger language plpgsql as $$ begin
         raise notice 'row % of %', new.id, current_setting('app.name', true);
         update t set v = v + 1 where k = new.k;
-        if new.k = 3 then perform set_config('app.name', 'changed', false); end if;
+        if new.k = 3 then perform set_config('app.name', null, false); end if;
         return new;
     end $$;
     create trigger note before insert on e for each row execute function note()";
@@ -895,4 +895,30 @@ async fn untyped_records_come_back_from_a_call() {
     let before = nodes.commits();
     assert_eq!(first(&mut client, "delete from t where k = 1 returning row(k)").await, "(1)");
     assert_eq!(nodes.commits(), before + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_settings_that_a_call_changes_reach_the_session() {
+    const SHOW: &str = "select current_setting('app.tenant'), current_user";
+    let set = "select set_config('app.tenant', k::text, false) from t where k = 2";
+    let statements = [
+        set,
+        SHOW,
+        "update t set v = 1 returning set_config('app.tenant', 'local', true)",
+        "update t set v = 2 returning set_config('app.tenant', 'undone', false), 1 / (k - 3)",
+        "select current_setting('app.tenant') from t",
+        "select set_config('role', 'r', false) from t",
+        "select set_config('session_replication_role', 'replica', false) from t",
+        "select set_config('app.tenant', null, false) from t",
+        SHOW,
+    ];
+    let role = "create role r; grant select on t to r";
+    assert_eq!(compare(role, &statements, "table t").await, "22012 42501");
+    let (_nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "set app.tenant = 0").await;
+    ok(&mut client, "begin; savepoint s").await;
+    assert_eq!(place(&mut client, set).await, "node 1");
+    assert_eq!(first(&mut client, "show app.tenant").await, "2");
+    ok(&mut client, "rollback to s").await;
+    assert_eq!(first(&mut client, "show app.tenant").await, "0");
 }

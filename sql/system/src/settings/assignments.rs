@@ -37,6 +37,11 @@ impl Assignment {
         Assignment { change: Arc::new(change), has_user_schema, number: 0 }
     }
 
+    /// Returns the arguments of [`Assignment::new`].
+    pub fn parts(&self) -> (&SettingChange, Option<bool>) {
+        (&*self.change, self.has_user_schema)
+    }
+
     /// Applies the change and returns the parameter status to report to the client.
     pub fn apply(&self, settings: &mut Settings) -> SqlResult<Option<Change>> {
         let SettingChange { name, value, local } = &*self.change;

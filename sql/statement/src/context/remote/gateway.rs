@@ -540,6 +540,9 @@ async fn accept(cx: &mut StatementContext<'_>, loan: Loan, output: &Output) -> S
         |&Written { id, growth, modified }| (TableId(id), RowChanges { growth, modified });
     cx.open.catalog.statistics.count(output.written.iter().map(changes));
     deferred::import(cx, &output.deferred)?;
+    for assigned in &output.assigned {
+        cx.open.assignments.add(cx.session.settings, assigned.assignment())?;
+    }
     for pair in output.notifications.chunks_exact(2) {
         cx.open.notes.notify(&cx.session.engine.memory, pair[0].clone(), pair[1].clone())?;
     }

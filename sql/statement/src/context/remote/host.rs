@@ -33,7 +33,7 @@ use txn::db::LoanTerms;
 
 use super::deferred;
 use super::kept::KeptPlans;
-use super::wire::{self, Call, Identity, Output, SequenceValue, UsedTable, Written};
+use super::wire::{self, Assigned, Call, Identity, Output, SequenceValue, UsedTable, Written};
 use crate::admission::SessionScheduler;
 use crate::context::authority::{LoginIdentity, SessionIdentity};
 use crate::context::autocommit::{self, BlankState, Permits};
@@ -492,8 +492,10 @@ impl Host {
 /// Commits the transaction if the call allows that, or else hands it back.
 async fn end(open: &mut OpenTxn, call: &Call, terms: &LoanTerms, output: &Output) -> CallReply {
     let (encoded, mut committed) = (Bytes::from(output.encode_to_vec()), None);
-    // The gateway writes notifications, which belong to another range.
-    if output.error.is_none() && output.notifications.is_empty() && terms.declined().is_none() {
+    // The gateway writes notifications, which belong to another range. A changed setting may affect
+    // the commit, and may exceed the session's memory.
+    let is_complete = output.notifications.is_empty() && output.assigned.is_empty();
+    if output.error.is_none() && is_complete && terms.declined().is_none() {
         if terms.may_commit() && open.txn.take_over_commit(&encoded).await {
             committed = open.commit().await.ok();
         } else if call.may_end && open.txn.has_only_read() && open.commit().await.is_ok() {
@@ -521,14 +523,13 @@ fn conclude(
         }
         Err(error) => *output = Output { error: Some(error.into()), ..Output::default() },
     }
-    if !open.assignments.so_far().is_empty()
-        || open.has_function_cursors()
-        || resources.is_seeded()
-        || !resources.first_runs.is_empty()
-    {
+    if open.has_function_cursors() || resources.is_seeded() || !resources.first_runs.is_empty() {
         return Err(Decline::Session);
     }
     output.notices.extend(resources.advisory.notices().into_iter().map(Into::into));
+    if output.error.is_none() {
+        output.assigned = open.assignments.so_far().iter().map(Assigned::of).collect();
+    }
     output.deferred = deferred::export(cx).ok_or(Decline::Session)?;
     for message in open.notes.notifications() {
         output.notifications.extend([message.0.clone(), message.1.clone()]);

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use sql_catalog::descriptor::TableId;
+use sql_catalog::function::SettingChange;
 use sql_parse::IsolationLevel;
 use sql_plan::Plan;
 use sql_rows::row::{append_datum, decode_passing, encode_passing, take_datum};
+use sql_system::settings::Assignment;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -141,6 +143,33 @@ pub(super) struct Output {
     /// The statement's functions have used no table, so the call has saved nothing.
     #[prost(bool, tag = "11")]
     pub(super) is_needless: bool,
+    #[prost(message, repeated, tag = "12")]
+    pub(super) assigned: Vec<Assigned>,
+}
+
+/// A change of a setting, which the host has validated.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Assigned {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, optional, tag = "2")]
+    value: Option<String>,
+    #[prost(bool, tag = "3")]
+    local: bool,
+    #[prost(bool, optional, tag = "4")]
+    has_user_schema: Option<bool>,
+}
+
+impl Assigned {
+    pub(super) fn of(assignment: &Assignment) -> Assigned {
+        let (SettingChange { name, value, local }, has_user_schema) = assignment.parts();
+        Assigned { name: name.clone(), value: value.clone(), local: *local, has_user_schema }
+    }
+
+    pub(super) fn assignment(&self) -> Assignment {
+        let Assigned { name, value, local, has_user_schema } = self.clone();
+        Assignment::new(SettingChange { name, value, local }, has_user_schema)
+    }
 }
 
 /// A value of a sequence.
