@@ -887,13 +887,17 @@ async fn untyped_records_come_back_from_a_call() {
     let statements = [
         "select (a, s, (n, l)), array(select (id, note) from p order by id) from w order by a",
         "select x from p left join (select a, p from w) x on x.p = id order by id",
-        "select (a, m) from w order by a",
+        "select (a, m, int4range(0, n), n::int::oid, (m, s)) from w order by a",
+        "select (a, array[m]) from w order by a",
         "select (id, 'p'::regclass) from p order by id",
     ];
     assert_eq!(compare(TABLES, &statements, "table p").await, "");
     let (nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "create type mood as enum ('ok')").await;
+    ok(&mut client, "select 'ok'::mood from t").await;
     let before = nodes.commits();
-    assert_eq!(first(&mut client, "delete from t where k = 1 returning row(k)").await, "(1)");
+    let delete = "delete from t where k = 1 returning (k::oid, 'ok'::mood, int4range(k, k))";
+    assert_eq!(first(&mut client, delete).await, "(1,ok,empty)");
     assert_eq!(nodes.commits(), before + 1);
 }
 

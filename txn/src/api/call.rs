@@ -39,6 +39,8 @@ pub enum Decline {
     Schema = 7,
     /// It has failed in a way that may depend on the node.
     Error = 8,
+    /// Its result has a record that another node could not show.
+    Record = 9,
 }
 
 /// A statement for the leaseholder of a range.

@@ -15,6 +15,7 @@ mod deferred;
 mod gateway;
 mod host;
 mod kept;
+mod records;
 mod repeated;
 mod site;
 mod wire;

@@ -168,6 +168,7 @@ impl CallHistory {
             Decline::TooLong => "the statement runs long",
             Decline::Session => SESSION_STATE,
             Decline::Schema => "the nodes do not have the same schema leases",
+            Decline::Record => "a record has an object's name",
             Decline::Error => "the statement has failed at the leaseholder",
         };
         self.remember(request, text);

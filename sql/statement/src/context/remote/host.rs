@@ -33,6 +33,7 @@ use txn::db::LoanTerms;
 
 use super::deferred;
 use super::kept::KeptPlans;
+use super::records;
 use super::wire::{self, Assigned, Call, Identity, Output, SequenceValue, UsedTable, Written};
 use crate::admission::SessionScheduler;
 use crate::context::authority::{LoginIdentity, SessionIdentity};
@@ -590,7 +591,7 @@ impl<'a> Collector<'a> {
         }
         let mut row = Cow::Borrowed(row);
         for &at in &self.untyped {
-            let packed = wire::pack_untyped(&row[at]).ok_or(Decline::Session)?;
+            let packed = records::pack(&row[at]).map_err(|_| Decline::Record)?;
             row.to_mut()[at] = packed;
         }
         wire::append_values(&mut self.values, &row).map_err(|_| Decline::TooLarge)

@@ -7,10 +7,12 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::function::SettingChange;
 use sql_parse::IsolationLevel;
 use sql_plan::Plan;
-use sql_rows::row::{append_datum, decode_passing, encode_passing, take_datum};
+use sql_rows::row::{append_datum, take_datum};
 use sql_system::settings::Assignment;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+
+use super::records;
 
 /// The isolation levels, by their codes.
 pub(super) const LEVELS: [IsolationLevel; 4] = [
@@ -341,28 +343,13 @@ pub(super) fn is_untyped(ty: SqlType) -> bool {
     ty.element().unwrap_or(ty) == SqlType::Record
 }
 
-/// Encodes a value of such a type, unless another node would need the catalog to show it.
-pub(super) fn pack_untyped(value: &Datum) -> Option<Datum> {
-    fn is_plain(value: &Datum) -> bool {
-        match value {
-            Datum::Array(items) => items.iter().all(is_plain),
-            Datum::Record(fields) => fields.iter().all(is_plain),
-            Datum::Oid(_) => false,
-            other => is_self_describing(other),
-        }
-    }
-    // The encoder bounds the depth.
-    let packed = encode_passing(value).ok()?;
-    is_plain(value).then(|| Datum::Bytea(packed.freeze()))
-}
-
 /// Decodes and removes one value of each type.
 pub(super) fn take_values(bytes: &mut &[u8], types: &[SqlType]) -> SqlResult<Vec<Datum>> {
     let mut values = Vec::with_capacity(types.len());
     for ty in types {
         let value = take_datum(bytes)?;
         values.push(match value {
-            Datum::Bytea(packed) if is_untyped(*ty) => decode_passing(&packed)?,
+            Datum::Bytea(packed) if is_untyped(*ty) => records::unpack(&packed)?,
             value if is_self_describing(&value) => value,
             value => ty.adopt_stored(value)?,
         });
