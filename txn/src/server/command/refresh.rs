@@ -83,7 +83,9 @@ impl Refresh {
         self.lock_again(evaluation, mode)?;
         evaluation.server.locks.note_fence(key, txn, Timestamp::from_raw(self.fenced_at));
         let read = evaluation.server.reads.max(key).0.max(evaluation.read_ts);
-        evaluation.write_ts = evaluation.write_ts.max(read.next());
+        if !evaluation.server.env.mutation(Mutant::WriteUnderReads) {
+            evaluation.write_ts = evaluation.write_ts.max(read.next());
+        }
         Ok(Response::default())
     }
 

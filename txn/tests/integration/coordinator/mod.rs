@@ -19,6 +19,7 @@ mod end_to_end;
 mod fake;
 mod fast_read;
 mod fast_scan;
+mod fence;
 mod handoff;
 mod joint;
 mod large;
