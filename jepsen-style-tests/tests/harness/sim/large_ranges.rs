@@ -523,11 +523,49 @@ async fn assert_spread(client: &mut WireClient) {
     assert!(holders.len() > 2, "the leases are on {holders:?}");
 }
 
+/// Runs these orders. Also returns whether a range or a lease has moved, which takes entries too.
+async fn entries_per_transaction(
+    cluster: &Cluster,
+    client: &mut WireClient,
+    orders: Range<u64>,
+) -> (f64, bool) {
+    let logs = || {
+        let mut last = BTreeMap::new();
+        for node in cluster.ids().into_iter().map(|id| node(cluster, id)) {
+            for (range, index) in node.store().applied_indexes() {
+                let Some(shown) = node.store().shared().published(range) else { continue };
+                if shown.descriptor.start.first() >= Some(&DATA_PREFIX) {
+                    let lease = shown.lease.as_ref().map(|lease| lease.sequence);
+                    let own = (index, shown.descriptor.generation, lease);
+                    last.insert(range, own.max(last.get(&range).copied().unwrap_or(own)));
+                }
+            }
+        }
+        let places: Vec<_> = last.values().map(|it| (it.1, it.2)).collect();
+        (last.values().map(|it| it.0).sum::<u64>() as f64, places)
+    };
+    let (before, transactions) = (logs(), 2 * (orders.end - orders.start));
+    for order in orders {
+        order_and_pay(client, order % WAREHOUSES, order).await;
+    }
+    sleep(SECOND / 2).await;
+    let after = logs();
+    ((after.0 - before.0) / transactions as f64, after.1 != before.1)
+}
+
 #[tokio::test(start_paused = true)]
-async fn colocated_warehouses_spread_over_the_nodes() {
+async fn colocated_warehouses_spread_over_the_nodes_and_settle_at_one_entry() {
     in_the_world(async {
         let (cluster, mut client) = Box::pin(start_warehouses(true)).await;
         assert_spread(&mut client).await;
+        // The balancer answers the new load with moves. The first later period without one counts.
+        let mut periods: Vec<(f64, bool)> = Vec::new();
+        while periods.len() < 3 || periods[periods.len() - 1].1 {
+            assert!(periods.len() < 20, "the ranges keep moving: {periods:?}");
+            let first = 1 + 52 * periods.len() as u64;
+            periods.push(entries_per_transaction(&cluster, &mut client, first..first + 52).await);
+        }
+        assert!((1.0..=1.05).contains(&periods[periods.len() - 1].0), "{periods:?}");
         stop(cluster).await;
     })
     .await;
@@ -535,7 +573,6 @@ async fn colocated_warehouses_spread_over_the_nodes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
-    const ORDERS: u64 = 25;
     in_the_world(async {
         // Balancing would answer the new load with about ten moves, of five entries each.
         let (cluster, mut client) = Box::pin(start_warehouses(false)).await;
@@ -546,32 +583,9 @@ async fn a_colocated_warehouse_commits_in_one_entry_on_twelve_nodes() {
             place(&cluster, &gateway, range.start, first..first + 3).await;
         }
         assert_spread(client).await;
-        // Each data range's last index, and its generation and lease, whose changes also take entries.
-        let logs = || {
-            let mut last = BTreeMap::new();
-            for node in cluster.ids().into_iter().map(|id| node(&cluster, id)) {
-                for (range, index) in node.store().applied_indexes() {
-                    let shown = node.store().shared().published(range).unwrap();
-                    if shown.descriptor.start.first() >= Some(&DATA_PREFIX) {
-                        let lease = shown.lease.as_ref().map(|lease| lease.sequence);
-                        let own = (index, shown.descriptor.generation, lease);
-                        last.insert(range, own.max(last.get(&range).copied().unwrap_or(own)));
-                    }
-                }
-            }
-            last
-        };
         sleep(3 * SECOND).await;
-        let (before, turns) = (logs(), WAREHOUSES * ORDERS);
-        for turn in 0..turns {
-            order_and_pay(client, turn % WAREHOUSES, 1 + turn).await;
-        }
-        sleep(SECOND / 2).await;
-        let after = logs();
-        let [old, new] =
-            [&before, &after].map(|logs| logs.values().map(|it| it.0).sum::<u64>() as f64);
-        let each = (new - old) / (2 * turns) as f64;
-        assert!((1.0..=1.05).contains(&each), "{each} entries each:\n{before:?}\n{after:?}");
+        let (each, _) = entries_per_transaction(&cluster, client, 1..101).await;
+        assert!((1.0..=1.05).contains(&each), "{each} entries each");
         stop(cluster).await;
     })
     .await;
