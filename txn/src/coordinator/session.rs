@@ -233,6 +233,7 @@ impl SessionLocks {
                     number,
                     strength: lock.strength,
                     since,
+                    fenced_at: 0,
                 });
             }
             self.state().has_locked = true;
@@ -248,7 +249,13 @@ impl SessionLocks {
         if self.sender.here().and_then(|here| here.fast_lock(&txn, key, mode)).is_none() {
             return false;
         }
-        self.note_pending(Grant { key: key.clone(), number, strength: lock.strength, since });
+        self.note_pending(Grant {
+            key: key.clone(),
+            number,
+            strength: lock.strength,
+            since,
+            fenced_at: 0,
+        });
         self.state().has_locked = true;
         true
     }
