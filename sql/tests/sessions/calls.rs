@@ -888,7 +888,8 @@ async fn untyped_records_come_back_from_a_call() {
         "select (a, s, (n, l)), array(select (id, note) from p order by id) from w order by a",
         "select x from p left join (select a, p from w) x on x.p = id order by id",
         "select (a, m, int4range(0, n), n::int::oid, (m, s)) from w order by a",
-        "select (a, array[m]) from w order by a",
+        "create type moods as range (subtype = mood)",
+        "select (a, array[m], moods(m, 'ok')) from w order by a",
         "select (id, 'p'::regclass) from p order by id",
     ];
     assert_eq!(compare(TABLES, &statements, "table p").await, "");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 use sql_rows::row::{decode_passing, encode_passing};
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Datum, EnumType, Held, Label, Record, SqlType, TypeId};
+use sql_values::types::{Bound, Datum, EnumType, Held, Label, Range, Record, SqlType, TypeId};
 
 /// All that the text and binary forms of an enum value need.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,6 +48,15 @@ fn map_fields(value: &Datum, change: fn(&Datum) -> SqlResult<Datum>) -> SqlResul
             let fields = record.iter().map(|field| map_fields(field, change));
             let new = Record::named(fields.collect::<SqlResult<_>>()?, record.names().cloned());
             Ok(Datum::Record(Arc::new(new.with_declared(record.declared().into()))))
+        }
+        Datum::Range(range) => {
+            let Some((lower, upper)) = &range.bounds else { return Ok(value.clone()) };
+            let changed = |bound: &Bound| -> SqlResult<Bound> {
+                let value = bound.value.as_ref().map(|it| map_fields(it, change)).transpose()?;
+                Ok(Bound { value, inclusive: bound.inclusive })
+            };
+            let bounds = Some((changed(lower)?, changed(upper)?));
+            Ok(Datum::from(Range { ty: range.ty, bounds }))
         }
         _ => change(value),
     }
