@@ -118,6 +118,23 @@ async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_flushed_row_of_a_partition_is_written_once() {
+    let config = Config { flush_keys: 0, flush_locks: 0, max_page_rows: 1, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let client = &mut *Box::new(session(&engine));
+    let tables = "create table t (id int primary key, n int) partition by list (id);
+        create table t1 partition of t default; create table s (id int, n int)";
+    ok(client, tables).await;
+    ok(client, "insert into t values (1, 0); insert into s values (1, 1), (1, 2), (2, 3), (2, 4)")
+        .await;
+    let merge = "merge into t using s on t.id = s.id when matched then update set n = s.n";
+    assert_eq!(state(client, merge).await, "21000");
+    assert_eq!(ok(client, "update t set n = s.n from s where t.id = s.id").await, ["UPDATE 1"]);
+    assert_eq!(ok(client, "update t set id = 2 from s where t.id = s.id").await, ["UPDATE 1"]);
+    assert_eq!(ok(client, "delete from t using s where t.id = s.id").await, ["DELETE 1"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn tables_are_checked_in_the_order_of_their_writes() {
     let engine = engine(&LocalCluster::new());
     let client = &mut *Box::new(session(&engine));

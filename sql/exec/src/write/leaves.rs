@@ -23,7 +23,7 @@ use crate::eval::output;
 use crate::moves;
 
 /// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
-fn lies_in<'l>(
+pub(super) fn lies_in<'l>(
     table: &TableDescriptor,
     leaves: &'l Leaves,
     input: &[Datum],

@@ -4,15 +4,18 @@
 //!   key stays locked until the transaction ends. Row errors are ignored here and recur when the
 //!   row is written.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_plan::{Expr, GlobalKeys, Leaves, Node, OnConflict, node};
 use sql_rows::Row;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::global_key;
-use super::modify::stored_part;
+use super::leaves::lies_in;
+use super::modify::{row_key, stored_part};
 use super::unique::{IfTaken, RowKeys, UniqueKey};
 use crate::context::Run;
 use crate::store;
@@ -32,9 +35,21 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
                 if_taken => prefetch_placed(run, table, leaves, rows, if_taken).await,
             }
         }
-        Node::Update(node::Update { leaves: Some(_), .. })
-        | Node::Delete(node::Delete { leaves: Some(_), .. })
-        | Node::Merge(node::Merge { leaves: Some(_), .. }) => Ok(()),
+        Node::Update(node::Update { table, input, leaves: Some(leaves), .. })
+        | Node::Delete(node::Delete { table, input, leaves: Some(leaves), .. })
+        | Node::Merge(node::Merge { table, input, leaves: Some(leaves), .. }) => {
+            if !run.shared.pending.has_written_through() || yields_rows_once(input, run) {
+                return Ok(());
+            }
+            // WRITE-3. An unmatched row of a MERGE lies in no leaf.
+            let mut keys = Vec::new();
+            for row in rows {
+                if let Ok((_, leaf, old)) = lies_in(table, leaves, row) {
+                    keys.push(row_key(&leaf.table, &old)?);
+                }
+            }
+            run.find_written(&keys).await
+        }
         // A single key is read on demand.
         Node::Insert(node::Insert { table, on_conflict: None, .. })
             if rows.len() == 1 && table.maintained().filter(|it| it.unique).nth(1).is_none() =>
@@ -89,9 +104,24 @@ async fn prefetch_global_keys(
     if rows.len() > 1 { global_key::read(&claims, run).await } else { Ok(()) }
 }
 
-/// True if the input is a scan, which yields each row once, and nothing else in the statement writes.
+/// True if the input scans each table once, and nothing else in the statement writes.
 fn yields_rows_once(input: &Node, run: &Run<'_>) -> bool {
-    matches!(input, Node::Scan(_)) && !run.shared.has_ctes && !run.shared.pending.is_touched()
+    let scans = match input {
+        Node::Append(append) => {
+            let tables: BTreeSet<_> = append.inputs.iter().filter_map(scanned_table).collect();
+            tables.len() == append.inputs.len()
+        }
+        input => scanned_table(input).is_some(),
+    };
+    scans && !run.shared.has_ctes && !run.shared.pending.is_touched()
+}
+
+fn scanned_table(node: &Node) -> Option<TableId> {
+    match node {
+        Node::Scan(scan) => Some(scan.table.id),
+        Node::Project(project) => scanned_table(&project.input),
+        _ => None,
+    }
 }
 
 /// Prefetches for inserted rows that are routed to leaf tables.
