@@ -40,6 +40,20 @@ async fn a_full_lock_table_fails_no_statement_and_gives_a_job_to_one_worker() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nowait_ignores_a_stored_insert() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [open, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(open, "create table t (id int primary key); insert into t values (1)").await;
+    ok(other, "set default_transaction_isolation = 'read committed'").await;
+    ok(open, "begin isolation level read committed; insert into t values (2)").await;
+    pause(100).await;
+    assert_eq!(ok(other, "select id from t for update nowait").await, ["1", "SELECT 1"]);
+    ok(open, "delete from t where id = 1").await;
+    assert_eq!(state(other, "select id from t for update nowait").await, "55P03");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_wait_for_a_deleted_row_leaves_the_next_row_with_its_key_unlocked() {
     let engine = engine(&LocalCluster::new());
     let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));

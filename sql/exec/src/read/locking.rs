@@ -65,15 +65,18 @@ pub(crate) async fn span(
     run: &mut Run<'_>,
 ) -> Result<(Rows, Option<Bytes>), TxnError> {
     let lock = store::txn_lock(lock);
-    // A referential action has no snapshot, but must not wait for open inserts either.
-    let passes = lock.policy == WaitPolicy::Block
-        && !run.txn.has_snapshot()
-        && moves::is_watching(run)
-        && run.txn.may_pass();
+    // Open inserts must neither hold up a referential action, which has no snapshot, nor fail NOWAIT.
+    let passes = match lock.policy {
+        WaitPolicy::Block => !run.txn.has_snapshot() && moves::is_watching(run),
+        WaitPolicy::Error => run.txn.has_snapshot(),
+        WaitPolicy::Skip => false,
+    } && run.txn.may_pass();
     let at_once = db::RowLock { policy: WaitPolicy::Error, ..lock };
     let first = if passes { Some(at_once) } else { without_wait(lock, run) };
     match run.txn.scan_rows(span.clone(), order, limit, first.or(Some(lock))).await {
-        Err(TxnError::Locked) if first.is_some() => run.shared.has_waited = true,
+        Err(TxnError::Locked) if first.is_some() => {
+            run.shared.has_waited |= lock.policy == WaitPolicy::Block;
+        }
         rows => return rows.map(|rows| with_last(rows, limit)),
     }
     // A scan would also wait for the rows that others are inserting.
