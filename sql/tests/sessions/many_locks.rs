@@ -92,6 +92,27 @@ async fn a_flush_blocks_no_more_than_the_locks_did() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_statement_sees_all_or_none_of_the_stored_writes_that_it_waited_for() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [open, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    let tables = "create table t (part int, n int) partition by list (part);
+        create table t1 partition of t for values in (1); create table t2 partition of t default";
+    ok(open, tables).await;
+    ok(open, "insert into t values (1, 1), (1, 2), (2, 3)").await;
+    ok(waiter, "set default_transaction_isolation = 'read committed'").await;
+    ok(open, "begin isolation level read committed; update t set n = 4").await;
+    pause(100).await;
+    let delete = ok(waiter, "delete from t where n in (1, 4)");
+    let commit = async {
+        pause(100).await;
+        ok(open, "commit").await
+    };
+    let tag = tokio::join!(Box::pin(delete), Box::pin(commit)).0;
+    assert!(tag == ["DELETE 1"] || tag == ["DELETE 3"], "{tag:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_concurrent_duplicate_of_an_unlocked_key_precedes_a_missing_parent() {
     let engine = engine(&LocalCluster::new());
     let [open, bulk] = &mut *Box::new([(); 2].map(|()| session(&engine)));

@@ -204,7 +204,9 @@ impl<'n> Matcher<'n> {
             self.lock.policy != WaitPolicy::Skip && run.txn.isolation() != Isolation::ReadCommitted;
         let (page, locked, last) = loop {
             let read_ts = run.txn.read_ts();
+            let snapshot = run.txn.snapshot_ts();
             let (page, mut has_more) = candidates.peek(page_size, self.lock, run).await?;
+            recheck::keep_snapshot(snapshot, run)?;
             let (mut keys, mut last) = (Vec::new(), None);
             for row in page.to_vec() {
                 if self.matches(&row, run).await? {

@@ -11,6 +11,8 @@
 //!   key. A newer version therefore restarts the statement.
 //! - RECHECK-5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version
 //!   of such a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
+//! - RECHECK-6. The stored writes of a transaction that the statement has waited for can be uncertain.
+//!   If a later page advances the snapshot, the statement restarts, because it would see only some.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -18,6 +20,7 @@ use sql_plan::{LockStrength, WaitPolicy, node};
 use sql_rows::OrSql;
 use sql_rows::row::{self, Row};
 use sql_values::error::SqlResult;
+use txn::Timestamp;
 use txn::db::RowLock;
 use txn::rows::{Rows, RowsBuilder};
 
@@ -29,6 +32,16 @@ use crate::{lineage, moves, store};
 /// Returns the versions of rows that the statement's snapshot has.
 pub(crate) async fn seen(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     run.txn.look_at_many(keys, RowLock::UPDATE).await.or_sql()
+}
+
+/// Enforces RECHECK-6 after the read of a page, which began with the snapshot at `before`.
+pub(super) fn keep_snapshot(before: Option<Timestamp>, run: &Run<'_>) -> SqlResult<()> {
+    let restarts = !run.shared.superseded.0.is_empty()
+        && run.txn.snapshot_ts() > before
+        && run.ctx.may_restart
+        && !run.shared.is_streaming()
+        && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS;
+    if restarts { Err(store::restart_error()) } else { Ok(()) }
 }
 
 /// Returns copies of the keys of rows.
