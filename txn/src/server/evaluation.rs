@@ -356,7 +356,8 @@ impl<'a> Evaluation<'a> {
 
     /// Adds intents to the lock table. The latches order this before their resolution.
     pub(super) fn discovered(&self, found: &[(Bytes, Intent)]) {
-        for (key, intent) in found {
+        // The request waits for the first, which the others could evict from a full table.
+        for (key, intent) in found.iter().rev() {
             self.server.locks.discover(key, &intent.txn, intent.local_ts(), intent.strength());
         }
     }

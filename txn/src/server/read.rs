@@ -214,6 +214,7 @@ impl Evaluation<'_> {
         // The request asks only for the first intent's owner, so that must be one it does not know.
         if mode.is_some_and(|mode| mode.policy == WaitPolicy::Skip) {
             found.retain(|conflict| !is_alive(conflict));
+            self.discovered(found.get(..1).unwrap_or_default());
         }
         Err(Stop::Conflict(Conflict::Intents { found, mode }))
     }

@@ -452,3 +452,14 @@ async fn a_rollback_frees_the_keys_of_writes_that_have_waited() {
     writer.commit().await.unwrap();
     assert_clean(&cluster).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn skip_locked_passes_more_intents_than_the_table_holds() {
+    let (_cluster, db) = start(config(8, 1_000), 100).await;
+    let mut writers = [(); 2].map(|()| begin(&db, Isolation::ReadCommitted));
+    for (writer, rows) in writers.iter_mut().zip([0..49, 49..98]) {
+        let writes: Vec<_> = rows.map(|n| (key(n), None)).collect();
+        writer.write_through(writes).await.unwrap();
+    }
+    assert_eq!(free_rows(&db, Update).await, keys(98..100));
+}
