@@ -40,6 +40,20 @@ async fn a_full_lock_table_fails_no_statement_and_gives_a_job_to_one_worker() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nowait_ignores_a_stored_insert() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [open, other] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    ok(open, "create table t (id int primary key); insert into t values (1)").await;
+    ok(other, "set default_transaction_isolation = 'read committed'").await;
+    ok(open, "begin isolation level read committed; insert into t values (2)").await;
+    pause(100).await;
+    assert_eq!(ok(other, "select id from t for update nowait").await, ["1", "SELECT 1"]);
+    ok(open, "delete from t where id = 1").await;
+    assert_eq!(state(other, "select id from t for update nowait").await, "55P03");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_wait_for_a_deleted_row_leaves_the_next_row_with_its_key_unlocked() {
     let engine = engine(&LocalCluster::new());
     let [writer, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
@@ -75,6 +89,27 @@ async fn a_flush_blocks_no_more_than_the_locks_did() {
     assert_eq!(state(other, "update p set n = 2 where id = 1").await, "55P03");
     assert_eq!(state(other, "insert into c values (2)").await, "55P03");
     ok(writer, "commit").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_sees_all_or_none_of_the_stored_writes_that_it_waited_for() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [open, waiter] = &mut *Box::new([(); 2].map(|()| session(&engine)));
+    let tables = "create table t (part int, n int) partition by list (part);
+        create table t1 partition of t for values in (1); create table t2 partition of t default";
+    ok(open, tables).await;
+    ok(open, "insert into t values (1, 1), (1, 2), (2, 3)").await;
+    ok(waiter, "set default_transaction_isolation = 'read committed'").await;
+    ok(open, "begin isolation level read committed; update t set n = 4").await;
+    pause(100).await;
+    let delete = ok(waiter, "delete from t where n in (1, 4)");
+    let commit = async {
+        pause(100).await;
+        ok(open, "commit").await
+    };
+    let tag = tokio::join!(Box::pin(delete), Box::pin(commit)).0;
+    assert!(tag == ["DELETE 1"] || tag == ["DELETE 3"], "{tag:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,6 +150,23 @@ async fn a_deadlock_under_a_savepoint_fails_only_its_statement() {
         ok(older, "commit").await;
         assert_eq!(ok(older, "select n from p order by id").await[..3], ["1", "1", "2"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flushed_row_of_a_partition_is_written_once() {
+    let config = Config { flush_keys: 0, flush_locks: 0, max_page_rows: 1, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let client = &mut *Box::new(session(&engine));
+    let tables = "create table t (id int primary key, n int) partition by list (id);
+        create table t1 partition of t default; create table s (id int, n int)";
+    ok(client, tables).await;
+    ok(client, "insert into t values (1, 0); insert into s values (1, 1), (1, 2), (2, 3), (2, 4)")
+        .await;
+    let merge = "merge into t using s on t.id = s.id when matched then update set n = s.n";
+    assert_eq!(state(client, merge).await, "21000");
+    assert_eq!(ok(client, "update t set n = s.n from s where t.id = s.id").await, ["UPDATE 1"]);
+    assert_eq!(ok(client, "update t set id = 2 from s where t.id = s.id").await, ["UPDATE 1"]);
+    assert_eq!(ok(client, "delete from t using s where t.id = s.id").await, ["DELETE 1"]);
 }
 
 #[tokio::test(start_paused = true)]
