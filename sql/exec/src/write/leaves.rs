@@ -15,36 +15,12 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::insert::Conflict;
-use super::modify::row_key;
+use super::modify::{lies_in, row_key};
 use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
 use crate::eval::output;
 use crate::moves;
-
-/// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
-pub(super) fn lies_in<'l>(
-    table: &TableDescriptor,
-    leaves: &'l Leaves,
-    input: &[Datum],
-) -> SqlResult<(usize, &'l Leaf, Vec<Datum>)> {
-    let width = table.columns.len();
-    let (Some(Datum::Oid(oid)), Some(Datum::Record(row))) =
-        (input.get(width), input.get(width + 1))
-    else {
-        return Err(SqlError::internal(format!("row of {} has no leaf table", table.name)));
-    };
-    let at = leaves.find(*oid);
-    let found = at.and_then(|at| leaves.all.get(at).map(|leaf| (at, leaf)));
-    let (at, leaf) = found.ok_or_else(|| SqlError::internal("a row of another table"))?;
-    // The row arrived as an untyped record, so restore enum labels from the column types.
-    let columns = &leaf.table.columns;
-    let typed = |(at, value): (usize, &Datum)| match columns.get(at) {
-        Some(column) => column.ty.adopt(value.clone()),
-        None => value.clone(),
-    };
-    Ok((at, leaf, row.iter().enumerate().map(typed).collect()))
-}
 
 impl Run<'_> {
     /// Returns the index of the leaf for a new row, given in the target table's layout.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, PolicyStage, WriteRules};
+use sql_plan::{Expr, Leaf, Leaves, PolicyStage, WriteRules};
 use sql_rows::large::Loader;
 use sql_rows::{Row, row};
 use sql_values::error::{SqlError, SqlResult};
@@ -359,4 +359,28 @@ pub(super) fn stored_part<'r>(
 ) -> SqlResult<&'r [Datum]> {
     let part = input.get(..table.columns.len());
     part.ok_or_else(|| SqlError::internal(format!("a short row of {}", table.name)))
+}
+
+/// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
+pub(super) fn lies_in<'l>(
+    table: &TableDescriptor,
+    leaves: &'l Leaves,
+    input: &[Datum],
+) -> SqlResult<(usize, &'l Leaf, Vec<Datum>)> {
+    let width = table.columns.len();
+    let (Some(Datum::Oid(oid)), Some(Datum::Record(row))) =
+        (input.get(width), input.get(width + 1))
+    else {
+        return Err(SqlError::internal(format!("row of {} has no leaf table", table.name)));
+    };
+    let at = leaves.find(*oid);
+    let found = at.and_then(|at| leaves.all.get(at).map(|leaf| (at, leaf)));
+    let (at, leaf) = found.ok_or_else(|| SqlError::internal("a row of another table"))?;
+    // The row arrived as an untyped record, so restore enum labels from the column types.
+    let columns = &leaf.table.columns;
+    let typed = |(at, value): (usize, &Datum)| match columns.get(at) {
+        Some(column) => column.ty.adopt(value.clone()),
+        None => value.clone(),
+    };
+    Ok((at, leaf, row.iter().enumerate().map(typed).collect()))
 }

@@ -14,8 +14,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::global_key;
-use super::leaves::lies_in;
-use super::modify::{row_key, stored_part};
+use super::modify::{lies_in, row_key, stored_part};
 use super::unique::{IfTaken, RowKeys, UniqueKey};
 use crate::context::Run;
 use crate::store;
