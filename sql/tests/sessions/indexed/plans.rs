@@ -628,7 +628,8 @@ async fn an_exists_with_an_inequality_finds_the_rows_to_lock_by_its_keys() {
         update post set at = 900 where id = 605";
     assert_eq!(pair.race("read committed", change, &update).await, ["605", "805"]);
     let change = "update post set at = 0 where id = 605";
-    assert_eq!(pair.race("read committed", change, &lock).await, ["805"]);
+    // Post 405 now also selects the later posts of author 6.
+    assert_eq!(pair.race("read committed", change, &lock).await, ["606", "805", "806"]);
     let delete = "delete from post p where exists
         (select from author a where a.name = 'n7' and a.id = p.author and a.id > p.at) returning id";
     assert_eq!(
