@@ -156,6 +156,10 @@ pub(super) fn txn_config(seed: u64) -> Config {
         config.memory.lock_keys = 24 + locks.below(40) as usize;
         config.max_locks = 4 + locks.below(20) as usize;
     }
+    if seed % 7 >= 4 {
+        // Hold the answers to carried cleanup requests, as real nodes do (DEFERRED-5).
+        config.memory.cleanup_answer_period = Duration::from_millis(30);
+    }
     let looks = SeedRng::stream(seed, "looks for intents", 0);
     if looks.below(2) == 0 {
         // Check often whether a range is free of intents.
