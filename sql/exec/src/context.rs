@@ -396,6 +396,7 @@ pub(crate) struct Shared {
     /// A locking read has waited (RECHECK-5).
     pub(crate) has_waited: bool,
     pub(crate) superseded: crate::superseded::Superseded,
+    pub(crate) examined: crate::examined::Examined,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
@@ -465,6 +466,7 @@ impl Shared {
             watched_since: None,
             has_waited: false,
             superseded: Default::default(),
+            examined: Default::default(),
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,

@@ -43,6 +43,7 @@ mod accumulators;
 
 mod pending;
 
+mod examined;
 pub mod exclusion;
 mod lineage;
 mod lookup_cache;
@@ -633,6 +634,7 @@ impl Execution {
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
                     moves::check_watched(&mut run).await?;
+                    read::recheck::check_examined(&mut run).await?;
                     run.shared.has_output = true;
                     let wanted = self.wanted;
                     self.wanted = wanted.map(|wanted| wanted.saturating_sub(batch.len()));
@@ -648,6 +650,7 @@ impl Execution {
             State::Ended => return Ok(Output::Rows(Vec::new())),
         };
         moves::check_watched(&mut run).await?;
+        read::recheck::check_examined(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
         if let Some(start) = run.shared.start.take() {
             run.txn.release(start).or_sql()?;

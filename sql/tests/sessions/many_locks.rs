@@ -449,3 +449,26 @@ async fn an_action_that_a_wait_saves_from_not_null_has_a_serial_result() {
         assert_eq!(tokio::join!(Box::pin(delete), Box::pin(commit)).0, ["DELETE 2"], "{action}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_locking_scan_sees_all_or_none_of_a_commit_between_its_pages() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [holder, writer, scanner] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    let tables = "create table t (part int, n int) partition by list (part);
+        create table t1 partition of t for values in (1); create table t2 partition of t default";
+    ok(writer, tables).await;
+    ok(writer, "insert into t values (1, 1), (1, 2), (2, 3)").await;
+    ok(scanner, "set default_transaction_isolation = 'read committed'").await;
+    ok(holder, "begin isolation level read committed; select from t where n = 1 for update").await;
+    ok(writer, "begin isolation level read committed; update t set n = 4 where n > 1").await;
+    pause(100).await;
+    let delete = ok(scanner, "delete from t where n in (1, 4)");
+    let commit = async {
+        pause(100).await;
+        ok(writer, "commit").await;
+        ok(holder, "commit").await
+    };
+    let tag = tokio::join!(Box::pin(delete), Box::pin(commit)).0;
+    assert!(tag == ["DELETE 1"] || tag == ["DELETE 3"], "{tag:?}");
+}

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use sql_plan::{RowLock, WaitPolicy, node};
 use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
-use txn::db::{Isolation, Txn};
+use txn::db::Isolation;
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
@@ -124,14 +124,14 @@ impl Candidates {
         }
     }
 
-    fn track(self, txn: &mut Txn) {
+    fn for_each_span(self, mut visit: impl FnMut(Range<Bytes>)) {
         match self {
             Candidates::Points(keys) => {
-                keys.iter().for_each(|key| txn.track_read((key.clone(), row::after(key))));
+                keys.iter().for_each(|key| visit(key.clone()..row::after(key)));
             }
-            Candidates::Span(span, _) => txn.track_read((span.start, span.end)),
+            Candidates::Span(span, _) => visit(span),
             Candidates::Spans(spans) | Candidates::Buckets(spans, ..) => {
-                spans.into_iter().for_each(|span| txn.track_read((span.start, span.end)));
+                spans.into_iter().for_each(visit);
             }
         }
     }
@@ -202,11 +202,18 @@ impl<'n> Matcher<'n> {
     ) -> SqlResult<Matched> {
         let tracks =
             self.lock.policy != WaitPolicy::Skip && run.txn.isolation() != Isolation::ReadCommitted;
-        let (page, locked, last) = loop {
+        let watches = recheck::watches_pages(self.lock, run);
+        let (page, locked, last, mut seen_at) = loop {
             let read_ts = run.txn.read_ts();
-            let snapshot = run.txn.snapshot_ts();
-            let (page, mut has_more) = candidates.peek(page_size, self.lock, run).await?;
+            let mut snapshot = run.txn.snapshot_ts();
+            let (mut page, mut has_more) = candidates.peek(page_size, self.lock, run).await?;
             recheck::keep_snapshot(snapshot, run)?;
+            if watches && run.txn.snapshot_ts() != snapshot {
+                recheck::check_examined(run).await?;
+                // The page's first ranges may have answered at the earlier timestamp.
+                snapshot = run.txn.snapshot_ts();
+                (page, has_more) = candidates.peek(page_size, self.lock, run).await?;
+            }
             let (mut keys, mut last) = (Vec::new(), None);
             for row in page.to_vec() {
                 if self.matches(&row, run).await? {
@@ -239,13 +246,15 @@ impl<'n> Matcher<'n> {
             let found = keys.iter().zip(values);
             let locked: Rows = found.filter_map(|(key, value)| Some((key, value?))).collect();
             if !tracks || run.txn.read_ts() == read_ts {
-                break (page, locked, last.filter(|_| has_more));
+                break (page, locked, last.filter(|_| has_more), snapshot);
             }
         };
         let rest = last.map(|last| candidates.split_after(&Bytes::copy_from_slice(&last)));
         if tracks {
-            candidates.track(run.txn);
+            let read = std::mem::replace(&mut candidates, Candidates::Points(Vec::new()));
+            read.for_each_span(|span| run.txn.track_read((span.start, span.end)));
         }
+        let before = run.txn.snapshot_ts();
         let mut rows = RowsBuilder::default();
         for row in recheck::without_own_changes(locked, run).await?.to_vec() {
             let old = self.tested.get(&row.key).map_or(&row.value, |(old, _)| old).clone();
@@ -256,6 +265,13 @@ impl<'n> Matcher<'n> {
             {
                 rows.push(&row.key, &row.value);
             }
+        }
+        // RECHECK-2 advances the snapshot for a change of this page that the statement has tested.
+        if run.txn.snapshot_ts() != before {
+            seen_at = run.txn.snapshot_ts();
+        }
+        if let Some(ts) = seen_at.filter(|_| watches) {
+            candidates.for_each_span(|span| run.shared.examined.note(ts, span));
         }
         Ok(Matched { rows: rows.finish(), page, rest })
     }

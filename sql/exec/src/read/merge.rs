@@ -12,7 +12,7 @@ use sql_values::error::SqlResult;
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
-use super::{ReadMode, locking};
+use super::{ReadMode, locking, recheck};
 use crate::context::Run;
 use crate::{moves, store};
 
@@ -45,6 +45,12 @@ pub(crate) async fn page_of(
             Some(rest) => span.start..rest.start.clone(),
             None => span,
         };
+        if recheck::watches_pages(lock, run) {
+            recheck::check_examined(run).await?;
+            // The locks have kept the rows as they are up to the snapshot, if that is later.
+            let ts = run.txn.read_ts().max(run.txn.snapshot_ts().unwrap_or_default());
+            run.shared.examined.note(ts, covered.clone());
+        }
         moves::check_span(covered, lock, run).await.or_sql()?;
     }
     Ok((rows, rest.filter(|rest| rest.start < rest.end)))

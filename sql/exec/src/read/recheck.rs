@@ -13,6 +13,8 @@
 //!   of such a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
 //! - RECHECK-6. The stored writes of a transaction that the statement has waited for can be uncertain.
 //!   If a later page advances the snapshot, the statement restarts, because it would see only some.
+//! - RECHECK-7. When the snapshot advances, the pages that locking scans have examined must be
+//!   unchanged, or the statement restarts.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -36,12 +38,34 @@ pub(crate) async fn seen(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<Vec<Opt
 
 /// Enforces RECHECK-6 after the read of a page, which began with the snapshot at `before`.
 pub(super) fn keep_snapshot(before: Option<Timestamp>, run: &Run<'_>) -> SqlResult<()> {
-    let restarts = !run.shared.superseded.0.is_empty()
-        && run.txn.snapshot_ts() > before
-        && run.ctx.may_restart
-        && !run.shared.is_streaming()
-        && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS;
+    let restarts =
+        !run.shared.superseded.0.is_empty() && run.txn.snapshot_ts() > before && may_restart(run);
     if restarts { Err(store::restart_error()) } else { Ok(()) }
+}
+
+fn may_restart(run: &Run<'_>) -> bool {
+    run.ctx.may_restart
+        && !run.shared.is_streaming()
+        && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS
+}
+
+/// True if RECHECK-7 applies to a scan. SKIP LOCKED promises no consistent view.
+pub(super) fn watches_pages(lock: sql_plan::RowLock, run: &Run<'_>) -> bool {
+    run.txn.has_snapshot()
+        && !run.shared.is_single_read
+        && lock.policy != WaitPolicy::Skip
+        && may_restart(run)
+}
+
+/// Enforces RECHECK-7. Call before the statement returns rows or ends.
+pub(crate) async fn check_examined(run: &mut Run<'_>) -> SqlResult<()> {
+    let Some(since) = run.shared.examined.oldest() else { return Ok(()) };
+    let now = run.txn.snapshot_ts().unwrap_or(since);
+    if now <= since || !may_restart(run) {
+        return Ok(());
+    }
+    let spans = run.shared.examined.advance(now).ok_or_else(store::restart_error)?;
+    run.txn.ensure_unchanged(spans, since, now).await.or_sql()
 }
 
 /// Returns copies of the keys of rows.
