@@ -160,6 +160,7 @@ impl Run<'_> {
         if !matches!(
             request,
             ExecutorRequest::Sequence(_)
+                | ExecutorRequest::Setting(_)
                 | ExecutorRequest::Written(_)
                 | ExecutorRequest::Transaction { if_assigned: false, .. }
         ) {
