@@ -209,6 +209,9 @@ impl Scan {
                     {
                         FIRST_PAGE.max(run.shared.demand as usize)
                     }
+                    ReadMode::Looking(_) if wanted == u64::MAX && is_range_of_small_rows(node) => {
+                        FIRST_PAGE_OF_RANGE
+                    }
                     // Other consumers of a queue may have locked its first rows.
                     ReadMode::Looking(_) if wanted == 1 => FIRST_PAGE / 2,
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,

@@ -37,17 +37,25 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Update(node::Update { table, input, leaves: Some(leaves), .. })
         | Node::Delete(node::Delete { table, input, leaves: Some(leaves), .. })
         | Node::Merge(node::Merge { table, input, leaves: Some(leaves), .. }) => {
-            if !run.shared.pending.has_written_through() || yields_rows_once(input, run) {
-                return Ok(());
-            }
-            // WRITE-3. An unmatched row of a MERGE lies in no leaf.
-            let mut keys = Vec::new();
-            for row in rows {
-                if let Ok((_, leaf, old)) = lies_in(table, leaves, row) {
-                    keys.push(row_key(&leaf.table, &old)?);
+            if run.shared.pending.has_written_through() && !yields_rows_once(input, run) {
+                // WRITE-3. An unmatched row of a MERGE lies in no leaf.
+                let mut keys = Vec::new();
+                for row in rows {
+                    if let Ok((_, leaf, old)) = lies_in(table, leaves, row) {
+                        keys.push(row_key(&leaf.table, &old)?);
+                    }
                 }
+                run.find_written(&keys).await?;
             }
-            run.find_written(&keys).await
+            // The locks of global keys must precede all others.
+            if let Node::Update(update) = node
+                && rows.len() > 1
+                && update.rules.global_keys.is_none()
+                && !run.txn.is_on_single_node()
+            {
+                Box::pin(prefetch_moved(run, table, leaves, &update.assignments, rows)).await?;
+            }
+            Ok(())
         }
         // A single key is read on demand.
         Node::Insert(node::Insert { table, on_conflict: None, .. })
@@ -141,6 +149,39 @@ async fn prefetch_placed(
         }
     }
     run.prefetch(keys, if_taken).await
+}
+
+/// Prefetches the new unique keys of updated rows that stay in their leaf tables.
+async fn prefetch_moved(
+    run: &mut Run<'_>,
+    table: &TableDescriptor,
+    leaves: &Leaves,
+    assignments: &[(usize, Expr)],
+    rows: &[Row],
+) -> SqlResult<()> {
+    let is_assigned = |column: usize| assignments.iter().any(|(at, _)| *at == column);
+    if !store::key_columns(table).any(is_assigned)
+        || assignments.iter().any(|(_, value)| value.is_volatile() || value.has_effects())
+    {
+        return Ok(());
+    }
+    let mut keys = Vec::new();
+    for row in rows {
+        let Ok((_, leaf, old)) = lies_in(table, leaves, row) else { continue };
+        let mut new = old.clone();
+        if super::assign(&mut new, assignments, row, Some(leaf), run).await.is_err()
+            || !run.stays(leaf, leaves, &new).await.unwrap_or(false)
+        {
+            continue;
+        }
+        let table = &*leaf.table;
+        for index in table.maintained().filter(|index| index.unique) {
+            let key = |row: &[Datum]| store::exclusive_key(table, index, row).ok().flatten();
+            let claimed = key(&new).filter(|after| key(&old).as_ref() != Some(after));
+            keys.extend(claimed.map(|key| UniqueKey { table, index, key }));
+        }
+    }
+    run.prefetch(vec![keys], IfTaken::Fail).await
 }
 
 /// Finds rows that an earlier flush has written, so that none is written twice (WRITE-3).
