@@ -280,7 +280,8 @@ impl Pending {
     /// Returns the error to report for a row's violation. A duplicate key that came before it goes
     /// first, as in PostgreSQL.
     pub(crate) fn first_violation(&self, error: SqlError) -> SqlError {
-        let is_violation = ["21", "23", "44"].iter().any(|it| error.state.as_str().starts_with(it));
+        let is_violation =
+            ["21", "23", "42501", "44"].iter().any(|it| error.state.as_str().starts_with(it));
         let yields = is_violation && error.state != SqlState::UNIQUE_VIOLATION;
         self.contested.values().next().filter(|_| yields).cloned().unwrap_or(error)
     }

@@ -472,3 +472,21 @@ async fn a_locking_scan_sees_all_or_none_of_a_commit_between_its_pages() {
     let tag = tokio::join!(Box::pin(delete), Box::pin(commit)).0;
     assert!(tag == ["DELETE 1"] || tag == ["DELETE 3"], "{tag:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_duplicate_key_is_reported_before_a_later_row_breaks_a_policy() {
+    let engine = engine(&LocalCluster::new());
+    let client = &mut *Box::new(session(&engine));
+    for statement in [
+        "create table t (id int primary key, u int unique); insert into t values (1, 1), (2, 2)",
+        "alter table t enable row level security",
+        "create policy own on t using (true) with check (id = 1)",
+        "create role tenant",
+        "grant all on t to tenant",
+        "set role tenant",
+    ] {
+        ok(client, statement).await;
+    }
+    assert_eq!(state(client, "update t set u = 2").await, "23505");
+    assert_eq!(state(client, "update t set u = u + 2").await, "42501");
+}
