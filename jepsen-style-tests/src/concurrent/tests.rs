@@ -279,3 +279,19 @@ fn deliberate_bugs_are_found_shrunk_and_replayed() {
         assert_eq!(tester.test(&text.parse().unwrap(), counts).unwrap().unwrap().group(), group);
     }
 }
+
+#[test]
+fn the_rollback_of_a_declined_call_leaves_the_writes_of_its_gateway() {
+    let script: Script = "
+        layout: nodes=1 batch_requests=2 flush_keys=2 max_locks=3 max_page_rows=2
+        setup: CREATE TABLE p (id int PRIMARY KEY, n int)
+          empty: SELECT count(*) FROM p HAVING count(*) <> 3
+        setup: CREATE INDEX ON p (n)
+        meridian: ALTER DATABASE defaultdb SET remote_execution = always
+        A: SET default_transaction_isolation = serializable
+        A: DELETE FROM p; INSERT INTO p VALUES (1, 1), (2, 2), (3, 3)"
+        .parse()
+        .unwrap();
+    let found = Tester::new(None, None).unwrap().test(&script, &mut Counts::new()).unwrap();
+    assert_eq!(found.map(|it| it.to_string()), None);
+}

@@ -258,7 +258,11 @@ impl HeldLocks {
         });
         if !keys.is_empty() || !spans.is_empty() {
             let (txn_id, rolled_back) = (meta.id.clone(), Some(numbers));
-            let removes = meta.stores_locks && !sender.env.mutation(Mutant::UndoneWritesCommitted);
+            // A borrower has stored no write (LOAN-1). Its gateway uses the same sequence numbers
+            // again, so a late removal would delete the gateway's intents (ROLL-BACK-1).
+            let removes = meta.stores_locks
+                && sender.loan.is_none()
+                && !sender.env.mutation(Mutant::UndoneWritesCommitted);
             let ignored = undone.into_iter().filter(|_| removes).collect();
             let after = self.sending.clone().filter(|_| !spans.is_empty());
             let all = Resolve { txn_id, keys, spans, ignored, rolled_back, ..Resolve::default() };
