@@ -128,11 +128,15 @@ impl Judge<'_> {
             // Either the update or FOR KEY SHARE may be the one that waits on PostgreSQL.
             let is_share = (is_sooner || self.steps[at].avoids_waits())
                 && self.steps[at].sql.contains("FOR KEY SHARE");
-            let is_all_kept = self.ours.contents == theirs.contents
-                && self.ours.outcomes.iter().all(|it| it.answer.is_ok())
-                && !self.steps.iter().any(|it| it.sql.starts_with("ROLLBACK"));
+            let blocks = transactions(self.steps).unwrap_or_default();
             for update in (0..=at).filter(|it| if *it == at { needs_no_wait } else { is_share }) {
                 let Some(sql) = without_key_assignment(&self.steps[update].sql) else { continue };
+                let is_kept = |step: &usize| {
+                    self.ours.outcomes[*step].answer.is_ok()
+                        && !self.steps[*step].sql.starts_with("ROLLBACK")
+                };
+                let is_all_kept = self.ours.contents == theirs.contents
+                    && blocks.iter().any(|it| it.contains(&update) && it.iter().all(is_kept));
                 // If an earlier update is rolled back, only its text shows that the key stays.
                 let is_own =
                     |key: &str| self.steps[update].sql.contains(&format!("{key} = t.{key},"));
