@@ -101,6 +101,7 @@ fn assert_whole(release: &Release, node: &Node) {
     wait_until("the release's default applies", || node.sql("SHOW synchronous_locks") == locks);
     let busy_after = "SHOW CLUSTER SETTING sequence.busy_after";
     wait_until("sequences keep their threshold", || node.sql(busy_after) == "500\n");
+    wait_until("gateways keep their commits", || node.sql("SHOW remote_commit") == "off\n");
     let expected = ["daily staff active", "idle root paused", "ttl root active"];
     assert_eq!(schedules(node, "defaultdb"), expected);
     let effects = "SELECT DISTINCT who FROM run; SELECT id FROM visit";

@@ -10,9 +10,10 @@ use crate::node::Node;
 
 /// A gate, and the setting and value that keep the behaviour from before it. The releases without the
 /// gate ignore the setting.
-const KEPT: [(Gate, &str, &str); 2] = [
+const KEPT: [(Gate, &str, &str); 3] = [
     (Gate::AsyncLocks, "synchronous_locks", "on"),
     (Gate::OneRoundCommits, "sequence.busy_after", "500"),
+    (Gate::StatementCalls, "remote_commit", "off"),
 ];
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 

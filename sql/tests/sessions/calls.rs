@@ -507,6 +507,26 @@ async fn a_timeout_on_a_silent_range_gives_a_known_outcome_in_both_protocols() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn without_remote_commits_a_write_to_a_silent_range_has_a_known_outcome() {
+    let mut found = Vec::new();
+    for (setting, timeout) in [("on", 12_000), ("off", 12_000), ("off", 0)] {
+        let (nodes, mut client, _) = Nodes::start(None).await;
+        ok(&mut client, &format!("set remote_commit = {setting}")).await;
+        ok(&mut client, &format!("set statement_timeout = {timeout}")).await;
+        let before = (nodes.calls(), nodes.commits());
+        assert_eq!(first(&mut client, INCREMENT).await, "1");
+        assert_eq!(nodes.calls(), before.0 + 1);
+        let commits = nodes.commits() - before.1;
+        for request in ["call", "lock", "query"] {
+            let (request, fate) = (request.into(), SendFault::Silent);
+            nodes.cluster.meet(FaultTrigger { request, fate, times: 100 });
+        }
+        found.push(format!("{commits} {}", state(&mut client, INCREMENT).await));
+    }
+    assert_eq!(found, ["1 40003", "0 57014", "0 58000"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_finalized_cluster_has_calls() {
     let (nodes, ..) = Nodes::start(None).await;
     let env = Env { version: NodeVersion::new(VersionRange::BUILD), ..nodes.cluster.env.clone() };

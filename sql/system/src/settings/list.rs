@@ -291,6 +291,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("quote_all_identifiers", "off", Kind::Only(false)),
     known("random_page_cost", "4", COST),
     known("recursive_worktable_factor", "10", Kind::Real(0.001, 1_000_000.0)),
+    // Meridian-specific: a leaseholder may commit the autocommit write that it runs.
+    known("remote_commit", "on", Kind::Bool),
     // Meridian-specific: `always` also calls the session's own node, for testing.
     known("remote_execution", "on", Kind::OneOf(&["on", "off", "always"])),
     known("role", "none", Kind::Role),

@@ -170,6 +170,8 @@ pub struct ParsedSettings {
     pub synchronous_locks: bool,
     /// Optimizations disabled by `debug_plan_without`.
     pub without: Option<DisabledOptimization>,
+    /// `remote_commit` is `off`.
+    pub commits_at_gateway: bool,
     /// `remote_execution` or `scan_pushdown` is `off`.
     pub never_runs_remotely: bool,
     /// `remote_execution` is `always`.
@@ -511,6 +513,7 @@ impl Settings {
                 Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
+            commits_at_gateway: !self.is_on("remote_commit"),
             never_runs_remotely: ["remote_execution", "scan_pushdown"]
                 .into_iter()
                 .any(|name| self.configured(name).is_some_and(|value| value == "off")),
