@@ -1,7 +1,7 @@
 //! Counts the serial round trips between nodes, consensus included, of a web application's requests.
 //!
 //! Only the links take simulated time, so a request's duration gives its count. The nodes' own count
-//! in `pg_stat_statements` must agree with it.
+//! in `pg_stat_statements` and `EXPLAIN ANALYZE` must agree with it.
 
 mod spread;
 
@@ -177,6 +177,15 @@ async fn check(placement: Placement) {
         });
         if limit != UNCOUNTED && (waited > limit || shown != waited) {
             failed.push(name);
+        }
+        if let [query] = statements
+            && query.starts_with("SELECT")
+        {
+            let explain = format!("EXPLAIN (ANALYZE, NETWORK) {}", query.replace('#', "1"));
+            run(&mut client, &explain).await;
+            let last = client.query(&explain).await.unwrap().rows.pop().unwrap();
+            eprintln!("{name}: EXPLAIN shows {last:?}");
+            failed.extend((last[0] != Some(format!("Round Trips: {waited}"))).then_some(name));
         }
     }
     cluster.stop().await;

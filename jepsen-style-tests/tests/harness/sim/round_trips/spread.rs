@@ -45,7 +45,7 @@ const TRIGGER: &str = "CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql
     CREATE TRIGGER fill BEFORE INSERT ON j FOR EACH ROW EXECUTE FUNCTION fill()";
 
 /// Each statement, its most round trips, and the rows that it returns. `@` selects 30 outer rows.
-const STATEMENTS: [(&str, u64, usize); 22] = [
+const STATEMENTS: [(&str, u64, usize); 25] = [
     ("SELECT n FROM o JOIN u ON u.id = o.u WHERE @ FOR UPDATE OF u SKIP LOCKED", 5, 30),
     ("SELECT n FROM o JOIN u ON u.code = o.u WHERE @ FOR UPDATE SKIP LOCKED", 7, 30),
     ("SELECT k FROM o JOIN c ON c.t = o.u WHERE @ LIMIT 20 FOR UPDATE SKIP LOCKED", 7, 20),
@@ -59,6 +59,20 @@ const STATEMENTS: [(&str, u64, usize); 22] = [
     ("SELECT h.id FROM o JOIN h ON g = o.u WHERE @", 4, 60),
     ("SELECT nextval('s') + (SELECT n FROM u WHERE id = o.u) FROM o WHERE @", 3, 30),
     ("SELECT pg_notify('x', (SELECT n FROM u WHERE id = o.u)::text) FROM o WHERE @", 3, 30),
+    ("SELECT k FROM o, LATERAL (SELECT k FROM c WHERE t = o.u ORDER BY k LIMIT 1) x WHERE @", 3, 30),
+    // One round trip for each level.
+    (
+        "WITH RECURSIVE r (id, level) AS (SELECT u, 0 FROM o WHERE @ UNION ALL
+            SELECT code, level + 1 FROM r JOIN u USING (id) WHERE level < 3) TABLE r",
+        5,
+        120,
+    ),
+    (
+        "WITH RECURSIVE r (id, level) AS (SELECT u, 0 FROM o WHERE @ UNION ALL
+            SELECT (SELECT code FROM u WHERE u.id = r.id), level + 1 FROM r WHERE level < 3) TABLE r",
+        5,
+        120,
+    ),
     ("DELETE FROM p RETURNING t", 12, 30),
     ("UPDATE p SET id = 2 RETURNING t", 20, 30),
     ("DELETE FROM q RETURNING t", 12, 30),
