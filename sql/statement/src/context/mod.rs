@@ -7,6 +7,7 @@ pub mod advisory;
 pub mod authority;
 pub mod autocommit;
 pub mod backfill;
+mod bodies;
 mod change_lock;
 pub mod conflict;
 mod constraint_keys;

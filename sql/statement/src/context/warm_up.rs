@@ -3,7 +3,8 @@
 //! leaseholders of ranges.
 //!
 //! Such a database reads its catalog nearby, so a trial plan finds all these without leaving the
-//! region. That plan never runs, and the statement repeats whatever fails here.
+//! region. That plan never runs, and the statement repeats whatever fails here. `bodies` adds the
+//! objects of its triggers and functions.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +24,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::StatementContext;
+use super::bodies::{self, Guessed};
 use crate::sequence_steps::{Known, Request};
 use crate::{block_upkeep, node_blocks};
 
@@ -129,13 +131,20 @@ async fn fetch(
     cx: &mut StatementContext<'_>,
     preview: &mut Preview,
     plan: Option<&Plan>,
-    cold: Vec<TableId>,
+    mut cold: Vec<TableId>,
 ) {
+    let mut guessed = Guessed::default();
+    // One order takes all leases, because two would conflict over their common objects.
+    if plan.is_some_and(bodies::are_run_by) {
+        let path = cx.session.settings.present().search_path.clone();
+        guessed = Box::pin(bodies::guess(preview, &cold, &path)).await.unwrap_or_default();
+        cold.extend(cx.open.catalog.unleased(&mut guessed.objects.iter().copied()));
+    }
     let leases = cx.open.catalog.lease_together(cold.clone());
     let rest = async {
         let plan = plan?;
         contact_ranges(cx, preview, cold, plan.writes).await.ok()?;
-        reserve_blocks(cx, preview, plan).await.ok()
+        reserve_blocks(cx, preview, plan, guessed.sequences).await.ok()
     };
     join(leases, rest).await;
 }
@@ -171,13 +180,13 @@ fn by_id(ids: &[TableId]) -> BTreeSet<Missing> {
     ids.iter().copied().map(Missing::Id).collect()
 }
 
-/// Gives the node a block of each sequence that a write draws from, if the role may do so.
+/// Gives the node a block of each sequence that a write draws from, and of `ids`, if the role may do so.
 async fn reserve_blocks(
     cx: &mut StatementContext<'_>,
     preview: &mut Preview,
     plan: &Plan,
+    mut ids: Vec<TableId>,
 ) -> SqlResult<()> {
-    let mut ids = Vec::new();
     plan.ctes.iter().chain([&plan.root]).for_each(|node| add_sequences(node, &mut ids));
     if ids.is_empty() || !plan.writes || cx.open.read_only {
         return Ok(());

@@ -30,15 +30,29 @@ const SCHEMA: &str = "CREATE TYPE state AS ENUM ('new', 'paid');
         uid uuid UNIQUE DEFAULT gen_random_uuid(), author int REFERENCES users);
     CREATE TABLE tags (id int PRIMARY KEY);
     CREATE TABLE topics (id int PRIMARY KEY);
+    CREATE TABLE carts (id serial PRIMARY KEY, items int) LOCALITY REGIONAL IN ap;
+    CREATE TABLE history (id serial PRIMARY KEY, cart int) LOCALITY REGIONAL IN ap;
+    CREATE TABLE \"Totals\" (items int) LOCALITY REGIONAL IN ap;
+    INSERT INTO \"Totals\" VALUES (0);
     CREATE ROLE ann LOGIN;
+    GRANT ALL ON carts, history, \"Totals\", carts_id_seq, history_id_seq TO ann;
     GRANT SELECT, INSERT ON orders, posts, tags, topics TO ann;
     GRANT USAGE ON orders_id_seq, orders_number_seq TO ann;
     CREATE TABLE secrets (id serial)";
 
+const TRIGGER: [&str; 3] = [
+    "CREATE FUNCTION add(n int) RETURNS void LANGUAGE plpgsql
+        AS $$ BEGIN UPDATE public.\"Totals\" SET items = items + n; END $$",
+    "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+        INSERT INTO History (cart) VALUES (NEW.id); PERFORM add(NEW.items); RETURN NEW; END $$",
+    "CREATE TRIGGER note AFTER INSERT ON carts FOR EACH ROW EXECUTE FUNCTION note()",
+];
+
 /// No two have a table in common. The first has its rows in the session's region.
-const STATEMENTS: [&str; 3] = [
+const STATEMENTS: [&str; 4] = [
     "INSERT INTO orders (currency, shop, state) VALUES (lower('YEN'), 1, 'paid'::state) RETURNING id",
     "INSERT INTO posts (author) VALUES (1)",
+    "INSERT INTO carts (items) VALUES (2)",
     "SELECT * FROM tags LEFT JOIN topics USING (id) WHERE id = 1",
 ];
 
@@ -81,7 +95,7 @@ async fn check(goal: &str, idle: Option<Duration>) {
         }
     };
     let wan = Wan::start_traced(None, Some(Arc::new(trace))).await;
-    wan.create_database(goal, &SCHEMA.split(';').collect::<Vec<_>>()).await;
+    wan.create_database(goal, &SCHEMA.split(';').chain(TRIGGER).collect::<Vec<_>>()).await;
     let (mut report, mut clients) = (String::new(), Vec::new());
     // Only the first of these finds the region's replicas and the sequences unused.
     for (node, role) in nodes_in("ap").into_iter().zip(["ann", "root", "ann"]) {
