@@ -18,6 +18,9 @@ Bind = Callable[[Database], AbstractContextManager[object]]
 # The store is in memory, and holds each dropped copy until its garbage is collected.
 _DEFAULT_ARGS = ["--gc-age", "30s", "--block-cache", "64MiB"]
 
+# Flyway also separates the parts of a version with underscores, as in `V1_1__name.sql`.
+_VERSION = re.compile(r"((?<=\bV)[0-9]+(?:[._][0-9]+)*|[0-9]+(?:\.[0-9]+)*)")
+
 _copy_numbers = itertools.count(1)
 
 
@@ -49,10 +52,13 @@ def _default_isolation(config: pytest.Config) -> str:
     return isolation_level(name)
 
 
-def _numeric_order(path: Path) -> list[str | int]:
-    """Sorts `V2` before `V10`."""
-    parts = re.split(r"([0-9]+)", str(path))
-    return [int(part) if index % 2 else part for index, part in enumerate(parts)]
+def _numeric_order(path: Path) -> tuple[bool, list[str | list[int]]]:
+    """Sorts `V1`, `V1.1`, `V2`, `V10`, and then Flyway's repeatable migrations."""
+    parts = [
+        [int(number) for number in re.split(r"[._]", part)] if index % 2 else part
+        for index, part in enumerate(_VERSION.split(str(path)))
+    ]
+    return path.name.startswith("R__"), parts
 
 
 def _migration_files(path: Path) -> list[Path]:

@@ -47,6 +47,31 @@ def test_each_test_gets_a_migrated_copy(pytester):
     pytester.runpytest().assert_outcomes(passed=5)
 
 
+@pytest.mark.parametrize(
+    "names",
+    [
+        "V1__a.sql V1.1__b.sql V1_2__c.sql V1.2.1__d.sql V1.10__e.sql V2__f.sql R__view.sql",
+        "1.sql 1.1.sql 2_a.sql 2.1_b.sql 3/up.sql 3.1/up.sql 10_c.sql",
+        "2024_01_31_a.sql 2024_02_01_b.sql",
+    ],
+)
+def test_migrations_run_in_the_order_of_their_versions(pytester, names):
+    pytester.makeini("[pytest]\nmeridian_migrations = sql")
+    for name in names.split():
+        file = pytester.path / "sql" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(
+            "CREATE TABLE IF NOT EXISTS ran (id serial, name text);"
+            f"INSERT INTO ran (name) VALUES ('{name}')"
+        )
+    pytester.makepyfile(f"""
+        def test_order(meridian_db):
+            rows = meridian_db.execute("SELECT name FROM ran ORDER BY id")
+            assert [row["name"] for row in rows] == {names.split()}
+    """)
+    pytester.runpytest().assert_outcomes(passed=1)
+
+
 def test_a_failed_migration_names_its_file(pytester):
     pytester.makeini("[pytest]\nmeridian_migrations = broken.sql")
     pytester.makefile(".sql", broken="TABLE missing")
