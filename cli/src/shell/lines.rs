@@ -4,6 +4,8 @@ use std::io::{self, BufRead};
 
 use anyhow::bail;
 
+use crate::transfer::content::Content;
+
 /// Reads a line with its terminator. The result is empty at the end of the input.
 pub(super) fn read(input: &mut dyn BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
@@ -26,6 +28,9 @@ pub(super) fn read(input: &mut dyn BufRead) -> io::Result<Vec<u8>> {
 /// Returns a line as text, without the byte order mark that may begin line 1.
 pub(super) fn decode(mut line: &[u8], number: u64) -> anyhow::Result<&str> {
     if number == 1 {
+        if let Some(content) = Content::of_signature(line) {
+            bail!("the file is {content}, not an SQL script\nHINT: {}.", content.remedy());
+        }
         if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, ..] | [0, 1..=255, ..] = line {
             bail!("line 1: the script is encoded as UTF-16\nHINT: Save it as UTF-8.");
         }

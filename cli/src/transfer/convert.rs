@@ -11,6 +11,7 @@ use super::number::{DecimalMark, Number};
 use super::options::Import;
 use super::record::{Field, shown};
 use super::spelling::respelled;
+use super::zone::{self, NamedOffset, OffsetSign};
 
 /// How a column's type affects the reading of its values.
 #[derive(Clone, Copy, PartialEq)]
@@ -23,6 +24,7 @@ pub(super) enum Kind {
     Number,
     /// A time of day without a zone.
     Time,
+    TimeTz,
     Date,
     Timestamp,
     TimestampTz,
@@ -68,6 +70,10 @@ pub(super) enum Change {
     SpacesKept,
     /// Not a change, but a program that quotes every field writes NULL as `""` too.
     EmptyKept,
+    /// An offset after a zone's name, for which no option gives the sign.
+    SignAssumed(OffsetSign),
+    /// An abbreviation that several zones share.
+    ZoneAssumed,
 }
 
 type Written = anyhow::Result<Option<Change>>;
@@ -96,6 +102,7 @@ impl Conversion {
         } else if self.kind.is_date() {
             let counted = options.serial_dates.and_then(|system| system.timestamp(text));
             let plain = counted.or_else(|| Some(respelled(text, &[], true)?.text));
+            let plain = plain.or_else(|| zone::with_plain_offset(text, options.offset_sign));
             self.write_date(plain.as_deref().unwrap_or(text), out)
         } else if self.takes_lists
             && let Some(array) = list::to_array(text)
@@ -103,9 +110,24 @@ impl Conversion {
             escape(&array, out).map(|()| None)
         } else if self.kind == Kind::Time {
             self.write_time(text, out)
+        } else if self.kind == Kind::TimeTz {
+            let plain = zone::with_plain_offset(text, options.offset_sign);
+            escape(plain.as_deref().unwrap_or(text), out).map(|()| None)
         } else {
             let is_padded = !field.is_quoted && text.trim().len() < text.len();
             escape(text, out).map(|()| is_padded.then_some(Change::SpacesKept))
+        }
+    }
+
+    /// Returns what the column assumes about a value's time zone.
+    pub(super) fn zone_guess(self, text: &str, options: &Import) -> Option<Change> {
+        if !matches!(self.kind, Kind::TimeTz | Kind::TimestampTz) {
+            return None;
+        }
+        match NamedOffset::find(text) {
+            Some(named) => (options.offset_sign.is_none() && named.has_direction())
+                .then_some(Change::SignAssumed(named.usual)),
+            None => zone::has_shared_abbreviation(text.trim()).then_some(Change::ZoneAssumed),
         }
     }
 

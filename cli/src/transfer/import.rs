@@ -13,6 +13,7 @@ use super::options::Import;
 use super::plan::{Mapping, plan};
 use super::record::{MAX_RECORD_BYTES, Record, Rows, Tally, counted, shown};
 use super::source::{Source, Structure};
+use super::zone::OffsetSign;
 use super::{connection, names, progress};
 use crate::client::{Client, Event, Failure};
 
@@ -112,17 +113,32 @@ struct Encoder<'a> {
 impl Encoder<'_> {
     /// Accounts for every line that is not imported, and every value that is not kept as it is.
     fn print_summary(&self) {
-        self.rows.skipped().iter().for_each(|text| eprintln!("note: {text}"));
+        self.rows.notes().iter().for_each(|text| eprintln!("note: {text}"));
         for ((at, change), Tally { count, first_line }) in &self.changes {
-            let what = match change {
-                Change::Rounded => "rounds",
-                Change::ZoneDropped => "drops the time zone of",
-                Change::UnitDropped => "drops the unit of",
-                Change::SpacesKept => "keeps the spaces around",
-                Change::EmptyKept => "has the empty string, not NULL, as",
+            let (what, remedy) = match change {
+                Change::Rounded => ("rounds", ""),
+                Change::ZoneDropped => ("drops the time zone of", ""),
+                Change::UnitDropped => ("drops the unit of", ""),
+                Change::SpacesKept => ("keeps the spaces around", ""),
+                Change::EmptyKept => ("has the empty string, not NULL, as", ""),
+                Change::SignAssumed(OffsetSign::Iso) => (
+                    "reads an offset such as GMT+2 as ahead of UTC in",
+                    "; --offset-sign posix reverses that, as COPY does",
+                ),
+                Change::SignAssumed(OffsetSign::Posix) => (
+                    "reads an offset such as CET+1 as behind UTC, as POSIX does, in",
+                    "; --offset-sign iso reverses that",
+                ),
+                Change::ZoneAssumed => (
+                    "reads IST as Israel's time and CST as that of the central US in",
+                    "; for India or China, write the offset instead",
+                ),
             };
             let (name, place) = (shown(&self.mappings[*at].name), self.source.place(*first_line));
-            eprintln!("note: column {name} {what} {}, first on {place}", counted(*count, "value"));
+            eprintln!(
+                "note: column {name} {what} {}, first on {place}{remedy}",
+                counted(*count, "value")
+            );
         }
     }
 
@@ -145,7 +161,8 @@ impl Encoder<'_> {
                     })?;
                 let is_empty = conversion.kind == Kind::Text && row.field(*index).text.is_empty();
                 let kept = (is_empty && self.quotes_everything(&row)).then_some(Change::EmptyKept);
-                if let Some(change) = change.or(kept) {
+                let guess = conversion.zone_guess(row.field(*index).text, self.source.options);
+                for change in change.or(kept).into_iter().chain(guess) {
                     self.changes.entry((at, change)).or_default().add(row.line);
                 }
                 out.push('\t');

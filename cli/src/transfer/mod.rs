@@ -4,6 +4,7 @@
 //! (`profile`), so that no decision rests on a sample. The second converts and sends them.
 
 mod connection;
+pub(crate) mod content;
 mod convert;
 mod csv;
 mod date;
@@ -21,3 +22,4 @@ mod record;
 mod source;
 mod spelling;
 mod target;
+mod zone;

@@ -7,6 +7,7 @@ use encoding_rs::Encoding;
 
 use super::date::{DateOrder, DateSystem};
 use super::number::DecimalMark;
+use super::zone::OffsetSign;
 
 /// The separator of a file with one column. UTF-8 never contains this byte.
 pub(super) const NO_SEPARATOR: u8 = 0xff;
@@ -25,6 +26,22 @@ pub(super) struct Server {
 pub(super) enum Format {
     Csv,
     Parquet,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Quotes {
+    /// Double quotes may enclose a value
+    Double,
+    /// Quotes are ordinary characters
+    None,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Escapes {
+    /// \N is NULL and \n a line break, as COPY and MySQL write them
+    Backslash,
+    /// Backslashes are ordinary characters
+    None,
 }
 
 #[derive(Debug, Args)]
@@ -55,6 +72,12 @@ pub(crate) struct Import {
     /// The field separator: one character, "tab" or "none". Detected by default.
     #[arg(long, alias = "delimiter", value_name = "CHAR", value_parser = parse_separator)]
     pub(super) separator: Option<u8>,
+    /// How values are quoted. Double quotes by default.
+    #[arg(long, value_name = "STYLE")]
+    pub(super) quotes: Option<Quotes>,
+    /// What backslashes mean. Detected by default.
+    #[arg(long, value_name = "STYLE")]
+    pub(super) escapes: Option<Escapes>,
     /// The encoding, such as utf-8, windows-1250 or shift_jis. Detected by default.
     #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
     pub(super) encoding: Option<&'static Encoding>,
@@ -82,6 +105,9 @@ pub(crate) struct Import {
     /// Read numbers in date and timestamp columns as a spreadsheet's days since this year.
     #[arg(long, value_name = "YEAR")]
     pub(super) serial_dates: Option<DateSystem>,
+    /// The sign of an offset after a zone's name. By default iso only after GMT and UTC.
+    #[arg(long, value_name = "SIGN", ignore_case = true)]
+    pub(super) offset_sign: Option<OffsetSign>,
     /// Leave out this text before or after a number, such as $ or kg. Can be repeated.
     #[arg(long, value_name = "TEXT")]
     pub(super) unit: Vec<String>,

@@ -4,6 +4,7 @@ use anyhow::{Context, bail, ensure};
 
 use super::connection::TableColumn;
 use super::convert::{Conversion, Kind};
+use super::csv::backslashes::Backslashes;
 use super::csv::rows::{is_total, is_total_label};
 use super::names::{Known, NewNames};
 use super::number::DecimalMark;
@@ -12,7 +13,7 @@ use super::record::{Field, Record, shown};
 use super::source::{Source, Structure};
 use super::spelling::respelled;
 use super::target::{Base, Target};
-use super::{names, progress};
+use super::{names, progress, zone};
 
 /// The most columns that the server allows in a table.
 const MAX_COLUMNS: usize = 1_600;
@@ -61,6 +62,8 @@ pub(super) fn plan(
     };
     let (has_point, has_comma) = (proves(DecimalMark::Point), proves(DecimalMark::Comma));
     let context = MarkContext { usual, has_point, has_comma };
+    let by_grouping = numbers()
+        .find_map(|it| profiles.get(it.index)?.mark_by_grouping(it.conversion.kind, context));
     for Mapping { index, name, conversion, sql_type, .. } in &mut mappings {
         let kind = conversion.kind;
         if let Structure::Parquet(footer) = &source.structure {
@@ -74,6 +77,8 @@ pub(super) fn plan(
         let (profile, place) = (&profiles[*index], || format!("column {}", shown(name)));
         if kind.is_number() {
             let mark = options.decimal.map_or_else(|| profile.decimal_mark(kind, context), Ok);
+            let mark =
+                mark.or_else(|error| assume_thousands(profile, by_grouping, name).ok_or(error));
             conversion.mark = mark.with_context(place)?;
         } else if kind.is_date() {
             let order = options.date_order.map_or_else(|| profile.date_order(), Ok);
@@ -88,24 +93,47 @@ pub(super) fn plan(
     Ok(mappings)
 }
 
+/// Settles an ambiguous column by the decimal mark that the file's whole numbers suggest.
+fn assume_thousands(
+    profile: &Profile,
+    mark: Option<DecimalMark>,
+    name: &str,
+) -> Option<DecimalMark> {
+    let value = profile.grouped_value(mark?)?;
+    let other = if mark == Some(DecimalMark::Point) { "comma" } else { "point" };
+    eprintln!(
+        "note: column {} reads {value} as a whole number with thousands; \
+        --decimal {other} makes it a fraction",
+        shown(name)
+    );
+    mark
+}
+
 /// The result of a pass over all rows.
 struct Survey {
     profiles: Vec<Profile>,
+    backslashes: Backslashes,
     rows: u64,
     last: Record,
 }
 
 /// Profiles every column. `is_typed` says that the table exists: only its types can show that
-/// full-width digits are meant as a number or date.
+/// full-width digits are meant as a number or date, or `GMT+2` as an offset.
 fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<Survey> {
     let mut profiles: Vec<_> = (0..width).map(|_| Profile::default()).collect();
     let (mut rows, mut row, mut last) = (source.rows()?, Record::default(), Record::default());
     let (bar, mut count) = (progress::bar("checking", Some(rows.progress().1)), 0_u64);
+    let (options, mut backslashes) = (source.options, Backslashes::default());
     while rows.read(&mut row)? {
+        backslashes.add(&row);
         for (profile, field) in profiles.iter_mut().zip(row.fields()) {
-            if !source.options.null.iter().any(|null| null == field.text.trim()) {
-                let plain = respelled(field.text.trim(), &source.options.unit, is_typed);
-                let text = plain.as_ref().map_or(field.text, |plain| plain.text.as_str());
+            let trimmed = field.text.trim();
+            if !options.null.iter().any(|null| null == trimmed) {
+                let mut plain = respelled(trimmed, &options.unit, is_typed).map(|it| it.text);
+                if is_typed && plain.is_none() {
+                    plain = zone::with_plain_offset(trimmed, options.offset_sign);
+                }
+                let text = plain.as_deref().unwrap_or(field.text);
                 profile.add(row.line, Field { text, is_quoted: field.is_quoted });
             }
         }
@@ -115,16 +143,23 @@ fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<S
             bar.set_position(rows.progress().0);
         }
     }
-    Ok(Survey { profiles, rows: count, last })
+    Ok(Survey { profiles, backslashes, rows: count, last })
 }
 
-/// Profiles every column of a CSV file, and leaves out a final row of totals.
+/// Profiles a CSV file's columns, settles its backslashes, and leaves out a final row of totals.
 fn survey_csv(
     source: &mut Source<'_>,
     width: usize,
     is_typed: bool,
 ) -> anyhow::Result<Vec<Profile>> {
-    let Survey { profiles, rows, last } = survey(source, width, is_typed)?;
+    let mut found = survey(source, width, is_typed)?;
+    let markers_stand_out = found.profiles.iter().any(Profile::has_evident_markers);
+    if let Structure::Csv(layout) = &mut source.structure
+        && found.backslashes.settle(layout, source.options, markers_stand_out)
+    {
+        found = survey(source, width, is_typed)?;
+    }
+    let Survey { profiles, rows, last, .. } = found;
     if source.options.footer_rows.is_some()
         || !last.values().any(is_total_label)
         || !is_total(&last, &mut *source.rows()?)?

@@ -7,7 +7,7 @@ use anyhow::bail;
 use super::convert::Kind;
 use super::date::{DateOrder, DateTime};
 use super::number::{self, DecimalMark, Number};
-use super::record::{Field, shown};
+use super::record::{Field, NULL_MARKER, shown};
 
 /// The digits of a second's fraction that a timestamp keeps.
 const FRACTION_DIGITS: usize = 6;
@@ -37,6 +37,9 @@ struct Numbers {
     /// Values such as `1.234` and `1,234`.
     unclear_point: Option<Example>,
     unclear_comma: Option<Example>,
+    unclear_count: u64,
+    /// The most digits, without leading zeros, of a value that has no mark.
+    plain_digits: usize,
     has_fraction: bool,
     needs_numeric: bool,
     has_leading_zero: bool,
@@ -95,7 +98,11 @@ impl Numbers {
             let unclear =
                 if text.contains('.') { &mut self.unclear_point } else { &mut self.unclear_comma };
             note(unclear, line, text);
+            self.unclear_count += 1;
             return true;
+        } else {
+            let digits = text.bytes().filter(u8::is_ascii_digit).skip_while(|it| *it == b'0');
+            self.plain_digits = self.plain_digits.max(digits.count());
         }
         self.has_fraction |= !number.fraction.is_empty();
         self.needs_numeric |= !number.fits_bigint();
@@ -181,7 +188,9 @@ pub(super) struct Profile {
     /// NaN and infinities.
     specials: u64,
     other: Option<Example>,
-    has_unquoted: bool,
+    unquoted: u64,
+    /// Unquoted `\N`.
+    markers: u64,
     has_quoted_blank: bool,
 }
 
@@ -197,7 +206,8 @@ impl Profile {
             return;
         }
         self.count += 1;
-        self.has_unquoted |= !field.is_quoted;
+        self.unquoted += u64::from(!field.is_quoted);
+        self.markers += u64::from(!field.is_quoted && field.text == NULL_MARKER);
         if is_boolean(text) {
             self.booleans += 1;
         } else if number::is_special(text) {
@@ -211,7 +221,7 @@ impl Profile {
     pub(super) fn kind(&self) -> Kind {
         let Profile { numbers, dates, .. } = self;
         let is_code = numbers.has_leading_zero || numbers.may_be_code && !numbers.has_fraction;
-        if self.count == self.specials || self.has_quoted_blank && self.has_unquoted {
+        if self.count == self.specials || self.has_quoted_blank && self.unquoted > 0 {
             Kind::Text
         } else if self.booleans == self.count {
             Kind::Token
@@ -242,6 +252,7 @@ impl Profile {
             Kind::Number if needs_numeric => "numeric",
             Kind::Number | Kind::Integer => "bigint",
             Kind::Time => "time",
+            Kind::TimeTz => "timetz",
             Kind::Date => "date",
             Kind::Timestamp => "timestamp",
             Kind::TimestampTz => "timestamptz",
@@ -251,6 +262,13 @@ impl Profile {
     /// Returns the first text in a column that mostly has numbers or dates.
     pub(super) fn outlier(&self) -> Option<&Example> {
         self.other.as_ref().filter(|_| 2 * self.numbers.count.max(self.dates.count) >= self.count)
+    }
+
+    /// Returns whether the column has `\N` among values that are all quoted, or are all not text.
+    pub(super) fn has_evident_markers(&self) -> bool {
+        let typed = self.numbers.count + self.dates.count + self.booleans + self.specials;
+        (1..self.count).contains(&self.markers)
+            && (self.unquoted == self.markers || typed + self.markers == self.count)
     }
 
     /// Returns whether some value proves decimal commas, and whether one proves thousands commas.
@@ -313,6 +331,37 @@ impl Profile {
                 Pass --decimal point (1,234.5) or --decimal comma (1.234,5)"
             ),
         }
+    }
+
+    /// Returns a value such as `1,234` that has thousands if `mark` is the decimal mark, unless
+    /// the column also uses `mark` or proves anything.
+    pub(super) fn grouped_value(&self, mark: DecimalMark) -> Option<&Example> {
+        let Numbers { needs_point, needs_comma, unclear_point, unclear_comma, .. } = &self.numbers;
+        match (mark, unclear_point, unclear_comma) {
+            _ if needs_point.is_some() || needs_comma.is_some() => None,
+            (DecimalMark::Point, None, grouped) | (DecimalMark::Comma, grouped, None) => {
+                grouped.as_ref()
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the decimal mark under which values such as `6,718`, `776` and `1,158` are whole
+    /// numbers. As fractions, they would have either three places or none, which is unlikely.
+    pub(super) fn mark_by_grouping(&self, kind: Kind, file: MarkContext) -> Option<DecimalMark> {
+        let mark = file.usual.unwrap_or(DecimalMark::Point);
+        let is_refuted = if mark == DecimalMark::Point { file.has_comma } else { file.has_point };
+        let is_evident = match self.numbers.plain_digits {
+            3 => true,
+            // Decimal commas are rare between commas, so less evidence suffices there.
+            digits @ 0..3 => {
+                file.usual == Some(DecimalMark::Point) && (digits > 0 || kind == Kind::Integer)
+            }
+            // The writer does not group thousands.
+            _ => false,
+        };
+        let has_groups = self.numbers.unclear_count > 1 && self.grouped_value(mark).is_some();
+        (is_evident && has_groups && !is_refuted).then_some(mark)
     }
 
     /// Determines the date order, or fails if the dates could be read in two ways.

@@ -4,6 +4,9 @@ use std::ops::Range;
 
 /// The server's limit for a COPY line.
 pub(super) const MAX_RECORD_BYTES: usize = 576 << 20;
+/// NULL, as COPY and MySQL write it. An export starts a row of only NULLs with it, because that
+/// would otherwise be an empty row.
+pub(super) const NULL_MARKER: &str = "\\N";
 
 /// A row. Readers reuse its buffers.
 #[derive(Clone, Default)]
@@ -31,6 +34,17 @@ impl Record {
     pub(super) fn push(&mut self, text: &str, is_quoted: bool) {
         self.fields.push((self.text.len()..self.text.len() + text.len(), is_quoted));
         self.text.push_str(text);
+    }
+
+    /// Makes the unquoted fields that equal `marker` the only NULLs.
+    pub(super) fn mark_nulls(&mut self, marker: &str) {
+        for (range, is_quoted) in self.fields.iter_mut().filter(|(_, is_quoted)| !*is_quoted) {
+            match &self.text[range.clone()] {
+                "" => *is_quoted = true,
+                text if text == marker => range.end = range.start,
+                _ => {}
+            }
+        }
     }
 
     pub(super) fn width(&self) -> usize {
@@ -73,8 +87,8 @@ pub(super) trait Rows {
     /// Returns the work done and the total, in any unit.
     fn progress(&self) -> (u64, u64);
 
-    /// Describes what the pass has left out so far, with the reasons.
-    fn skipped(&self) -> Vec<String> {
+    /// Describes what the pass has left out or may have misread so far, with the reasons.
+    fn notes(&self) -> Vec<String> {
         Vec::new()
     }
 }
@@ -92,6 +106,12 @@ impl Tally {
             self.first_line = line;
         }
         self.count += 1;
+    }
+
+    /// Writes the count with its noun and place, such as `2 rows (the first on line 5)`.
+    pub(super) fn of(self, noun: &str) -> String {
+        let from = if self.count == 1 { "line" } else { "the first on line" };
+        format!("{} ({from} {})", counted(self.count, noun), self.first_line)
     }
 }
 

@@ -3,15 +3,16 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 
+use super::content::Content;
 use super::csv::layout::Layout;
 use super::csv::rows::CsvRows;
 use super::names::Known;
-use super::options::{Format, Import, has_extension};
+use super::options::{Format, Import};
 use super::parquet::reader::{Footer, ParquetRows};
 use super::record::Rows;
 
@@ -44,14 +45,9 @@ impl<'a> Source<'a> {
             path = format!("/proc/self/fd/{}", copy.as_raw_fd()).into();
         }
         let modified = path.metadata()?.modified()?;
-        let mut start = Vec::new();
-        File::open(&path)?.take(5).read_to_end(&mut start)?;
-        // The signature, then the first byte of a Thrift structure.
-        let is_parquet = start == b"PAR1\x15" || has_extension(&path, "parquet");
-        let structure = match options.format.map_or(is_parquet, |format| format == Format::Parquet)
-        {
-            true => Structure::Parquet(Footer::read(&path, options, known)?),
-            false => Structure::Csv(Layout::detect(&path, options, known)?),
+        let structure = match options.format.map_or_else(|| detect_format(&path, options), Ok)? {
+            Format::Parquet => Structure::Parquet(Footer::read(&path, options, known)?),
+            Format::Csv => Structure::Csv(Layout::detect(&path, options, known)?),
         };
         Ok(Source { options, structure, path, modified, _spool: spool })
     }
@@ -76,5 +72,29 @@ impl<'a> Source<'a> {
         let modified = self.path.metadata()?.modified()?;
         ensure!(modified == self.modified, "the file changed while it was being read");
         Ok(())
+    }
+}
+
+/// Chooses the reader for a file, or fails if it has a format that import does not read.
+fn detect_format(path: &Path, options: &Import) -> anyhow::Result<Format> {
+    let has_layout = options.separator.is_some()
+        || options.header_rows.is_some()
+        || options.skip_lines.is_some();
+    match Content::detect(path)? {
+        None => Ok(Format::Csv),
+        Some(Content::Parquet) => Ok(Format::Parquet),
+        // These options can load such a file correctly, as with a JSON value on each line.
+        Some(content) if content.is_text() && has_layout => {
+            eprintln!(
+                "note: the file looks like {content}, but the options describe CSV; \
+                --format csv confirms that"
+            );
+            Ok(Format::Csv)
+        }
+        Some(content) => bail!(
+            "the file is {content}, which import does not read. {}.{}",
+            content.remedy(),
+            if content.is_text() { " If it is CSV, pass --format csv." } else { "" }
+        ),
     }
 }

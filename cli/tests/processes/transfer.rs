@@ -1,6 +1,8 @@
 //! Tests of `meridian import` and `meridian export`.
 
 mod csv;
+mod formats;
+mod guesses;
 mod parquet;
 mod round_trip;
 

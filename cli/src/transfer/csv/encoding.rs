@@ -4,26 +4,22 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
+use crate::transfer::record::shown;
+
 const BLOCK_BYTES: u64 = 256 << 10;
-/// The signatures of files that are often taken for CSV, and the remedy for each.
-const OTHER_FORMATS: [(&[u8], &str); 5] = [
-    (b"PK\x03\x04", "a workbook or ZIP archive: save or extract it as CSV"),
-    (b"\xd0\xcf\x11\xe0", "an Excel workbook: save it as CSV"),
-    (b"\x1f\x8b", "compressed: pipe it through gunzip, and pass - as the file"),
-    (b"\xff\xfe\0\0", "UTF-32: convert it to UTF-8"),
-    (b"\0\0\xfe\xff", "UTF-32: convert it to UTF-8"),
-];
+/// The detector sees about this much of the words that are not ASCII.
+const SAMPLE_BYTES: usize = 64 << 10;
 
 /// Recognises UTF-8, UTF-16 and Western European text in Windows-1252.
 pub(super) fn detect(path: &Path) -> anyhow::Result<&'static Encoding> {
     let mut file = BufReader::new(File::open(path)?);
     let start = file.fill_buf()?;
-    if let Some((_, what)) = OTHER_FORMATS.iter().find(|(magic, _)| start.starts_with(magic)) {
-        bail!("the file is {what}");
-    }
+    let is_utf32 = matches!(start, [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..]);
+    ensure!(!is_utf32, "the file is UTF-32: convert it to UTF-8");
     if let Some((encoding, _)) = Encoding::for_bom(start) {
         return Ok(encoding);
     }
@@ -33,7 +29,7 @@ pub(super) fn detect(path: &Path) -> anyhow::Result<&'static Encoding> {
             return Ok(encoding);
         }
     }
-    let (mut block, mut line) = (Vec::new(), 1);
+    let (mut block, mut sample, mut line) = (Vec::new(), Vec::new(), 1);
     let (mut invalid_line, mut may_be_western) = (None, true);
     while file.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? > 0 {
         // End the block at a character boundary.
@@ -57,9 +53,45 @@ pub(super) fn detect(path: &Path) -> anyhow::Result<&'static Encoding> {
                 Pass --encoding, such as windows-1252, windows-1250, windows-1251 or shift_jis"
             );
         }
+        if invalid_line.is_some() && sample.len() < SAMPLE_BYTES {
+            sample.extend(words(&block).flat_map(|word| word.iter().chain(b" ")));
+        }
         block.clear();
     }
-    Ok(if invalid_line.is_some() { WINDOWS_1252 } else { UTF_8 })
+    let Some(line) = invalid_line else { return Ok(UTF_8) };
+    eprintln!("{}", describe_guess(line, &sample));
+    Ok(WINDOWS_1252)
+}
+
+/// Returns the words that are not ASCII.
+fn words(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let is_gap = |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphanumeric();
+    bytes.split(is_gap).filter(|word| !word.is_ascii())
+}
+
+/// Shows how Windows-1252 reads a word, and how a likelier encoding does. The detector only
+/// advises, because it often errs on a few names, and similar encodings differ in few letters.
+fn describe_guess(line: usize, sample: &[u8]) -> String {
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+    detector.feed(sample, true);
+    let likely = detector.guess(None, Utf8Detection::Deny);
+    let read = |encoding: &'static Encoding, word: &[u8]| {
+        shown(&encoding.decode_without_bom_handling(word).0)
+    };
+    let start = format!("line {line} is not UTF-8, so the file is read as windows-1252");
+    match words(sample).find(|word| read(likely, word) != read(WINDOWS_1252, word)) {
+        Some(word) => format!(
+            "warning: {start}, which gives {}. Pass --encoding {} if that should be {}, \
+            or --encoding windows-1252 to confirm",
+            read(WINDOWS_1252, word),
+            likely.name().to_lowercase(),
+            read(likely, word)
+        ),
+        None => format!(
+            "note: {start}, which gives {}; --encoding names another, such as windows-1250",
+            read(WINDOWS_1252, words(sample).next().unwrap_or_default())
+        ),
+    }
 }
 
 /// Other encodings, read as Windows-1252, give runs of accents or symbols inside words.

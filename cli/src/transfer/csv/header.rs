@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::{bail, ensure};
 
 use super::sample::{
-    column, is_evident_header, is_label, is_typed, labelled_columns, names_columns, values,
+    column, is_error, is_evident_header, is_label, is_typed, labelled_columns, names_columns,
+    values,
 };
 use crate::transfer::date::DateTime;
 use crate::transfer::names::Known;
@@ -28,6 +29,8 @@ pub(super) struct Header {
     pub has_units: bool,
     /// The headings include numbers or dates, so they might be data.
     pub is_typed: bool,
+    /// Only convention makes the row a header, so it might be data.
+    pub is_assumed: bool,
 }
 
 impl Header {
@@ -87,8 +90,9 @@ pub(super) fn detect(rows: &[Record], known: &Known) -> anyhow::Result<Header> {
         let is_plausible = known.is_empty()
             && !(0..first.width()).any(recurs)
             && !first.values().any(|text| text.contains('@') || text.contains("://"));
-        if is_evident_header(rows) || is_plausible || has_row_numbers(rows) {
-            return Ok(one_row);
+        let is_evident = is_evident_header(rows) || has_row_numbers(rows);
+        if is_evident || is_plausible {
+            return Ok(Header { is_assumed: !is_evident, ..one_row });
         }
     }
     bail!("line {} may be a header or data. Pass --header-rows 1 or --header-rows 0", first.line)
@@ -117,8 +121,7 @@ fn starts_with_subheader(rows: &[Record]) -> bool {
 fn has_spoiled_number(rows: &[Record]) -> bool {
     let is_spoiled = |at: usize| {
         let text = rows[0].field(at).text.trim();
-        let is_error = text == "#N/A" || text.starts_with('#') && text.ends_with(['!', '?']);
-        is_error || text.chars().filter(|c| c.is_numeric()).count() > 1
+        is_error(text) || text.chars().filter(|c| c.is_numeric()).count() > 1
     };
     let mut typed = (0..rows[0].width()).filter(|at| values(&rows[1..], *at).all(is_typed));
     rows[0].values().count() == rows[0].width() && typed.all(is_spoiled)
@@ -166,6 +169,17 @@ fn numbering_fits_data(rows: &[Record]) -> bool {
     let starts_group = keys[1] == 0 && keys.is_sorted();
     let recurs = rows[1..].iter().any(|row| row.values().eq(rows[0].values()));
     counts_rows || starts_group || recurs
+}
+
+/// Returns whether text of the first row recurs below it, as values do and headings do not.
+fn has_recurring_label(rows: &[Record]) -> bool {
+    let first = &rows[0];
+    // Files that were joined repeat their whole header.
+    let others = || rows.iter().filter(|row| !row.values().eq(first.values()));
+    (0..first.width()).any(|at| {
+        let text = first.field(at).text.trim();
+        is_label(text) && others().any(|row| row.field(at).text.trim() == text)
+    })
 }
 
 /// Decides on a first row with numbers or dates, which can be the headings of a pivot table or the
@@ -247,7 +261,7 @@ fn typed_first_row(rows: &[Record], known: &Known) -> Verdict {
         verdict => verdict,
     };
     match verdict {
-        Verdict::Data if is_labelled => Verdict::Unclear,
+        Verdict::Data if is_labelled && !has_recurring_label(rows) => Verdict::Unclear,
         verdict if known.is_empty() || verdict == Verdict::Data => verdict,
         // Numbers name no column of the table, so only the user can map them.
         _ => Verdict::Unclear,

@@ -13,7 +13,7 @@ use super::sample::names_columns;
 use super::{FENCE, SEPARATORS, encoding, titles};
 use crate::transfer::names::Known;
 use crate::transfer::number::{DecimalMark, Number};
-use crate::transfer::options::{Import, NO_SEPARATOR, has_extension};
+use crate::transfer::options::{Escapes, Import, NO_SEPARATOR, Quotes, has_extension};
 use crate::transfer::record::Record;
 
 const SAMPLE_ROWS: usize = 300;
@@ -26,6 +26,8 @@ pub(in crate::transfer) struct Layout {
     pub(super) header: Header,
     /// The table is enclosed in a Markdown code fence.
     pub(super) is_fenced: bool,
+    /// NULL is `\N`, and an empty field is the empty string.
+    pub(super) marks_nulls: bool,
     /// The line of a row of totals.
     pub total_line: Option<u64>,
     /// The fields that each row must have. Unnamed columns at the end are optional.
@@ -41,10 +43,13 @@ impl Layout {
         options: &Import,
         known: &Known,
     ) -> anyhow::Result<Layout> {
+        let marks_nulls = options.escapes == Some(Escapes::Backslash);
         let mut dialect = Dialect {
             encoding: options.encoding.map_or_else(|| encoding::detect(path), Ok)?,
             separator: NO_SEPARATOR,
             is_spaced: false,
+            has_quotes: options.quotes != Some(Quotes::None),
+            has_escapes: marks_nulls,
             skip_lines: options.skip_lines.unwrap_or(0),
         };
         let mut separator = options.separator;
@@ -77,6 +82,7 @@ impl Layout {
                 dialect,
                 header,
                 is_fenced,
+                marks_nulls,
                 total_line: None,
                 min_width,
                 headings,
@@ -106,7 +112,15 @@ impl Layout {
         };
         let min_width = if header_rows == 0 { first.width() } else { first.used_width() };
         let headings = (0..first.width()).map(heading).collect();
-        Ok(Layout { dialect, header: found, is_fenced, total_line: None, min_width, headings })
+        Ok(Layout {
+            dialect,
+            header: found,
+            is_fenced,
+            marks_nulls,
+            total_line: None,
+            min_width,
+            headings,
+        })
     }
 
     pub(in crate::transfer) fn has_header(&self) -> bool {

@@ -3,9 +3,11 @@
 //! The `csv` crate does not report whether a field was quoted, which distinguishes the empty string
 //! from NULL, and it accepts unclosed quotes. This module therefore has its own reader.
 
+pub(super) mod backslashes;
 mod encoding;
 mod header;
 pub(super) mod layout;
+mod quotes;
 mod reader;
 pub(super) mod rows;
 mod sample;
@@ -14,7 +16,5 @@ pub(super) mod writer;
 
 /// The separators that are detected.
 const SEPARATORS: [u8; 4] = *b",;\t|";
-/// The first field of an exported row that has only NULLs, which would otherwise be an empty row.
-const NULL_ROW: &str = "\\N";
 /// The line that Markdown puts around a table's text.
 const FENCE: &str = "```";

@@ -13,6 +13,8 @@ use crate::transfer::record::{MAX_RECORD_BYTES, Record, Tally};
 const BLOCK_BYTES: u64 = 64 << 10;
 /// The columns of a spreadsheet, which may pad its rows to that width.
 const MAX_FIELDS: usize = 16_384;
+const OTHER_QUOTING: &str =
+    "Pass --quotes none if the file has no quoting, or --escapes backslash if it writes \\\"";
 
 /// The error for a line with more than [`MAX_FIELDS`].
 #[derive(Debug)]
@@ -33,6 +35,10 @@ pub(super) struct Dialect {
     pub separator: u8,
     /// A space follows each separator.
     pub is_spaced: bool,
+    /// Double quotes may enclose a field.
+    pub has_quotes: bool,
+    /// A backslash starts an escape, within quotes too.
+    pub has_escapes: bool,
     pub skip_lines: u64,
 }
 
@@ -59,6 +65,20 @@ fn is_line_end(byte: u8) -> bool {
     matches!(byte, b'\n' | b'\r')
 }
 
+/// Returns the character that a backslash and a letter or digit stand for.
+pub(super) fn unescaped(byte: u8) -> Option<char> {
+    Some(match byte {
+        b'0' => '\0',
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        b'v' => '\u{b}',
+        _ => return None,
+    })
+}
+
 impl Reader {
     pub(super) fn open(path: &Path, dialect: Dialect) -> anyhow::Result<Reader> {
         let mut reader = Reader {
@@ -80,6 +100,11 @@ impl Reader {
             reader.read_line()?;
         }
         Ok(reader)
+    }
+
+    /// Returns the number of the next line.
+    pub(super) fn line(&self) -> u64 {
+        self.line
     }
 
     /// Reads a line without interpreting quotes.
@@ -127,21 +152,31 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads a field into `self.field`, and returns whether it was quoted.
+    /// Reads a field into `self.field`, and returns whether it was quoted or had an escape.
     fn read_field(&mut self) -> anyhow::Result<bool> {
         let (separator, opened) = (self.dialect.separator, self.line);
         let is_end = |byte| byte == separator || is_line_end(byte);
+        let Dialect { has_quotes, has_escapes, .. } = self.dialect;
+        let is_escape = |byte| has_escapes && byte == b'\\';
         self.field.clear();
         self.copy_until(|byte| byte != b' ' || byte == separator)?;
-        if !self.eat(b'"')? {
-            self.copy_until(is_end)?;
-            return Ok(false);
+        if !(has_quotes && self.eat(b'"')?) {
+            let mut is_literal = false;
+            loop {
+                self.copy_until(|byte| is_end(byte) || is_escape(byte))?;
+                if !(has_escapes && self.eat(b'\\')?) {
+                    return Ok(is_literal);
+                }
+                is_literal |= self.read_escape()?;
+            }
         }
         self.field.clear();
         loop {
-            self.copy_until(|byte| byte == b'"' || is_line_end(byte))?;
+            self.copy_until(|byte| byte == b'"' || is_line_end(byte) || is_escape(byte))?;
             if self.peek()?.is_none() {
-                bail!("the quote that opens on line {opened} is never closed");
+                bail!("the quote that opens on line {opened} is never closed. {OTHER_QUOTING}");
+            } else if self.eat(b'\\')? {
+                self.read_escape()?;
             } else if !self.eat(b'"')? {
                 let line_end = self.end_line()?;
                 self.field.push_str(line_end);
@@ -156,8 +191,39 @@ impl Reader {
         ensure!(
             self.peek()?.is_none_or(is_end),
             "line {opened} has text after a closing quote. \
-            Double the quotes inside values, or pass the right --separator"
+            Double the quotes inside values, or pass the right --separator. {OTHER_QUOTING}"
         );
+        Ok(true)
+    }
+
+    /// Reads what follows a backslash. Returns false for a marker, which stays as it is written.
+    fn read_escape(&mut self) -> anyhow::Result<bool> {
+        let line = self.line;
+        let byte = self.peek()?.with_context(|| format!("line {line} ends with a backslash"))?;
+        self.record_bytes += 1;
+        match byte {
+            // `\N` is NULL, and `\.` ends the data of a script.
+            b'N' | b'.' => {
+                self.field.push('\\');
+                return Ok(false);
+            }
+            b'\n' | b'\r' => {
+                let line_end = self.end_line()?;
+                self.field.push_str(line_end);
+            }
+            _ => {
+                // COPY and MySQL disagree about the other letters and digits.
+                let own = matches!(byte, b' ' | b'\t') || byte.is_ascii_punctuation();
+                let character = unescaped(byte).or(own.then_some(char::from(byte)));
+                self.field.push(character.with_context(|| {
+                    format!(
+                        "line {line} has a backslash that starts no known escape. \
+                        Pass --escapes none, with --null '\\N' if that marks NULL"
+                    )
+                })?);
+                self.at += 1;
+            }
+        }
         Ok(true)
     }
 

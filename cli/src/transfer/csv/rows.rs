@@ -5,12 +5,12 @@ use std::path::Path;
 
 use anyhow::ensure;
 
-use super::NULL_ROW;
 use super::layout::{Layout, is_fence};
+use super::quotes::StrayQuotes;
 use super::reader::Reader;
 use crate::transfer::number::{DecimalMark, Number};
 use crate::transfer::options::Import;
-use crate::transfer::record::{Record, Rows, Tally, counted};
+use crate::transfer::record::{NULL_MARKER, Record, Rows, Tally};
 
 const TOTAL_LABELS: [&str; 7] =
     ["total", "totals", "grand total", "sum", "summe", "gesamt", "totale"];
@@ -24,6 +24,7 @@ pub(in crate::transfer) struct CsvRows<'a> {
     file_bytes: u64,
     empty: Tally,
     fences: Tally,
+    quotes: StrayQuotes,
     /// The line of the row of units.
     units_line: Option<u64>,
 }
@@ -43,8 +44,18 @@ impl<'a> CsvRows<'a> {
         }
         let units_line = layout.header.has_units.then_some(record.line);
         let (ahead, fences) = (VecDeque::new(), Tally::default());
-        let file_bytes = path.metadata()?.len();
-        Ok(CsvRows { reader, layout, options, ahead, file_bytes, empty, fences, units_line })
+        let (file_bytes, quotes) = (path.metadata()?.len(), StrayQuotes::default());
+        Ok(CsvRows {
+            reader,
+            layout,
+            options,
+            ahead,
+            file_bytes,
+            empty,
+            fences,
+            quotes,
+            units_line,
+        })
     }
 }
 
@@ -59,6 +70,9 @@ impl Rows for CsvRows<'_> {
             } else if record.is_blank() && !self.options.keep_empty_rows {
                 self.empty.add(record.line);
             } else if self.layout.total_line != Some(record.line) {
+                if self.options.quotes.is_none() {
+                    self.quotes.add(record, self.reader.line() > record.line + 1, self.layout);
+                }
                 self.ahead.push_back(std::mem::take(record));
             }
         }
@@ -67,14 +81,18 @@ impl Rows for CsvRows<'_> {
         ensure!(
             found >= self.layout.min_width || record.is_blank(),
             "line {line} has {found} of {expected} fields. \
-            Complete it, or pass --footer-rows to leave out notes below the table"
+            Complete it, or pass --footer-rows to leave out notes below the table{}",
+            other_cause(record)
         );
         ensure!(
             record.used_width() <= expected,
             "line {line} has {found} fields instead of {expected}. \
-            Quote values that contain the separator, or pass the right --separator"
+            Quote values that contain the separator, or pass the right --separator{}",
+            other_cause(record)
         );
-        if record.field(0).text == NULL_ROW
+        if self.layout.marks_nulls && !record.is_blank() {
+            record.mark_nulls(NULL_MARKER);
+        } else if record.field(0).text == NULL_MARKER
             && record.used_width() == 1
             && record.fields().all(|field| !field.is_quoted)
         {
@@ -87,7 +105,7 @@ impl Rows for CsvRows<'_> {
         (self.reader.bytes_read, self.file_bytes)
     }
 
-    fn skipped(&self) -> Vec<String> {
+    fn notes(&self) -> Vec<String> {
         let one = |line: Option<u64>| Tally {
             count: line.iter().count() as u64,
             first_line: line.unwrap_or(0),
@@ -96,12 +114,18 @@ impl Rows for CsvRows<'_> {
         let first_line = self.ahead.front().map_or(0, |row| row.line);
         let footer = Tally { count: self.ahead.len() as u64, first_line };
         let typed_header = self.layout.header.is_typed.then_some(above.count + 1);
+        let assumed_header = self.layout.header.is_assumed.then_some(above.count + 1);
         let reasons = [
             (above, "line", "above the table; --skip-lines sets their number"),
             (
                 one(typed_header),
                 "row",
                 "of numbers or dates as headings; --header-rows 0 imports it",
+            ),
+            (
+                one(assumed_header),
+                "row",
+                "of text as headings, although it may be data; --header-rows 0 imports it",
             ),
             (one(self.units_line), "row", "of units; --header-rows 1 imports it"),
             (self.empty, "row", "without values; --keep-empty-rows imports them as NULLs"),
@@ -110,11 +134,22 @@ impl Rows for CsvRows<'_> {
             (self.fences, "line", "with a code fence"),
             (self.reader.padded, "run", "of NUL characters at the end of a value"),
         ];
-        let describe = |(Tally { count, first_line }, noun, reason): (Tally, &str, &str)| {
-            let from = if count == 1 { "line" } else { "the first on line" };
-            format!("skipped {} ({from} {first_line}) {reason}", counted(count, noun))
+        let describe = |(tally, noun, reason): (Tally, &str, &str)| {
+            format!("skipped {} {reason}", tally.of(noun))
         };
-        reasons.into_iter().filter(|(tally, ..)| tally.count > 0).map(describe).collect()
+        let skipped = reasons.into_iter().filter(|(tally, ..)| tally.count > 0).map(describe);
+        skipped.chain(self.quotes.notes()).collect()
+    }
+}
+
+/// Names a convention that may explain why a row has the wrong number of fields.
+fn other_cause(row: &Record) -> &'static str {
+    if row.fields().any(|field| field.text.ends_with('\\')) {
+        ". If backslashes escape separators and line breaks, pass --escapes backslash"
+    } else if row.fields().any(|field| field.text.contains(['\n', '\r', '\t'])) {
+        ". If the file has no quoting, pass --quotes none"
+    } else {
+        ""
     }
 }
 

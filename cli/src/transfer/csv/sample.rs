@@ -7,7 +7,17 @@ use crate::transfer::profile;
 use crate::transfer::record::Record;
 
 /// Values that say nothing about a column's type.
-const PLACEHOLDERS: [&str; 8] = ["", "-", "na", "n/a", "#n/a", "null", "none", "\\N"];
+const PLACEHOLDERS: [&str; 11] =
+    ["", "-", "?", ".", "na", "n/a", "n.a.", "#n/a", "null", "none", "\\N"];
+
+pub(super) fn is_placeholder(text: &str) -> bool {
+    PLACEHOLDERS.iter().any(|placeholder| text.eq_ignore_ascii_case(placeholder))
+}
+
+/// Returns whether a value is a spreadsheet's error, such as `#DIV/0!`.
+pub(super) fn is_error(text: &str) -> bool {
+    text == "#N/A" || text.starts_with('#') && text.ends_with(['!', '?'])
+}
 
 pub(super) fn is_typed(text: &str) -> bool {
     Number::parse_any(text).is_some()
@@ -16,9 +26,7 @@ pub(super) fn is_typed(text: &str) -> bool {
 }
 
 pub(super) fn is_label(text: &str) -> bool {
-    !is_typed(text)
-        && !number::is_special(text)
-        && !PLACEHOLDERS.iter().any(|placeholder| text.eq_ignore_ascii_case(placeholder))
+    !is_typed(text) && !number::is_special(text) && !is_placeholder(text)
 }
 
 pub(super) fn column(rows: &[Record], index: usize) -> impl Iterator<Item = &str> {
@@ -35,7 +43,8 @@ pub(super) fn labelled_columns(rows: &[Record]) -> usize {
     let is_labelled = |at: &usize| {
         let count =
             |test: fn(&str) -> bool| column(&rows[1..], *at).filter(|text| test(text)).count();
-        is_label(rows[0].field(*at).text.trim()) && count(is_typed) > 2 * count(is_label)
+        let heading = rows[0].field(*at).text.trim();
+        is_label(heading) && !is_error(heading) && count(is_typed) > 2 * count(is_label)
     };
     (0..rows[0].width()).filter(is_labelled).count()
 }

@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
-use super::{NULL_ROW, SEPARATORS};
+use super::SEPARATORS;
 use crate::client::Column;
 use crate::transfer::connection::oid;
 use crate::transfer::options::{Export, has_extension};
-use crate::transfer::record::Record;
+use crate::transfer::record::{NULL_MARKER, Record};
 
 pub(in crate::transfer) struct CsvWriter<W> {
     out: W,
@@ -37,7 +37,7 @@ impl<W: Write> CsvWriter<W> {
     /// Writes a row whose NULLs are its unquoted fields.
     pub(in crate::transfer) fn write(&mut self, row: &Record) -> io::Result<()> {
         if row.is_blank() {
-            self.out.write_all(NULL_ROW.as_bytes())?;
+            self.out.write_all(NULL_MARKER.as_bytes())?;
         }
         for (at, field) in row.fields().enumerate() {
             if at > 0 {
@@ -65,7 +65,7 @@ impl<W: Write> CsvWriter<W> {
                 || matches!(byte, b'"' | b'\r' | b'\n')
                 || SEPARATORS.contains(&byte)
         };
-        if matches!(text, "" | NULL_ROW | "\\.")
+        if matches!(text, "" | NULL_MARKER | "\\.")
             || text.trim().len() < text.len()
             || text.starts_with('\u{feff}')
             || text.bytes().any(is_special)

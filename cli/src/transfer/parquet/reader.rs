@@ -183,7 +183,7 @@ impl Rows for ParquetRows<'_> {
         (self.rows_read, self.footer.metadata.metadata().file_metadata().num_rows().unsigned_abs())
     }
 
-    fn skipped(&self) -> Vec<String> {
+    fn notes(&self) -> Vec<String> {
         let describe = |(index, Tally { count, first_line }): (&usize, &Tally)| {
             let (name, values) =
                 (shown(&self.footer.columns[*index].name), counted(*count, "value"));

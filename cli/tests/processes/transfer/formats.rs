@@ -1,0 +1,68 @@
+//! A file in a format that a command does not read is refused by name.
+
+use super::Fixture;
+
+#[test]
+fn import_names_other_formats() {
+    let fixture = Fixture::new();
+    let utf16: Vec<u8> = "\u{feff}{\"a\":1}".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let cases: [(&[u8], &str); 14] = [
+        (b"{\"a\":\"x\"}\n{\"a\":\"y\"}\n", "is JSON Lines,"),
+        (b"{\"a\": NaN, \"b\": 2}\r\n\r\n{\"a\": 3, \"b\": 4}\r\n", "is JSON Lines,"),
+        (b"[1,2]\n[3,4]\n", "is JSON Lines,"),
+        (b"[{\"a\":1},{\"a\":2}]", "is JSON,"),
+        (b"\xef\xbb\xbf[\n  1,\n  2\n]\n", "is JSON,"),
+        (&utf16, "is JSON,"),
+        (b"<?xml version='1.0'?>\n<a>\n</a>\n", "is XML,"),
+        (b"<TABLE>\n<tr><td>1</td></tr>\n", "is HTML,"),
+        (b"| a | b |\n|---|---|\n| x | y |\n", "Markdown"),
+        (b"--\n-- PostgreSQL database dump\n--\n", "meridian sql -f"),
+        (b"SQLite format 3\0\x10\0", "SQLite"),
+        (b"PGDMP\x01\x0e\0\x04", "pg_restore"),
+        (b"\x1f\x8b\x08\0", "gzip"),
+        (b"\x28\xb5\x2f\xfd\x04", "zstd"),
+    ];
+    for (file, name) in cases {
+        let error = fixture.import("t", file, "").unwrap_err();
+        assert!(error.contains(name), "{}\n{error}", file.escape_ascii());
+    }
+    assert_eq!(fixture.node.sql("SELECT to_regclass('t')"), "NULL\n");
+}
+
+#[test]
+fn csv_that_resembles_another_format_still_loads() {
+    let fixture = Fixture::new();
+    for (number, (file, flags, rows)) in [
+        ("[id],[n]\n1,2\n", "", 1),
+        ("{\"a\":1}\t5\n{\"a\":2}\t7\n", "", 2),
+        ("[2024]\nid,n\n1,2\n3,4\n", "", 2),
+        ("PGDMP,n\nx,2\n", "", 1),
+        ("{\"a\":1}\n{\"a\":2}\n", "--format csv", 1),
+        ("{\"a\":1}\n{\"a\":2}\n", "--header-rows 0", 2),
+        ("{\"a\":1,\"b\":2}\n{\"a\":3,\"b\":4}\n", "--separator none --header-rows 0", 2),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let table = format!("t{number}");
+        let notes = fixture.notes(&table, file.as_bytes(), flags);
+        assert_eq!(notes.contains("looks like JSON Lines"), flags.contains("--header"), "{notes}");
+        assert_eq!(fixture.rows(&table).lines().count(), rows, "{file}");
+    }
+}
+
+#[test]
+fn a_script_that_is_an_archive_is_named() {
+    let fixture = Fixture::new();
+    let tar = [&b"toc.dat"[..], &[0; 250], b"ustar\x0000"].concat();
+    let cases: [(&[u8], &str); 3] = [
+        (b"PGDMP\x01\x0e\0\x04\x08\x01", "pg_dump archive in custom format"),
+        (&tar, "pg_restore"),
+        (b"\x1f\x8b\x08\0", "gzip -dc"),
+    ];
+    for (file, name) in cases {
+        std::fs::write(fixture.directory.path().join("dump"), file).unwrap();
+        let error = fixture.run("sql -f dump", &[]).unwrap_err();
+        assert!(error.contains(name) && error.contains("not an SQL script"), "{error}");
+    }
+}
