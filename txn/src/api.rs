@@ -734,6 +734,9 @@ pub struct Refresh {
     /// The fence is new. The response is `skipped` if the key has no row, and so needs none.
     #[prost(bool, tag = "813")]
     pub sets_fence: bool,
+    /// The span is a locked row, and only its deletion counts as a change. Requires `Gate::MovedRows`.
+    #[prost(bool, tag = "814")]
+    pub only_deletions: bool,
 }
 
 /// Reads a span's committed changes. No further commit can occur there at or below the response's

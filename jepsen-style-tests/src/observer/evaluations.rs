@@ -192,7 +192,8 @@ fn answered(
             }
             note_read(model, id, ts, (key, end));
         }
-        RequestKind::Refresh(refresh) => {
+        // A search for deletions admits updates, and records no read.
+        RequestKind::Refresh(refresh) if !refresh.only_deletions => {
             let span = (&refresh.span.start[..], &refresh.span.end[..]);
             let mut follows_proposal = false;
             // A former leaseholder may answer a duplicate after its transaction has committed at

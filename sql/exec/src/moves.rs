@@ -15,6 +15,8 @@
 //!   the transaction's other new rows stay hidden. It deletes the marker of that key's marker. Only a
 //!   statement that can restart checks those, because any other would fail. Its first restart
 //!   releases its locks, because it has not selected the key's new row.
+//! - MOVES-6. A row that takes a key which an earlier transaction has deleted has no marker. The
+//!   statement finds the deletion among the key's versions instead, and restarts as under MOVES-5.
 
 use std::ops::Range;
 
@@ -25,6 +27,7 @@ use sql_rows::{OrSql, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::{Isolation, Txn, TxnError};
+use txn::rows::Rows;
 use txn::version::Gate;
 
 use crate::context::Run;
@@ -69,14 +72,31 @@ fn checks_reuse(run: &Run<'_>) -> bool {
     has_markers(run.txn) && run.ctx.may_restart && !run.shared.is_streaming()
 }
 
-/// Enforces MOVES-5 alone, for changed rows that a statement has looked up by their keys. One that
-/// reads nothing else may as well have begun after its wait.
+/// Enforces only MOVES-5 and MOVES-6, for changed rows that a statement has looked up by their keys.
+/// One that reads nothing else may as well have begun after its wait.
 pub(crate) async fn check_reuse(keys: &[Bytes], lock: RowLock, run: &mut Run<'_>) -> SqlResult<()> {
     let is_needed = checks_reuse(run) && !run.shared.is_single_read && !keys.is_empty();
     let Some(since) = selected_at(lock, run).filter(|_| is_needed) else { return Ok(()) };
     let markers = keys.iter().filter_map(|key| marker(&marker(key)?));
     let spans = markers.map(|key| key.clone()..row::after(&key)).collect();
-    forbid_reuse(spans, since, run).await.or_sql()
+    forbid_reuse(spans, since, run).await.or_sql()?;
+    forbid_reinsertion(keys.to_vec(), since, run).await.or_sql()
+}
+
+/// Enforces MOVES-6 for the keys of locked rows.
+async fn forbid_reinsertion(
+    keys: Vec<Bytes>,
+    since: Timestamp,
+    run: &mut Run<'_>,
+) -> Result<(), TxnError> {
+    if keys.is_empty() || !checks_reuse(run) || run.shared.is_single_read {
+        return Ok(());
+    }
+    let checked = run.txn.ensure_undeleted(keys, since).await;
+    if checked.is_err() && may_release(run) {
+        run.txn.release_at_restart();
+    }
+    checked
 }
 
 /// Fails if spans of the markers of MOVES-5 have changed since a timestamp.
@@ -193,12 +213,15 @@ pub(crate) async fn check_keys(
         keys.iter().zip(values).filter(|it| it.1.is_none()).map(|it| it.0.clone()).collect()
     };
     let spans = checked.iter().map(|key| key.clone()..row::after(key)).collect();
-    check_markers(spans, since, run).await
+    check_markers(spans, since, run).await?;
+    let found = keys.iter().zip(values).filter(|it| it.1.is_some()).map(|it| it.0.clone());
+    forbid_reinsertion(found.collect(), since, run).await
 }
 
-/// Enforces MOVES-2 for a span of a primary index whose rows have just been locked.
+/// Enforces MOVES-2 for a span of a primary index whose `rows` have just been locked.
 pub(crate) async fn check_span(
     span: Range<Bytes>,
+    rows: &Rows,
     lock: RowLock,
     run: &mut Run<'_>,
 ) -> Result<(), TxnError> {
@@ -206,5 +229,7 @@ pub(crate) async fn check_span(
         return Ok(());
     };
     let (Some(start), Some(end)) = (marker(&span.start), marker(&span.end)) else { return Ok(()) };
-    check_markers(std::iter::once(start..end).collect(), since, run).await
+    check_markers(std::iter::once(start..end).collect(), since, run).await?;
+    let keys = rows.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+    forbid_reinsertion(keys, since, run).await
 }

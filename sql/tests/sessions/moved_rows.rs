@@ -86,3 +86,64 @@ async fn a_restarted_statement_fires_each_deferred_trigger_once() {
         assert_eq!(first(b, "select v from u").await, "1", "{restarted}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_a_third_transaction_inserts_again_is_no_update() {
+    let node = engine(&LocalCluster::new());
+    let [holder, other, waiter] = &mut *Box::new([(); 3].map(|()| session(&node)));
+    let tables = "create table t (id int primary key, k int, n int); create index on t (k);
+        create table s (id int, x int); insert into s values (1, 0), (2, 0)";
+    ok(other, tables).await;
+    ok(waiter, "set default_transaction_isolation = 'read committed'").await;
+    let sum = "n + (select max(x) from s)";
+    // A statement that took the new row for an update would add the old `x` to it.
+    for write in [
+        format!("update t set n = {sum}"),
+        format!("update t set n = {sum} where n >= 0"),
+        format!("update t set n = {sum} where k = 0"),
+        format!("update t set n = {sum} where id in (1, 2)"),
+        "update t set n = n + x from s where s.id = t.id".to_owned(),
+        "merge into t using s on s.id = t.id when matched then update set n = n + x".to_owned(),
+    ] {
+        for (change, expected) in [
+            (["delete from t where id = 2", "insert into t values (2, 0, 10)"], "12"),
+            (["update t set n = 5 where id = 2", "update t set n = 10 where id = 2"], "11"),
+        ] {
+            ok(other, "delete from t; update s set x = 1").await;
+            ok(other, "insert into t values (1, 0, 0), (2, 0, 0)").await;
+            ok(holder, "begin; select from t where id = 1 for update").await;
+            let replace = async {
+                pause(100).await;
+                ok(other, change[0]).await;
+                ok(other, &format!("{}; update s set x = 2", change[1])).await;
+                ok(holder, "commit").await
+            };
+            tokio::join!(Box::pin(ok(waiter, &write)), Box::pin(replace));
+            let found = first(waiter, "select n from t where id = 2").await;
+            assert_eq!(found, expected, "{write} beside {change:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_that_waits_behind_a_delete_and_an_insert_restarts() {
+    let node = engine(&LocalCluster::new());
+    let [deleter, inserter, waiter] = &mut *Box::new([(); 3].map(|()| session(&node)));
+    ok(deleter, "create table t (id int primary key, n int); create table s (x int)").await;
+    ok(deleter, "insert into t values (1, 0); insert into s values (1)").await;
+    for client in [&mut *deleter, &mut *inserter, &mut *waiter] {
+        ok(client, "begin isolation level read committed").await;
+    }
+    ok(deleter, "delete from t").await;
+    let insert = ok(inserter, "insert into t values (1, 10); update s set x = 2; commit");
+    let update = async {
+        pause(100).await;
+        ok(waiter, "update t set n = n + (select x from s) where id = 1").await
+    };
+    let commit = async {
+        pause(200).await;
+        ok(deleter, "commit").await
+    };
+    tokio::join!(Box::pin(insert), Box::pin(update), Box::pin(commit));
+    assert_eq!(first(waiter, "select n from t").await, "12");
+}

@@ -90,6 +90,7 @@ impl Grant {
             is_kept: false,
             fenced_at: self.fenced_at,
             sets_fence: false,
+            only_deletions: false,
             lock: Some(LockMode { replicated, ..lock.mode(self.number, Replication::Async) }),
         }
     }

@@ -163,6 +163,20 @@ pub(crate) fn versions_above(
     Ok(above)
 }
 
+/// Returns whether a key has a stored deletion in `(after, at_most]`, even under later versions.
+pub(crate) fn was_deleted(
+    snapshot: &RangeSnapshot,
+    key: &[u8],
+    after: Timestamp,
+    at_most: Timestamp,
+) -> Result<bool, EngineError> {
+    let Some(newest) = newest(snapshot, key)? else { return Ok(false) };
+    let range_tombstones = RangeTombstones::over_key(snapshot, key)?;
+    let ends_search = |version: &Version| version.ts <= after || version.value.is_none();
+    let found = find(snapshot, key, newest, range_tombstones.of(key), at_most, ends_search)?;
+    Ok(found.is_some_and(|version| version.ts > after))
+}
+
 /// Returns the highest version or range tombstone timestamp in a half-open span. Stops with a
 /// resume key after `most` keys.
 pub(crate) fn newest_ts_of_span(

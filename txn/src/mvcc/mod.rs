@@ -40,6 +40,7 @@ pub use intent::Intent;
 pub use layout::Order;
 pub(crate) use layout::{
     erased_at, has_older, newest, newest_ts_of_span, put as put_version_over, versions_above,
+    was_deleted,
 };
 pub(crate) use merge::find_each;
 pub use range_tombstone::RangeTombstone;

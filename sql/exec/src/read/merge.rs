@@ -51,7 +51,7 @@ pub(crate) async fn page_of(
             let ts = run.txn.read_ts().max(run.txn.snapshot_ts().unwrap_or_default());
             run.shared.examined.note(ts, covered.clone());
         }
-        moves::check_span(covered, lock, run).await.or_sql()?;
+        moves::check_span(covered, &rows, lock, run).await.or_sql()?;
     }
     Ok((rows, rest.filter(|rest| rest.start < rest.end)))
 }

@@ -41,6 +41,9 @@ impl Command for Refresh {
                 false => self.lock_again(evaluation, mode),
             };
         }
+        if self.only_deletions {
+            return self.forbid_deletion(evaluation).map(|()| Response::default());
+        }
         // After a lost FOR KEY SHARE lock, later writes conflict too
         // (ISOLATION-5).
         let is_lost = self.is_kept
@@ -57,6 +60,17 @@ impl Command for Refresh {
 }
 
 impl Refresh {
+    /// Fails if the row was deleted since `from_ts`. Intents do not matter, because the row exists and
+    /// an intent is its newest version (MVCC-1). The locking read is already in the timestamp cache.
+    fn forbid_deletion(&self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
+        let (key, from) = (&self.span.start, Timestamp::from_raw(self.from_ts));
+        if mvcc::was_deleted(&evaluation.eval.snapshot, key, from, evaluation.read_ts)? {
+            let message = "concurrent transactions have deleted a row and inserted its key again";
+            return Err(refresh_failed(evaluation.server, key, message));
+        }
+        Ok(())
+    }
+
     /// Enforces FENCE-2. A stored lock does not show whether it is a fence.
     fn keep_without_lock(&self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
         let (txn, key, locks) = (evaluation.txn()?, &self.span.start, &evaluation.server.locks);
