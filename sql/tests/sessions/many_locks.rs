@@ -458,19 +458,28 @@ async fn a_locking_scan_sees_all_or_none_of_a_commit_between_its_pages() {
     let tables = "create table t (part int, n int) partition by list (part);
         create table t1 partition of t for values in (1); create table t2 partition of t default";
     ok(writer, tables).await;
-    ok(writer, "insert into t values (1, 1), (1, 2), (2, 3)").await;
+    let function = "create function remove() returns int language plpgsql as $$ declare c int;
+        begin delete from t where n in (1, 4); get diagnostics c = row_count; return c; end $$";
+    ok(writer, function).await;
     ok(scanner, "set default_transaction_isolation = 'read committed'").await;
-    ok(holder, "begin isolation level read committed; select from t where n = 1 for update").await;
-    ok(writer, "begin isolation level read committed; update t set n = 4 where n > 1").await;
-    pause(100).await;
-    let delete = ok(scanner, "delete from t where n in (1, 4)");
-    let commit = async {
+    for (scan, results) in [
+        ("delete from t where n in (1, 4)", ["DELETE 1", "DELETE 3"]),
+        ("select remove()", ["1,SELECT 1", "3,SELECT 1"]),
+        ("select n from t where n in (1, 4) for update", ["1,SELECT 1", "1,4,4,SELECT 3"]),
+    ] {
+        ok(writer, "delete from t; insert into t values (1, 1), (1, 2), (2, 3)").await;
+        ok(holder, "begin isolation level read committed").await;
+        ok(holder, "select from t where n = 1 for update").await;
+        ok(writer, "begin isolation level read committed; update t set n = 4 where n > 1").await;
         pause(100).await;
-        ok(writer, "commit").await;
-        ok(holder, "commit").await
-    };
-    let tag = tokio::join!(Box::pin(delete), Box::pin(commit)).0;
-    assert!(tag == ["DELETE 1"] || tag == ["DELETE 3"], "{tag:?}");
+        let commit = async {
+            pause(100).await;
+            ok(writer, "commit").await;
+            ok(holder, "commit").await
+        };
+        let result = tokio::join!(Box::pin(ok(scanner, scan)), Box::pin(commit)).0.join(",");
+        assert!(results.contains(&result.as_str()), "{scan}: {result}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

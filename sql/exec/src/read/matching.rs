@@ -209,7 +209,7 @@ impl<'n> Matcher<'n> {
             let (mut page, mut has_more) = candidates.peek(page_size, self.lock, run).await?;
             recheck::keep_snapshot(snapshot, run)?;
             if watches && run.txn.snapshot_ts() != snapshot {
-                recheck::check_examined(run).await?;
+                recheck::check_advance(snapshot, run).await?;
                 // The page's first ranges may have answered at the earlier timestamp.
                 snapshot = run.txn.snapshot_ts();
                 (page, has_more) = candidates.peek(page_size, self.lock, run).await?;

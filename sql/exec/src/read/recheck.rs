@@ -14,7 +14,9 @@
 //! - RECHECK-6. The stored writes of a transaction that the statement has waited for can be uncertain.
 //!   If a later page advances the snapshot, the statement restarts, because it would see only some.
 //! - RECHECK-7. When the snapshot advances, the pages that locking scans have examined must be
-//!   unchanged, or the statement restarts.
+//!   unchanged, or the statement restarts. A function's statement, or one that has produced rows,
+//!   checks this only if a page meets an uncertain version. A plain scan fails there too, so its
+//!   client can still restart it (CERTAINTY-2).
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -54,7 +56,7 @@ pub(super) fn watches_pages(lock: sql_plan::RowLock, run: &Run<'_>) -> bool {
     run.txn.has_snapshot()
         && !run.shared.is_single_read
         && lock.policy != WaitPolicy::Skip
-        && may_restart(run)
+        && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS
 }
 
 /// Enforces RECHECK-7. Call before the statement returns rows or ends.
@@ -64,6 +66,18 @@ pub(crate) async fn check_examined(run: &mut Run<'_>) -> SqlResult<()> {
     if now <= since || !may_restart(run) {
         return Ok(());
     }
+    validate_examined(since, now, run).await
+}
+
+/// Enforces RECHECK-7 after the read of a page has advanced the snapshot from `before`.
+pub(super) async fn check_advance(before: Option<Timestamp>, run: &mut Run<'_>) -> SqlResult<()> {
+    match before.zip(run.txn.snapshot_ts()).filter(|_| !may_restart(run)) {
+        Some((before, now)) if before < now => validate_examined(before, now, run).await,
+        _ => check_examined(run).await,
+    }
+}
+
+async fn validate_examined(since: Timestamp, now: Timestamp, run: &mut Run<'_>) -> SqlResult<()> {
     let spans = run.shared.examined.advance(now).ok_or_else(store::restart_error)?;
     run.txn.ensure_unchanged(spans, since, now).await.or_sql()
 }
