@@ -61,8 +61,7 @@ pub(super) const DEFAULT_KEYS: usize = 256_000;
 const RESERVE_SHARE: usize = 8;
 /// An eviction passes over a whole shard, so it waits until it may free one key in this many.
 const EVICTION_SHARE: usize = 32;
-/// Maximum savepoint numbers per lock. Beyond this, a lock is released only when the transaction
-/// ends, or slightly early.
+/// Maximum savepoint numbers per lock. Beyond this, it forgets one that an earlier number covers.
 const MAX_NUMBERS: usize = 16;
 /// Maximum number of earlier waiters reported as blocking a request.
 const MAX_BEFORE: usize = 16;
@@ -556,8 +555,13 @@ impl Holder {
             _ => self.locks.insert(at, (number, strength)),
         }
         if self.locks.len() > MAX_NUMBERS {
-            // Fold two numbers into the later one, which keeps the stronger lock.
-            let (_, weakened) = self.locks.remove(MAX_NUMBERS - 1);
+            // A rollback of the last number must release no earlier grant (LOCK-TABLE-7). There are
+            // only four strengths, so some number repeats what an earlier one holds.
+            let locks = &self.locks;
+            let is_covered = |at: &usize| locks[..*at].iter().any(|it| it.1 <= locks[*at].1);
+            let covered = (0..MAX_NUMBERS).rfind(is_covered).unwrap_or(MAX_NUMBERS - 1);
+            // A delayed rollback may yet release that earlier number.
+            let (_, weakened) = self.locks.remove(covered);
             let last = self.locks.last_mut().expect("locks exceeds MAX_NUMBERS");
             last.1 = last.1.min(weakened);
         }
@@ -766,6 +770,19 @@ mod tests {
         let place = table.enqueue(&key, &txn(2), Some(NoKeyUpdate), None);
         let blocked = table.block(&place, &txn(2).id).expect("it is behind the other one");
         assert!(blocked.before.is_empty());
+    }
+
+    #[test]
+    fn a_rollback_keeps_the_stronger_lock_of_an_outer_savepoint_among_many() {
+        let (table, key) = (LockTable::default(), Bytes::from_static(b"k"));
+        let outer = u32::try_from(MAX_NUMBERS).unwrap();
+        (1..outer).for_each(|number| acquire(&table, &key, 1, number, KeyShare));
+        acquire(&table, &key, 1, outer, Update);
+        acquire(&table, &key, 1, outer + 1, KeyShare);
+        for (first, is_free) in [(outer + 1, false), (outer, true)] {
+            table.roll_back(&key, &txn(1).id, LockNumbers { first, last: outer + 1 });
+            assert_eq!(table.admits(&key, &txn(2).id, NoKeyUpdate, None), is_free);
+        }
     }
 
     #[test]
