@@ -2,6 +2,7 @@
 
 mod catalog;
 mod conditions;
+mod guards;
 mod long_lists;
 mod partial;
 mod plans;

@@ -4,7 +4,8 @@
 //! barrier below which these rules could move nothing unsafe is removed before them, so that a
 //! table with policies gets the plans of one without. The others stay until the joins are planned.
 
-use sql_plan::Node;
+use sql_plan::{Expr, Node};
+use sql_values::types::{Form, SqlType};
 
 use super::facts::Facts;
 use super::over_inputs;
@@ -16,6 +17,18 @@ enum Incoming {
     Nothing,
     Leakproof,
     Unsafe,
+}
+
+/// True if a condition may be evaluated for the rows that a barrier hides.
+pub(super) fn may_pass(expr: &Expr, facts: &Facts<'_>) -> bool {
+    // Records of two types fail to compare only if their first fields are equal.
+    let mut first = None;
+    let mut may_mismatch = |part: &Expr| {
+        let ty = part.ty().element().unwrap_or(part.ty()).underlying();
+        ty.form() == Form::Record && (ty == SqlType::Record || *first.get_or_insert(ty) != ty)
+    };
+    is_leakproof(expr, facts.functions, facts.catalog)
+        && (!expr.any(&mut may_mismatch) || expr.slots().is_empty())
 }
 
 /// Removes the barriers that protect against nothing. Predicate pushdown must have run.
@@ -42,7 +55,7 @@ fn remove_below(node: Node, mut incoming: Incoming, facts: &Facts<'_>) -> Node {
 
 fn of_exprs(node: &Node, facts: &Facts<'_>) -> Incoming {
     let mut is_safe = true;
-    node.exprs(&mut |expr| is_safe = is_safe && is_leakproof(expr, facts.functions, facts.catalog));
+    node.exprs(&mut |expr| is_safe = is_safe && may_pass(expr, facts));
     if is_safe { Incoming::Leakproof } else { Incoming::Unsafe }
 }
 

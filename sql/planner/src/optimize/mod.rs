@@ -58,6 +58,7 @@ mod span;
 mod statistics;
 mod steering;
 mod subquery;
+mod tested;
 mod unmapped;
 mod unread;
 mod unused_join;

@@ -15,7 +15,7 @@
 use sql_plan::{Expr, JoinKind, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
 
-use super::facts::{Facts, add_outer_level, slots};
+use super::facts::{Facts, add_outer_level, conjuncts_of, slots};
 use super::properties::{is_reorderable, is_unique};
 use super::pushdown::push;
 use super::subquery::{may_be_key, needs_first_rows};
@@ -36,7 +36,7 @@ pub(super) fn hoist(node: Node, facts: &Facts<'_>) -> Node {
     }
     let (mut page, mut values) = (add_outer_level(grow_stack(|| node.clone())), Vec::new());
     if let Some(node::Filter { input, predicate }) = filter_below(&mut page) {
-        take_bounds(predicate, false, input, &mut values, facts);
+        take_bounds(predicate, node.contains(&may_skip_input), input, &mut values, facts);
     }
     if values.is_empty() {
         return node;
@@ -51,6 +51,19 @@ pub(super) fn hoist(node: Node, facts: &Facts<'_>) -> Node {
     });
     let exprs = slots(&both).split_off(count);
     Node::Project(node::Project { input: Box::new(both), exprs })
+}
+
+/// True for a LIMIT 0, and for a filter with a condition that is tested before any row is read.
+fn may_skip_input(node: &Node) -> bool {
+    match node {
+        Node::Limit(limit) => {
+            matches!(&limit.limit, Some(Expr::Const(rows, _)) if rows.as_i64() == Some(0))
+        }
+        Node::Filter(filter) => {
+            conjuncts_of(&filter.predicate).iter().any(|it| it.slots().is_empty())
+        }
+        _ => false,
+    }
 }
 
 fn filter_below(node: &mut Node) -> Option<&mut node::Filter> {

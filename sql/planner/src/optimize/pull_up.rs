@@ -14,12 +14,26 @@ use super::properties::is_reorderable;
 use super::pushdown::{MAX_SUBSTITUTED, substitute};
 use super::subquery::{beside, free, refers_out};
 use super::take;
+use super::tested::Tested;
 use crate::bind::is_leakproof;
 
 /// Applies the rule from the inputs up, to a plan that locks no rows.
 pub(super) fn subqueries(node: Node, facts: &Facts<'_>) -> Node {
-    let mut node = super::over_inputs(node, &mut |input| subqueries(input, facts));
+    if !node.contains(&|node| matches!(node, Node::Apply(_) | Node::Join(_))) {
+        return node;
+    }
+    rewrite(node, Tested::default(), facts)
+}
+
+fn rewrite(node: Node, mut tested: Tested, facts: &Facts<'_>) -> Node {
+    tested.add_conditions(&node, facts);
+    let mut below = tested.below(&node, facts).into_iter();
+    let mut node = super::over_inputs(node, &mut |input| {
+        rewrite(input, below.next().unwrap_or_default(), facts)
+    });
     let replacement = match &mut node {
+        // After a join, such a condition could see the rows that the subquery would not have yielded.
+        Node::Apply(apply) if tested.may_fail_on_inner(apply) => None,
         Node::Apply(apply) => lateral(apply, facts).or_else(|| below_join(apply, facts)),
         Node::Join(join) if join.kind == JoinKind::Inner && join.equal.is_empty() => {
             constants(join)

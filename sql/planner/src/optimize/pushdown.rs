@@ -51,10 +51,15 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let is_key = |slot: &usize| {
                 window.partition.iter().any(|key| matches!(key, Expr::Slot(s, _) if s == slot))
             };
+            // Below a join, a computed key could fail for a row that has no partner.
+            let is_safe = |part: &Expr| {
+                keeps_conditions_last(&window.input)
+                    || is_leakproof(part, facts.functions, facts.catalog)
+            };
             let (down, up): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| {
                 let slots = part.slots();
                 let has_only_keys = slots.iter().all(is_key)
-                    || part.is_pure() && is_function_of(part, &window.partition);
+                    || part.is_pure() && is_function_of(part, &window.partition) && is_safe(part);
                 !slots.is_empty() && has_only_keys && !part.is_volatile()
             });
             *window.input = push(super::take(&mut window.input), down, facts);
@@ -80,9 +85,9 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(Node::Sort(node::Sort { input, keys, limit: None, method }), up)
         }
         Node::Limit(mut barrier) if barrier.is_barrier() => {
-            let (down, up) = parts.into_iter().partition(|part| {
-                !part.is_volatile() && is_leakproof(part, facts.functions, facts.catalog)
-            });
+            let (down, up) = parts
+                .into_iter()
+                .partition(|part| !part.is_volatile() && super::barrier::may_pass(part, facts));
             *barrier.input = push(super::take(&mut barrier.input), down, facts);
             filtered(Node::Limit(barrier), up)
         }
@@ -132,6 +137,13 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(node, parts)
         }
     }
+}
+
+/// True if a condition that is pushed into the node sees only rows that the node yields.
+fn keeps_conditions_last(node: &Node) -> bool {
+    !node.contains(&|node| {
+        matches!(node, Node::Join(_) | Node::Apply(_) | Node::Aggregate(_) | Node::SetOp(_))
+    })
 }
 
 /// True if a pure expression has one value for all rows with equal `keys`.
