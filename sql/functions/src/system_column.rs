@@ -119,6 +119,26 @@ fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::xid((u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]) >> 1).max(3)))
 }
 
+/// Returns the first argument if it is a number outside the range that the others give. Otherwise
+/// the caller's result would depend on the order of `xmin` values.
+fn guard_order(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let refused = int(args, 1)? as f64..=int(args, 2)? as f64;
+    let text = args[0].to_text(args[0].natural_type(), &TextFormat::UTC);
+    if text.parse::<f64>().is_ok_and(|number| !refused.contains(&number))
+        || ctx.session.setting("compatible_release").is_some_and(|it| it != "current")
+    {
+        return Ok(args[0].clone());
+    }
+    Err(SqlError::unsupported("comparing or sorting rows by the order of xmin")
+        .detail(
+            "xmin is a hash that changes with each update. A later change can have a lower value.",
+        )
+        .hint(
+            "Compare xmin only for equality, and find changed rows by logical replication. \
+             SET compatible_release = '0.2' allows this statement, which may then miss rows.",
+        ))
+}
+
 /// Functions to register, listed by oid. A stable function is never sent to a leaseholder, which
 /// may run an earlier release.
 #[rustfmt::skip]
@@ -133,4 +153,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(tid::RANGE_END_FUNCTION, "meridian_ctid_end", &[ROW_ID, ROW_ID], ROW_ID, range_end).stable(),
     scalar(tid::KEY_LIMIT_FUNCTION, "meridian_ctid_limit", &[ROW_ID, BOOL, BOOL], INT8, key_limit).stable(),
     scalar(tid::RANGE_BOUNDS_FUNCTION, "meridian_ctid_bound", &[ROW_IDS, BOOL], ROW_IDS, range_bounds).stable(),
+    scalar(tid::ORDER_GUARD_FUNCTION, "meridian_xmin_order", &[ANY_ELEMENT, INT8, INT8], ANY_ELEMENT, guard_order).stable(),
 ];

@@ -86,6 +86,7 @@ mod window;
 mod with;
 mod write_policy;
 mod write_rules;
+mod xmin_order;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -351,6 +352,8 @@ struct Mode {
     is_standalone: bool,
     /// True in a CALL until its procedure is resolved.
     is_call: bool,
+    /// True for the query of a materialized view, which the restore of a dump must be able to run.
+    fills_view: bool,
 }
 
 impl<'a> Binder<'a> {
@@ -449,7 +452,10 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn finish(mut self, root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+    fn finish(mut self, mut root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+        if self.hidden_columns.needs_xmin && !self.mode.fills_view {
+            xmin_order::add_guards(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
+        }
         for ty in columns.iter().map(|column| column.ty).chain(self.parameters.types.clone()) {
             search_object::note_type(&mut self.resolver, ty);
         }

@@ -147,8 +147,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("commit_siblings", "5", Kind::Integer(0, 1_000)),
     // Meridian's own: strict serializability, among sessions that have it on.
     known("commit_wait", "off", Kind::Bool),
-    // Meridian's own: `0.1` selects that release's behaviour where later ones contradict it.
-    known("compatible_release", "current", Kind::OneOf(&["current", "0.1"])),
+    // Meridian's own: selects a release's behaviour where later ones contradict it.
+    known("compatible_release", "current", Kind::OneOf(&["current", "0.1", "0.2"])),
     known("compute_query_id", "auto", Kind::Switch(&["auto", "regress"])),
     known("constraint_exclusion", "partition", Kind::Switch(&["partition"])),
     known("cpu_index_tuple_cost", "0.005", COST),

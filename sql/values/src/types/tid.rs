@@ -35,6 +35,8 @@ pub const RANGE_END_FUNCTION: u32 = 90_107;
 pub const KEY_LIMIT_FUNCTION: u32 = 90_108;
 /// The OID of the function that applies [`range_bound`] to an array.
 pub const RANGE_BOUNDS_FUNCTION: u32 = 90_109;
+/// The OID of the function that refuses a use of the order of `xmin` values.
+pub const ORDER_GUARD_FUNCTION: u32 = 90_110;
 
 /// Marks an `xmin` that is a digest of a stored row. Transactions store only 31 bits.
 pub const DIGEST_BIT: u32 = 1 << 31;
