@@ -23,6 +23,7 @@ mod demo;
 mod diagnostics;
 mod disconnect;
 mod disk;
+mod dumps;
 mod embedded;
 mod fast_path;
 mod first_steps;

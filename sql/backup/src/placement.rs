@@ -9,6 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::extension::{installed_by, records_home};
 use sql_catalog::descriptor::family::Strategy;
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_catalog::descriptor::roles::Roles;
@@ -102,7 +103,11 @@ impl Placement {
             };
             let mut source = image.contents(from.id)?;
             schedules.add_statements(txn, target, &mut rewriter).await?;
-            if is_whole && !existing.descriptors.is_empty() {
+            // Creating an extension that is always installed leaves a database empty.
+            let homes = existing.descriptors.values().filter(|it| records_home(it));
+            let homes: Vec<_> = homes.map(installed_by).collect();
+            source.descriptors.retain(|_, it| !homes.contains(&installed_by(it)));
+            if is_whole && existing.descriptors.len() > homes.len() {
                 if plan.is_cluster
                     && source.descriptors.is_empty()
                     && target.large_object_roles.is_empty()

@@ -10,6 +10,7 @@ mod preload;
 pub mod statistics;
 pub mod system;
 
+pub mod always_installed;
 pub mod published;
 pub mod resolve;
 
@@ -23,6 +24,7 @@ use sql_values::types::{CollationDef, Loaded, NamedCollation, SqlType, TextStyle
 use descriptor::database::{Database, DatabaseId};
 use descriptor::policy::{AppliedPolicies, TableAccess};
 use descriptor::roles::Roles;
+use descriptor::routine::RoutineDescriptor;
 use descriptor::view::ViewName;
 use descriptor::{Descriptor, TableDescriptor, TableId};
 pub use preload::CatalogPreload;
@@ -87,6 +89,14 @@ pub trait CatalogView: Send + Sync {
     /// path has the extension.
     fn installed(&self, _extension: Extension) -> SqlResult<Option<Descriptor>> {
         Ok(None)
+    }
+    /// Returns the oldest record of the home of an extension that is always installed.
+    fn home_record(&self, _extension: Extension) -> Option<Descriptor> {
+        None
+    }
+    /// Returns the [home](always_installed) of an extension that is always installed, if it has one.
+    fn home(&self, _extension: Extension) -> Option<String> {
+        None
     }
     /// Prefixes the SQL name of a built-in object with its extension's schema, if the search path
     /// lacks that schema.
@@ -306,6 +316,10 @@ pub trait CatalogView: Send + Sync {
     /// Replaces the IDs in bound SQL with the names that the objects have for this session.
     fn with_names(&self, text: &str) -> String {
         descriptor::definition::without_ids(text).into_owned()
+    }
+    /// Returns the body of the function `name` as this session would write it.
+    fn shown_body(&self, _name: &str, routine: &RoutineDescriptor) -> String {
+        if routine.is_bound { self.with_names(&routine.text) } else { routine.text.clone() }
     }
     /// Deparses a view's query with current table names. `pretty` omits redundant parentheses.
     fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {

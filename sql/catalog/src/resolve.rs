@@ -20,7 +20,7 @@ use crate::{CatalogView, FoundCollation, system};
 pub const CORE: &str = "pg_catalog";
 
 /// The system views that an earlier relation hides.
-pub const NEWER_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
+pub const NEWER_VIEWS: [&str; 2] = crate::always_installed::VIEWS;
 
 /// Returns whether an unqualified name is looked up in `schema`. As in PostgreSQL, the temporary
 /// schema is searched for relations and types, but never for functions or collations.

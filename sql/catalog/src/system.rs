@@ -210,13 +210,8 @@ pub fn table_by_id(id: TableId) -> Option<Arc<TableDescriptor>> {
     PostgresVersion::V15.table_by_id(id).or_else(|| PostgresVersion::V18.table_by_id(id))
 }
 
-/// Extensions whose functions are built in: oid, name, version.
-pub const EXTENSIONS: [(u32, &str, &str); 4] = [
-    (13_537, "plpgsql", "1.0"),
-    (15_497, "pg_stat_statements", "1.10"),
-    (15_498, "pgcrypto", "1.3"),
-    (15_499, "uuid-ossp", "1.1"),
-];
+/// The extension that PostgreSQL installs in every database.
+pub const PLPGSQL: &str = "plpgsql";
 
 /// The built-in schemas and their OIDs.
 pub const SCHEMAS: [(&str, u32); 3] =

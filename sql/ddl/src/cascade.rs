@@ -6,7 +6,9 @@
 //! - CASCADE-2. Objects named in the same statement never block each other.
 
 use sql_catalog::descriptor::definition::{ObjectRef, providers, references};
-use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
+use sql_catalog::descriptor::extension::{
+    Provider, holds_member, installed_by, records_home, types_in,
+};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
 use sql_catalog::descriptor::text_search::search_objects_in;
@@ -230,9 +232,11 @@ async fn dependents(cx: &mut DataEditor<'_>, address: &ObjectAddress) -> SqlResu
     let mut found: Vec<Dependent> = match address {
         ObjectAddress::Schema(name, _) => {
             let all = Catalog::of(cx).objects_of_schema(name).await?;
-            // Owned sequences are dropped with their columns.
-            let is_reported =
-                |table: &Descriptor| table.sequence().is_none_or(|s| s.owner.is_none());
+            // Owned sequences are dropped with their columns, and the members of an extension that is
+            // always installed stay.
+            let is_reported = |table: &Descriptor| {
+                table.sequence().is_none_or(|s| s.owner.is_none()) && !records_home(table)
+            };
             let mut found = Vec::new();
             for table in all {
                 if table.is_routine_group() {
@@ -249,6 +253,7 @@ async fn dependents(cx: &mut DataEditor<'_>, address: &ObjectAddress) -> SqlResu
             let users = users_of_collation(cx, &collation.def).await?;
             users.into_iter().map(|user| (user, true)).collect()
         }
+        ObjectAddress::Object(table) if records_home(table) => Vec::new(),
         ObjectAddress::Object(table) if let Some(extension) = installed_by(table) => {
             let applies = |bound: &bind::BoundDefinition| bound.operators_of.contains(&extension);
             let sites = Box::pin(definition::bound_so_that(cx, &applies)).await?;

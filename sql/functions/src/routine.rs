@@ -142,7 +142,7 @@ fn definition(ctx: &EvalContext<'_>, group: &Descriptor, routine: &RoutineDescri
     for (name, value) in &routine.settings {
         text += &format!(" SET {name} TO '{}'\n", value.replace('\'', "''"));
     }
-    match body(ctx, routine) {
+    match body(ctx, group.routine_name(), routine) {
         Some(body) => text += &body,
         None => {
             let mark = delimiter(&routine.text, &kind.to_lowercase());
@@ -154,9 +154,8 @@ fn definition(ctx: &EvalContext<'_>, group: &Descriptor, routine: &RoutineDescri
 }
 
 /// Returns an SQL-standard function body, or `None` if the body is a string.
-fn body(ctx: &EvalContext<'_>, routine: &RoutineDescriptor) -> Option<String> {
-    let text =
-        if routine.is_bound { ctx.catalog.with_names(&routine.text) } else { routine.text.clone() };
+fn body(ctx: &EvalContext<'_>, name: &str, routine: &RoutineDescriptor) -> Option<String> {
+    let text = ctx.catalog.shown_body(name, routine);
     match routine.form {
         BodyForm::Text => None,
         BodyForm::Atomic => Some(format!("BEGIN ATOMIC\n {text}\nEND")),
@@ -166,7 +165,8 @@ fn body(ctx: &EvalContext<'_>, routine: &RoutineDescriptor) -> Option<String> {
 
 fn function_body(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some((group, oid)) = written_function(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
-    Ok(group.routine(oid).and_then(|routine| body(ctx, routine)).map_or(Datum::Null, Datum::text))
+    let text = group.routine(oid).and_then(|routine| body(ctx, group.routine_name(), routine));
+    Ok(text.map_or(Datum::Null, Datum::text))
 }
 
 fn function_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

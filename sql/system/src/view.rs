@@ -15,7 +15,7 @@ use sql_catalog::descriptor::extension::{
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::{ROLES, Roles, role_of_name};
-use sql_catalog::descriptor::routine::group_name;
+use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::text_search;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 
@@ -23,7 +23,7 @@ use sql_catalog::descriptor::{
     Descriptor, Header, ObjectDefinition, RelationKind, TableDescriptor, TableId,
 };
 use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
-use sql_catalog::{CatalogView, resolve, system};
+use sql_catalog::{CatalogView, always_installed, resolve, system};
 use sql_functions as func;
 
 use sql_planner::bind::Environment;
@@ -103,6 +103,8 @@ pub struct StatementCatalog<'a> {
     searches: AtomicUsize,
     /// Column defaults as printed, by their text and whether they are pretty.
     defaults: Mutex<BTreeMap<(String, bool), String>>,
+    /// The result of [`always_installed::implied_homes`], made on first use.
+    implied_homes: OnceLock<BTreeMap<Extension, String>>,
     /// Known not to exist.
     absent: &'a BTreeSet<Missing>,
     missing: Mutex<BTreeSet<Missing>>,
@@ -134,6 +136,7 @@ impl<'a> StatementCatalog<'a> {
             by_part: OnceLock::new(),
             searches: AtomicUsize::new(0),
             defaults: Mutex::default(),
+            implied_homes: OnceLock::new(),
             absent,
             missing,
             is_shadowable,
@@ -360,7 +363,17 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        Ok(self.find(schema, name, Descriptor::is_relation).and_then(Descriptor::into_relation))
+        let found = self.find(schema, name, Descriptor::is_relation);
+        // Dumps qualify these views with the schema of their extension.
+        if let (None, Some(schema)) = (&found, schema)
+            && always_installed::VIEWS.contains(&name)
+            && (schema == system::PUBLIC
+                || self.home(Extension::StatStatements).is_some_and(|home| home == schema))
+        {
+            self.is_shadowable.store(true, Ordering::Relaxed);
+            return Ok(self.identity.version.table(resolve::CORE, name));
+        }
+        Ok(found.and_then(Descriptor::into_relation))
     }
 
     fn search(
@@ -414,6 +427,23 @@ impl CatalogView for StatementCatalog<'_> {
             self.miss(Missing::Whole);
         }
         Ok(found)
+    }
+
+    fn home_record(&self, extension: Extension) -> Option<Descriptor> {
+        self.miss(Missing::Whole);
+        let records = self.catalog.known().filter(|it| installed_by(it) == Some(extension));
+        records.min_by_key(|record| record.id).cloned()
+    }
+
+    fn home(&self, extension: Extension) -> Option<String> {
+        if let Some(record) = self.home_record(extension) {
+            return Some(record.schema.clone());
+        }
+        let implied = self.implied_homes.get_or_init(|| {
+            let objects: Vec<_> = self.catalog.known().collect();
+            always_installed::implied_homes(func::registry(), &objects, &self.schemas())
+        });
+        implied.get(&extension).cloned()
     }
 
     fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
@@ -698,6 +728,17 @@ impl CatalogView for StatementCatalog<'_> {
             Provider::Extension(extension) => self.member_called(Some(extension), label).ok(),
         });
         sql_planner::bind::with_object_names(&text, &for_definitions(self))
+    }
+
+    fn shown_body(&self, name: &str, routine: &RoutineDescriptor) -> String {
+        if !routine.is_bound {
+            return routine.text.clone();
+        }
+        let has_members = !always_installed::mentions(func::registry(), &routine.text).is_empty();
+        let qualified = has_members.then(|| {
+            sql_planner::bind::body_with_homes(name, routine, &for_definitions(self)).ok()
+        });
+        self.with_names(qualified.flatten().as_ref().unwrap_or(&routine.text))
     }
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {

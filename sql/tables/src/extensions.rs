@@ -6,7 +6,7 @@ use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::extension::{descriptor_name, recorded_version};
 use sql_catalog::descriptor::text_search::{PG_TS_DICT, UNACCENT_TEMPLATE};
 use sql_catalog::function::EvalContext;
-use sql_catalog::system::EXTENSIONS;
+use sql_catalog::system::PLPGSQL;
 use sql_functions::{io, registry};
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
@@ -15,6 +15,12 @@ use sql_values::types::{Datum, SqlType, regconfig};
 use super::{Builder, oids, text};
 
 pub(super) const PG_EXTENSION: u32 = 3_079;
+/// The OID of `plpgsql`.
+const PLPGSQL_OID: u32 = 13_537;
+/// The OID of the first extension that is always installed. `pg_dump` skips such low OIDs.
+const FIRST_BUILT_IN: u32 = 15_497;
+/// Makes `pg_dump` include an extension that has an implied home, and no descriptor to give it an OID.
+const IMPLIED: u32 = 1 << 30;
 const PG_OPERATOR: u32 = 2_617;
 const PG_TS_TEMPLATE: u32 = 3_764;
 
@@ -74,12 +80,24 @@ pub(super) fn extensions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
             ("relocatable", Datum::Bool(is_relocatable)),
         ]
     };
-    for (oid, name, version) in EXTENSIONS {
+    let schemas = ctx.catalog.schemas();
+    let mut built_in = vec![(PLPGSQL_OID, PLPGSQL, "1.0", None)];
+    for (oid, extension) in (FIRST_BUILT_IN..).zip(Extension::ALWAYS_INSTALLED) {
+        let home = ctx.catalog.home(extension);
+        let home = schemas.iter().find(|(name, _)| Some(name) == home.as_ref());
+        let oid = match ctx.catalog.home_record(extension) {
+            Some(found) => found.id.0,
+            None if home.is_some() => IMPLIED | oid,
+            None => oid,
+        };
+        built_in.push((oid, extension.name(), extension.version(), home));
+    }
+    for (oid, name, version, home) in built_in {
         let mut values = common(name, version, false, true);
         values.extend([
             ("oid", Datum::Oid(oid)),
             ("extowner", Datum::Oid(oids::OWNER)),
-            ("extnamespace", Datum::Oid(oids::PG_CATALOG)),
+            ("extnamespace", Datum::Oid(home.map_or(oids::PG_CATALOG, |home| home.1))),
             ("schema", text("pg_catalog")),
         ]);
         rows.add(&values);

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
 mod added_objects;
+mod always_installed;
 mod as_of;
 mod authority;
 mod backup_chains;

@@ -15,10 +15,13 @@ pub enum Extension {
     Trigram,
     Unaccent,
     Vector,
+    Pgcrypto,
+    StatStatements,
+    UuidOssp,
 }
 
 impl Extension {
-    /// All extensions, by name.
+    /// The extensions whose members need CREATE EXTENSION, by name.
     pub const ALL: [Extension; 10] = [
         Extension::Bloom,
         Extension::BtreeGin,
@@ -32,6 +35,15 @@ impl Extension {
         Extension::Vector,
     ];
 
+    /// The extensions whose members are built in. CREATE EXTENSION only records a schema for dumps.
+    pub const ALWAYS_INSTALLED: [Extension; 3] =
+        [Extension::StatStatements, Extension::Pgcrypto, Extension::UuidOssp];
+
+    /// Returns whether it is one of [`Self::ALWAYS_INSTALLED`].
+    pub fn is_always_installed(self) -> bool {
+        Extension::ALWAYS_INSTALLED.contains(&self)
+    }
+
     fn properties(self) -> [&'static str; 3] {
         match self {
             Extension::Bloom => ["bloom", "1.0", "indexes for equality on any of several columns"],
@@ -44,6 +56,9 @@ impl Extension {
             Extension::Trigram => ["pg_trgm", "1.6", "similarity search with trigrams"],
             Extension::Unaccent => ["unaccent", "1.1", "removal of diacritics"],
             Extension::Vector => ["vector", "0.8.1", "vectors and nearest-neighbor search"],
+            Extension::Pgcrypto => ["pgcrypto", "1.3", "digests, password hashes and ciphers"],
+            Extension::StatStatements => ["pg_stat_statements", "1.10", "statistics of statements"],
+            Extension::UuidOssp => ["uuid-ossp", "1.1", "generation of UUIDs"],
         }
     }
 
@@ -64,7 +79,8 @@ impl Extension {
 
     /// Looks up an extension by name.
     pub fn named(name: &str) -> Option<Extension> {
-        Extension::ALL.into_iter().find(|extension| extension.name() == name)
+        let mut all = Extension::ALL.into_iter().chain(Extension::ALWAYS_INSTALLED);
+        all.find(|extension| extension.name() == name)
     }
 
     /// Returns the extension that a type, function, operator or operator class belongs to.

@@ -15,7 +15,7 @@ pub(super) const PASSWORD: &str = "source-secret";
 /// The user `nobody`, since PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
 
-pub(super) fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     let directory = std::env::var_os("PG_BINDIR");
     directory.map_or("/usr/lib/postgresql/15/bin".into(), PathBuf::from).join(name)
 }

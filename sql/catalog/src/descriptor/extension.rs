@@ -7,7 +7,7 @@ use sql_values::extension::Extension;
 use sql_values::types::{SqlType, TypeId, UserType};
 
 use super::routine::RoutineDescriptor;
-use super::{Descriptor, ObjectDefinition};
+use super::{Descriptor, ObjectDefinition, TableId};
 
 pub(super) const PREFIX: &str = "pg_ext_";
 const CORE: &str = "core";
@@ -49,6 +49,12 @@ pub fn descriptor_name(extension: Extension) -> String {
     format!("{}\0e", extension.name())
 }
 
+/// Returns the name for a [record of a home](records_home). Each has its own, so that concurrent
+/// transactions can both create one.
+pub fn home_record_name(extension: Extension, id: TableId) -> String {
+    format!("{}\0{}\0e", extension.name(), id.0)
+}
+
 /// Returns whether a name is in the namespace of extensions.
 pub fn is_descriptor_name(name: &str) -> bool {
     name.ends_with("\0e")
@@ -60,6 +66,11 @@ pub fn installed_by(descriptor: &Descriptor) -> Option<Extension> {
         ObjectDefinition::Extension(extension, _) => Some(*extension),
         _ => None,
     }
+}
+
+/// Returns whether a descriptor only records the schema of an extension that is always installed.
+pub fn records_home(descriptor: &Descriptor) -> bool {
+    installed_by(descriptor).is_some_and(Extension::is_always_installed)
 }
 
 /// Returns the version that an extension's descriptor records, if any.

@@ -1,9 +1,12 @@
-//! CREATE, ALTER and DROP EXTENSION. Those in [`EXTENSIONS`] are always installed, and migrations
-//! may request them. The others are descriptors.
+//! CREATE, ALTER and DROP EXTENSION. An installed extension is a descriptor. For one that is
+//! [always installed](sql_catalog::always_installed), the descriptor only tells dumps its schema.
 
-use sql_catalog::descriptor::extension::{descriptor_name, recorded_version, types_of};
+use sql_catalog::descriptor::extension::{
+    descriptor_name, home_record_name, installed_by, recorded_version, types_of,
+};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
-use sql_catalog::system::{EXTENSIONS, is_temporary_schema, is_virtual_schema};
+use sql_catalog::system::{PLPGSQL, is_temporary_schema, is_virtual_schema};
 use sql_parse::{AlterExtension, CreateExtension, DropExtension};
 use sql_statement::context::editor::{CatalogEditor, DataEditor, WithRows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -21,12 +24,25 @@ use crate::recursion::Cascade;
 use crate::{object_locks, relocate, rights};
 
 pub(super) fn is_built_in(name: &str) -> bool {
-    EXTENSIONS.iter().any(|(_, known, _)| *known == name)
+    name == PLPGSQL || Extension::named(name).is_some_and(Extension::is_always_installed)
+}
+
+/// Lists the records of an extension's home, oldest first. The commit does not depend on the answer.
+async fn home_records(cx: &mut CatalogEditor<'_>, extension: Extension) -> SqlResult<Vec<TableId>> {
+    Catalog::of(cx).browse().await?;
+    let records = cx.open.catalog.known().filter(|it| installed_by(it) == Some(extension));
+    let mut ids: Vec<TableId> = records.map(|record| record.id).collect();
+    ids.sort_unstable();
+    Ok(ids)
 }
 
 /// Finds an installed extension. The reads conflict with a concurrent installation in any schema.
 pub(super) async fn find(cx: &mut CatalogEditor<'_>, name: &str) -> SqlResult<Option<Descriptor>> {
     let Some(extension) = Extension::named(name) else { return Ok(None) };
+    if extension.is_always_installed() {
+        let Some(id) = home_records(cx, extension).await?.first().copied() else { return Ok(None) };
+        return Catalog::of(cx).descriptor_by_id(id).await;
+    }
     Catalog::of(cx).browse().await?;
     let schemas = cx.bind_with(&[], |environment| Ok(environment.catalog.schemas())).await?;
     let name = descriptor_name(extension);
@@ -97,12 +113,53 @@ async fn target_schema(cx: &mut CatalogEditor<'_>, named: Option<String>) -> Sql
     })
 }
 
+/// Records the schema of an extension that is always installed. Earlier releases accepted the
+/// statement from every role and for every schema, so a refusal only means that nothing is recorded.
+async fn record_home(
+    cx: &mut CatalogEditor<'_>,
+    extension: Extension,
+    named: Option<&str>,
+) -> SqlResult<()> {
+    if !cx.open.txn.version().is_active(Gate::Definitions4)
+        || !home_records(cx, extension).await?.is_empty()
+    {
+        return Ok(());
+    }
+    let schema = match (rights::check_may_create_schemas(cx).await, named) {
+        (Err(error), _) => Err(error),
+        // PostgreSQL cannot install the others there.
+        (_, Some(core @ "pg_catalog")) if extension == Extension::UuidOssp => Ok(core.to_owned()),
+        _ => target_schema(cx, named.map(str::to_owned)).await,
+    };
+    let refusals = [
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        SqlState::INVALID_SCHEMA_NAME,
+        SqlState::FEATURE_NOT_SUPPORTED,
+    ];
+    let schema = match schema {
+        Err(error) if refusals.contains(&error.state) => return Ok(()),
+        schema => schema?,
+    };
+    let id = TableId(Catalog::of(cx).allocate(1).await?);
+    let kind = ObjectDefinition::Extension(extension, None);
+    let name = home_record_name(extension, id);
+    Catalog::of(cx).create(Descriptor::object(id, &schema, &name, kind))?;
+    // The record must not keep its creator from being dropped.
+    let old = cx.begin_object_change(id).await?;
+    let mut new = old.clone();
+    new.rights.own.owner = BOOTSTRAP_ROLE;
+    Catalog::of(cx).update(&old, new)
+}
+
 impl Run for CreateExtension {
     const NAME: &str = "CREATE EXTENSION";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
         let name = &self.name;
         if is_built_in(name) {
+            if let Some(extension) = Extension::named(name) {
+                record_home(cx, extension, self.schema.as_deref()).await?;
+            }
             return Ok((Self::NAME.into(), Vec::new()));
         }
         let Some(extension) = Extension::named(name) else {
@@ -188,6 +245,7 @@ impl Run for AlterExtension {
                 }
                 return Ok((Self::NAME.into(), Vec::new()));
             }
+            (Some(_), None) if is_built_in(name) => {}
             (Some((extension, found)), None) => {
                 cx.current_role.check_owns(&found)?;
                 check_version(extension, self.version.as_deref())?;
@@ -214,6 +272,13 @@ impl Run<WithRows> for DropExtension {
             if is_built_in(name) {
                 notices
                     .push(notice(format!("extension \"{name}\" is built in and stays available")));
+                let extension = Extension::named(name).filter(|_| !self.names[..at].contains(name));
+                let Some(extension) = extension else { continue };
+                for id in home_records(cx, extension).await? {
+                    let found = Catalog::of(cx).descriptor_by_id(id).await?;
+                    let owned = found.filter(|found| cx.current_role.check_owns(found).is_ok());
+                    dropped.extend(owned.map(ObjectAddress::Object));
+                }
                 continue;
             }
             match find(cx, name).await? {

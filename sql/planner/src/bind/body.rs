@@ -16,6 +16,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
 
 use super::definition::{BoundDefinition, ConstantMode, recording};
+use super::home::home_of_view;
 use super::inline::statements_of;
 use super::udf::{Arguments, refresh_input_types};
 use super::{Binder, Environment};
@@ -84,7 +85,7 @@ fn qualified(text: &str, keeps_stars: bool, environment: &Environment<'_>) -> Sq
 
 fn bind_statement(
     text: &str,
-    reading: &ConstantMode,
+    (reading, shows_homes): (&ConstantMode, bool),
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     let Some(query) = query_in(text)? else {
@@ -93,10 +94,13 @@ fn bind_statement(
     };
     let mut binder = recording(environment, &query.source_map, reading);
     binder.parameters.arguments = environment.arguments;
+    binder.mode.shows_homes = shows_homes;
     binder.statement(&query)?;
     // A function may outlive a temporary table, so it keeps finding one by name.
     for (name, table) in std::mem::take(&mut binder.origin.named) {
-        if !table.is_temporary() {
+        if shows_homes && let Some(home) = home_of_view(&binder.resolver, &table)? {
+            binder.origin.record_schema(name.position, &home);
+        } else if !table.is_temporary() {
             binder.origin.record_object(name.position, &table);
         }
     }
@@ -116,6 +120,27 @@ pub fn bind_body(
     name: &str,
     routine: &RoutineDescriptor,
     reading: &ConstantMode,
+    rename: Option<Rename<'_>>,
+    environment: &Environment<'_>,
+) -> SqlResult<BoundDefinition> {
+    bind_statements(name, routine, (reading, false), rename, environment)
+}
+
+/// Returns a stored body in which the members of [`sql_catalog::always_installed`] extensions have
+/// the schemas that this session needs.
+pub fn body_with_homes(
+    name: &str,
+    routine: &RoutineDescriptor,
+    environment: &Environment<'_>,
+) -> SqlResult<String> {
+    let reading = ConstantMode::Stored(None);
+    Ok(bind_statements(name, routine, (&reading, true), None, environment)?.text)
+}
+
+fn bind_statements(
+    name: &str,
+    routine: &RoutineDescriptor,
+    (reading, shows_homes): (&ConstantMode, bool),
     rename: Option<Rename<'_>>,
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
@@ -149,7 +174,7 @@ pub fn bind_body(
             ConstantMode::Stored(_) => statement.text.clone(),
         };
         let bound = loop {
-            let error = match bind_statement(&text, reading, &environment) {
+            let error = match bind_statement(&text, (reading, shows_homes), &environment) {
                 Ok(bound) => break bound,
                 Err(error) => error,
             };

@@ -21,11 +21,13 @@ use sql_parse::{FunctionAlias, Resolution, VALUE, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
+use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, TypeId, UserType, geometry};
 use sqlparser::ast::{self, AccessExpr};
 
 use super::coerce::CLOCK_PROBE;
 use super::extension::{self, are_text_search};
+use super::home::home_of_function;
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 use super::udf::Callee;
@@ -139,6 +141,13 @@ impl Binder<'_> {
             Body::UserFunction(ref written) => written.group,
             Body::UserAggregate(ref folded) => folded.group,
             _ if self.origin.recorder.is_none() => return,
+            _ if self.mode.shows_homes
+                && let Ok(Some(home)) = home_of_function(&mut self.resolver, function) =>
+            {
+                let qualifier = quoted_identifier(&home);
+                self.origin.record(position, || Resolution::Function(qualifier, name.to_owned()));
+                return;
+            }
             // The constructor of a user's range type, which `record_syntax` qualifies.
             _ if function.oid >= FIRST_USER_OID && geometry::has_name(name) => return,
             _ => {
@@ -444,6 +453,11 @@ impl Origin {
             true => Resolution::Object(ObjectRef::to(found.id).qualifier()),
             false => Resolution::Object(found.schema.clone()),
         });
+    }
+
+    /// Records the schema with which a name is shown.
+    pub(crate) fn record_schema(&mut self, position: Option<u32>, schema: &str) {
+        self.record(position, || Resolution::Object(quoted_identifier(schema)));
     }
 
     /// Records the provider of the built-in type that a name resolved to.

@@ -126,10 +126,7 @@ pub(super) fn provided_functions(
             name == RESET_STATEMENTS || !(newer::is_added_name(name) || are_text_search(core))
         }
         // Applications qualify these with the schema in which they created the extension.
-        Some(_) => {
-            core.first().is_some_and(|function| is_always_installed(function))
-                && !resolver.catalog.has_routines(schema, name)
-        }
+        Some(_) => core.first().is_some_and(|function| is_always_installed(function)),
     };
     Ok(if has_core { core.to_vec() } else { Vec::new() })
 }

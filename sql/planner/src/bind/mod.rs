@@ -34,6 +34,7 @@ mod function_columns;
 mod geometric_element;
 mod geometry;
 mod group;
+mod home;
 mod implication;
 mod inline;
 mod insert;
@@ -105,7 +106,7 @@ use level::{Clause, Level, Levels};
 use scope::{AliasedRows, Item, PresenceMarkers, Scope, WholeRows};
 
 pub(crate) use arbiter::indexed;
-pub use body::{Rename, bind_body};
+pub use body::{Rename, bind_body, body_with_homes};
 pub(crate) use collate::KEY;
 pub use definition::{BoundDefinition, ConstantMode, Usage, bind_definition, with_object_names};
 pub use deparse::deparse_policy;
@@ -354,6 +355,8 @@ struct Mode {
     is_call: bool,
     /// True for the query of a materialized view, which the restore of a dump must be able to run.
     fills_view: bool,
+    /// True if a recorded definition is for display, and qualifies members with their [`home`].
+    shows_homes: bool,
 }
 
 impl<'a> Binder<'a> {

@@ -4,7 +4,7 @@
 //! previous binary can therefore read the result of every schema change that succeeds.
 
 use sql_catalog::descriptor::definition::providers;
-use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
+use sql_catalog::descriptor::extension::{installed_by, is_recent, records_home, types_in};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
@@ -26,6 +26,7 @@ struct GatedVersion {
 
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
+    GatedVersion { byte: 23, gate: Gate::Definitions4, is_needed: records_home },
     GatedVersion {
         byte: 23,
         gate: Gate::Definitions4,

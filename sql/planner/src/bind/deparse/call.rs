@@ -19,6 +19,7 @@ use super::{Enclosing, Fragment, Printer, Shape, unknown};
 use crate::bind::access::leading_name;
 use crate::bind::call::{function_name, is_form};
 use crate::bind::candidates::{CallArguments, origin};
+use crate::bind::home::home_of_function;
 use crate::bind::overloads::{Signature, is_hidden};
 use crate::bind::resolve::catalog_operator;
 use crate::bind::udf::Callee;
@@ -254,9 +255,10 @@ impl Printer<'_, '_> {
         Ok(Fragment::new(text, bound.map_or(SqlType::Record, |bound| bound.ty()), Shape::Call))
     }
 
-    /// Returns the qualified name of a built-in or extension function, if a user's function on the
-    /// search path has its name. With named or omitted arguments, any such function may take a call.
-    fn contested_name(&self, name: &ast::ObjectName) -> SqlResult<Option<String>> {
+    /// Returns the qualified name of a built-in or extension function, if the search path lacks its
+    /// home or has a user's function of its name. With named or omitted arguments, any such function
+    /// may take a call.
+    fn contested_name(&mut self, name: &ast::ObjectName) -> SqlResult<Option<String>> {
         let (catalog, functions) = (self.binder.resolver.catalog, self.binder.resolver.functions);
         let callee = function_name(name, catalog.database())?;
         let provided = match callee.schema.as_deref().map(Provider::parse) {
@@ -266,6 +268,11 @@ impl Printer<'_, '_> {
             }
             Some(None) => None,
         };
+        if let Some(function) = provided
+            && let Some(home) = home_of_function(&mut self.binder.resolver, function)?
+        {
+            return Ok(Some([&home, &callee.name].map(|it| quoted_identifier(it)).join(".")));
+        }
         let Some(function) = provided.filter(|_| catalog.has_routines(None, &callee.name)) else {
             return Ok(None);
         };
@@ -280,6 +287,9 @@ impl Printer<'_, '_> {
         call: Signature<'_>,
     ) -> SqlResult<String> {
         let name = self.function_name(callee, function)?;
+        if let Some(home) = home_of_function(&mut self.binder.resolver, function)? {
+            return Ok(format!("{}.{name}", quoted_identifier(&home)));
+        }
         if name == quoted_identifier(&function.name)
             && !matches!(function.body, Body::OrderedSet(_))
             && (is_hidden(&mut self.binder.resolver, function, call)?

@@ -340,6 +340,9 @@ impl Printer<'_, '_> {
     pub(super) fn relation(&self, table: &TableDescriptor) -> SqlResult<String> {
         let found = self.binder.resolver.catalog.table(None, &table.name)?;
         let name = quoted_identifier(&table.name);
+        if let Some(home) = crate::bind::home::home_of_view(&self.binder.resolver, table)? {
+            return Ok(format!("{}.{name}", quoted_identifier(&home)));
+        }
         let is_hidden = self.binder.subplans.withs.iter().any(|with| with.name == table.name);
         Ok(match !is_hidden && found.is_some_and(|found| found.id == table.id) {
             true => name,

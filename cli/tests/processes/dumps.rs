@@ -1,0 +1,86 @@
+//! A dump that uses the extensions that are always installed restores on PostgreSQL and on Meridian.
+
+use std::process::Command;
+
+use crate::harness::{Node, text};
+use crate::migrate::postgres::{Postgres, program, psql};
+
+/// Uses a member in every kind of definition. `@` stands for a schema and its dot.
+const OBJECTS: &str = "
+    CREATE DOMAIN token AS uuid DEFAULT @uuid_generate_v4() CHECK (VALUE <> @uuid_nil());
+    CREATE TABLE sheet (id uuid DEFAULT @uuid_generate_v4(), other token, body text CHECK (@digest(body, 'md5') <> ''),
+        hash bytea GENERATED ALWAYS AS (@digest(body, 'sha1')) STORED);
+    CREATE INDEX ON sheet (@digest(body, 'md5')) WHERE id <> @uuid_nil();
+    CREATE POLICY known ON sheet USING (id <> @uuid_nil());
+    CREATE VIEW hashes AS SELECT @hmac(body, 'k', 'md5'), d FROM sheet, @digest(body, 'md5') d;
+    CREATE VIEW headers AS SELECT * FROM @pgp_armor_headers(@armor('a'));
+    CREATE VIEW slow AS SELECT query, calls FROM @pg_stat_statements;
+    CREATE VIEW counted AS SELECT calls FROM @pg_stat_statements(false);
+    CREATE FUNCTION named(a text, space uuid DEFAULT @uuid_ns_dns()) RETURNS uuid RETURN @uuid_generate_v5(space, a);
+    CREATE FUNCTION hashed(a text) RETURNS bytea BEGIN ATOMIC SELECT @digest(a, 'md5') FROM (SELECT 1) digest(n); END;
+    CREATE FUNCTION busy() RETURNS bigint RETURN (SELECT count(*) FROM @pg_stat_statements);
+    CREATE FUNCTION salted() RETURNS text LANGUAGE plpgsql AS 'BEGIN RETURN @gen_salt(''md5''); END';
+    INSERT INTO sheet (body) VALUES ('a')";
+
+const USE: &str = "INSERT INTO sheet (body) VALUES ('a');
+    SELECT count(DISTINCT id), count(DISTINCT other), min(hash::text), named('a'), hashed('a'), length(salted()),
+        (SELECT min(hmac::text || d::text) FROM hashes) FROM sheet";
+
+fn dump(url: &str) -> String {
+    let output = Command::new(program("pg_dump")).args(["--no-owner", url]).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    text(&output.stdout)
+}
+
+fn restore(url: &str, dump: &str) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), dump).unwrap();
+    let mut command = Command::new(program("psql"));
+    command.args(["-Xq", "-v", "ON_ERROR_STOP=1", "-d", url, "-f"]).arg(file.path());
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}\n{dump}", text(&output.stderr));
+}
+
+/// Creates a database, and returns its URL.
+fn new_database(url: &str, name: &str) -> String {
+    psql(url, &format!("CREATE DATABASE {name}"));
+    format!("{}/{name}", url.rsplit_once('/').unwrap().0)
+}
+
+#[test]
+fn a_dump_creates_the_extensions_that_its_objects_use() {
+    let (node, postgres) = (Node::temporary(), Postgres::start());
+    let meridian = format!("postgresql://root@{}/defaultdb", node.sql);
+    let create = |clause: &str| {
+        ["pgcrypto", "\"uuid-ossp\"", "pg_stat_statements"]
+            .map(|name| format!("CREATE EXTENSION {name} {clause};"))
+            .concat()
+    };
+    // Earlier releases recorded no CREATE EXTENSION, so their databases are like those without one.
+    let cases = [
+        (create(""), OBJECTS.replace('@', "")),
+        (
+            format!("CREATE SCHEMA addons; {}", create("SCHEMA addons")),
+            OBJECTS.replace('@', "addons."),
+        ),
+        (String::new(), OBJECTS.replace('@', "")),
+        (
+            "CREATE SCHEMA \"Add ons\";".to_owned(),
+            OBJECTS.replace("@pg_stat", "pg_stat").replace('@', "\"Add ons\"."),
+        ),
+    ];
+    for (at, (setup, objects)) in cases.iter().enumerate() {
+        let source = new_database(&meridian, &format!("source{at}"));
+        psql(&source, &format!("{setup} {objects}"));
+        let (dumped, expected) = (dump(&source), psql(&source, USE));
+        for server in [&postgres.url, &meridian] {
+            let copy = new_database(server, &format!("copy{at}"));
+            restore(&copy, &dumped);
+            assert_eq!(psql(&copy, USE), expected, "{setup}");
+        }
+    }
+    assert!(!dump(&meridian).contains("CREATE EXTENSION"));
+    // An application may call the functions only in its queries.
+    psql(&meridian, "CREATE EXTENSION pgcrypto");
+    assert!(dump(&meridian).contains("CREATE EXTENSION IF NOT EXISTS pgcrypto WITH SCHEMA public"));
+}
