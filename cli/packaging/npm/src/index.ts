@@ -60,7 +60,7 @@ export function binary(): string {
 /**
  * Starts a server that runs until `close` or the end of this process.
  *
- * @param path The store's directory, which is created if it is missing. Without it or with
+ * @param path The store's directory, which is created if it is missing or empty. Without it or with
  * `':memory:'`, the data is deleted when the server stops.
  */
 export async function open(path = ':memory:', options: Options = {}): Promise<Server> {
@@ -74,6 +74,7 @@ export async function open(path = ':memory:', options: Options = {}): Promise<Se
   if (level !== undefined && !ISOLATION_LEVELS.includes(level)) {
     throw new TypeError(`unknown isolation level ${isolation}`);
   }
+  if (path !== ':memory:') checkDirectory(resolve(path));
   const flags = [
     ...(path === ':memory:' ? ['--in-memory'] : ['--store', resolve(path)]),
     ...(tcp ? ['--sql-addr', '127.0.0.1:0'] : ['--no-tcp']),
@@ -93,6 +94,20 @@ export async function open(path = ':memory:', options: Options = {}): Promise<Se
     }
   }
   return server;
+}
+
+/** Refuses to create a store among other files. Hidden ones, such as `.gitkeep`, may stay. */
+function checkDirectory(store: string): void {
+  let names: string[];
+  try {
+    names = fs.readdirSync(store).filter((name) => name !== 'lost+found' && !name.startsWith('.'));
+  } catch {
+    // The server creates the directory, or reports why it cannot.
+    return;
+  }
+  if (names.length > 0 && !names.some((name) => name.startsWith('meridian.store'))) {
+    throw new Error(`${store} is neither a store nor empty: name a directory of its own`);
+  }
 }
 
 /** Omits the variables that could select another store or server, or open a port. */

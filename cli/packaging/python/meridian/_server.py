@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 
 from meridian._database import Database
-from meridian._process import NodeProcess, StoreInUseError, isolation_level
+from meridian._process import Error, NodeProcess, StoreInUseError, isolation_level
 
 # The server of a program that has just ended may still be stopping.
 _BUSY_SECONDS = 2
@@ -47,7 +47,7 @@ def open(
     """Starts a server that runs until `close` or the end of this process.
 
     Args:
-        path: The store's directory, which is created if it is missing. With `None` or
+        path: The store's directory, which is created if it is missing or empty. With `None` or
             `":memory:"`, the data is deleted when the server stops.
         isolation: The default isolation level, which the store keeps.
         tcp: Listen on a loopback port, which admits every local user, instead of a private socket.
@@ -57,7 +57,7 @@ def open(
 
     Raises:
         StoreInUseError: Another server has the directory open.
-        Error: The server did not start.
+        Error: The directory has other files and no store, or the server did not start.
     """
     if path == "":
         raise ValueError("the path is empty: name a directory, or omit it for an in-memory store")
@@ -66,7 +66,9 @@ def open(
     if path is None or path == ":memory:":
         arguments.append("--in-memory")
     else:
-        arguments += ["--store", os.path.join(os.getcwd(), path)]
+        store = os.path.join(os.getcwd(), path)
+        _check_directory(store)
+        arguments += ["--store", store]
     arguments += ["--sql-addr", "127.0.0.1:0"] if tcp else ["--no-tcp"]
     if allow_fault_injection:
         arguments.append("--allow-fault-injection")
@@ -79,6 +81,17 @@ def open(
             server.close()
             raise
     return server
+
+
+def _check_directory(store: str) -> None:
+    """Refuses to create a store among other files. Hidden ones, such as `.gitkeep`, may stay."""
+    try:
+        names = [name for name in os.listdir(store) if name != "lost+found" and name[0] != "."]
+    except OSError:
+        # The server creates the directory, or reports why it cannot.
+        return
+    if names and not any(name.startswith("meridian.store") for name in names):
+        raise Error(f"{store} is neither a store nor empty: name a directory of its own")
 
 
 def _start(arguments: list[str], timeout: float) -> Server:
