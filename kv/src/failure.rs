@@ -2,6 +2,7 @@
 
 use crate::engine::EngineError;
 use crate::log::LogError;
+use crate::pinned::Moved;
 
 /// The kinds of failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub enum FailureKind {
     Damaged,
     /// The disk does not read or write.
     Disk,
+    /// The store's directory is no longer where it was opened.
+    Moved,
     /// The clock agrees with no majority of the cluster's nodes.
     Clock,
     /// The cluster has removed the node.
@@ -45,7 +48,7 @@ impl Failure {
         match self.kind {
             FailureKind::DiskFull => "53100",
             FailureKind::Damaged | FailureKind::Outdated | FailureKind::Diverged => "XX001",
-            FailureKind::Disk => "58030",
+            FailureKind::Disk | FailureKind::Moved => "58030",
             FailureKind::Clock => "57P02",
             FailureKind::Removed => "57P01",
             FailureKind::Bug => "XX000",
@@ -62,6 +65,10 @@ impl Failure {
                 "Check the disk. Nothing is served from this store; its other replicas go on without it."
             }
             FailureKind::Disk => "Check the disk and start the node again.",
+            FailureKind::Moved => {
+                "Every acknowledged write is in the directory that was opened. Stop a node before \
+                 you move its store."
+            }
             FailureKind::Clock => "Synchronize the clock (NTP, chrony) and start the node again.",
             FailureKind::Removed => "Start it with an empty store, and it joins as a new node.",
             FailureKind::Outdated => {
@@ -97,9 +104,16 @@ impl From<&LogError> for Failure {
             LogError::Full(_) => FailureKind::DiskFull,
             LogError::Corrupt(_) => FailureKind::Damaged,
             LogError::Io(_) => FailureKind::Disk,
+            LogError::Moved(_) => FailureKind::Moved,
             LogError::Refused { .. } | LogError::NoEntry { .. } => FailureKind::Bug,
         };
         Failure::new(kind, error.to_string())
+    }
+}
+
+impl From<Moved> for Failure {
+    fn from(error: Moved) -> Self {
+        Failure::new(FailureKind::Moved, error.to_string())
     }
 }
 

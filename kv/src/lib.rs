@@ -3,9 +3,9 @@
 //! It replicates write batches and knows nothing of versions, transactions or SQL.
 //! The modules in reading order, each depending only on earlier ones:
 //!
-//! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), [`torn`] (repair of torn files),
-//!   [`clock`], cluster [`version`]s, live settings ([`tuning`]), and deliberate bugs for testing
-//!   ([`mutant`]). A large cluster arranges its nodes in a [`tree`].
+//! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), [`pinned`] paths, [`torn`] (repair of
+//!   torn files), [`clock`], cluster [`version`]s, live settings ([`tuning`]), and deliberate bugs
+//!   for testing ([`mutant`]). A large cluster arranges its nodes in a [`tree`].
 //! - Storage: the [`engine`] holds applied state and the Raft [`log`] holds entries. [`failure`]
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
@@ -27,6 +27,7 @@
 pub mod ids;
 pub mod keys;
 pub mod mutant;
+pub mod pinned;
 mod sync;
 pub mod torn;
 pub mod tuning;

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
 
+use crate::pinned::shown;
+
 /// A child that another thread is spawning shares the locks of a closed store for a moment.
 const LOCK_PATIENCE: Duration = Duration::from_millis(500);
 
@@ -37,7 +39,7 @@ pub fn lock(path: &Path) -> io::Result<Option<Lock>> {
     let begun = Instant::now();
     while let Err(error) = file.try_lock() {
         if begun.elapsed() > LOCK_PATIENCE {
-            let path = path.display();
+            let path = shown(path);
             return Err(io::Error::other(format!("the store of {path} is in use: {error}")));
         }
         std::thread::sleep(LOCK_PATIENCE / 100);
@@ -78,8 +80,8 @@ pub fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
         File::open(dir)?.sync_all()?;
     }
     tracing::warn!(
-        file = %path.display(),
-        copy = %copy.display(),
+        file = %shown(path),
+        copy = %shown(&copy),
         valid,
         cut = end - valid,
         "truncated a torn tail of unsynced records, as expected after a power loss"

@@ -2,10 +2,10 @@
 
 use std::io::Write;
 use std::os::unix::process::parent_id;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use node::real::PinnedPath;
 
 use crate::args::LaunchArgs;
 
@@ -27,19 +27,19 @@ pub(super) async fn parent_ended(args: &LaunchArgs) {
 }
 
 /// A file with one line, which appears complete or not at all. It is deleted on drop.
-pub(super) struct AddressFile(PathBuf);
+pub(super) struct AddressFile(PinnedPath);
 
 impl AddressFile {
-    pub(super) fn write(path: &Path, line: &str) -> anyhow::Result<AddressFile> {
+    pub(super) fn write(path: &PinnedPath, line: &str) -> anyhow::Result<AddressFile> {
         let write = || {
             // Renaming would replace a device, a pipe or a link such as /dev/stdout.
             let is_special = path.symlink_metadata().is_ok_and(|found| !found.is_file());
             ensure!(!is_special, "it is not a regular file");
-            let path = std::path::absolute(path)?;
-            let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
+            let absolute = std::path::absolute(path)?;
+            let mut file = tempfile::NamedTempFile::new_in(absolute.parent().unwrap_or(&absolute))?;
             writeln!(file, "{line}")?;
-            file.persist(&path)?;
-            Ok(AddressFile(path))
+            file.persist(&absolute)?;
+            Ok(AddressFile(path.clone()))
         };
         write().with_context(|| format!("cannot write {}", path.display()))
     }

@@ -11,7 +11,7 @@ use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, MAX_STOP, Ports, Process, ProcessOptions};
 use node::real::rpc::Address;
 use node::real::scratch::ScratchDir;
-use node::real::{URL_FILE, isolation, object_stores, temp_files};
+use node::real::{PinnedPath, URL_FILE, isolation, object_stores, temp_files};
 use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
@@ -137,8 +137,8 @@ async fn serve(
         }
         None => None,
     };
-    let sessions = |node: &Node| {
-        let temp = temp_files::open(&store, limits.sql_temp_storage as u64);
+    let sessions = |node: &Node, locked: &PinnedPath| {
+        let temp = temp_files::open(locked, limits.sql_temp_storage as u64);
         Sessions::new(node, Memory::with_temp(limits.sql_memory, temp))
             .with_object_stores(object_stores())
             .with_fault_injection(launch.allow_fault_injection)
@@ -189,9 +189,11 @@ async fn serve(
     // A secure node publishes the URL with which a client certificate works.
     let published = socket.as_ref().filter(|_| login.is_none()).unwrap_or(&tcp);
     // Only `meridian sql DIRECTORY` needs this file, so a full disk is no reason to stop.
-    let mut files = Vec::from_iter(AddressFile::write(&store.join(URL_FILE), published).ok());
+    let locked = process.store();
+    let mut files = Vec::from_iter(AddressFile::write(&locked.join(URL_FILE), published).ok());
     for (path, line) in [(&launch.rpc_addr_file, &rpc), (&launch.url_file, published)] {
-        files.extend(path.as_deref().map(|path| AddressFile::write(path, line)).transpose()?);
+        let file = path.as_deref().map(|path| AddressFile::write(&locked.locate(path), line));
+        files.extend(file.transpose()?);
     }
     report!(INFO, "meridian node {} is ready", env.node_id);
     if has_ports {

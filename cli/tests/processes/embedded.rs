@@ -64,7 +64,6 @@ async fn two_stores_keep_their_types_apart_and_a_failure_stops_only_one() {
     }
     assert_eq!(value(&clients[0], "SELECT min(x) FROM t").await, "a");
 
-    // The next sync finds no journal.
     let [data, moved] = ["data", "moved"].map(|name| directory.path().join(name));
     fs::rename(&data, &moved).unwrap();
     wait_until("the store is released", || {

@@ -27,6 +27,7 @@
 //! - `apply` may stall under backpressure. After a failed journal write, flush or compaction, every
 //!   call returns `Poisoned` without a cause. `FjallEngine::explain` finds the cause with a probe
 //!   write, and the node stops.
+//! - fjall opens and deletes files by path for as long as a snapshot lives (PINNED-1).
 //! - Blocks are verified when read from a file, but not when read from the cache.
 
 mod check;
@@ -35,7 +36,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::ops::{ControlFlow, Range};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -51,6 +52,7 @@ use kv::engine::{
     EngineStats, FileCheck, FileChoice, FoundValue, RecordLoss, Visit,
 };
 use kv::keys::{Space, successor};
+use kv::pinned::PinnedPath;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::check::Repairs;
@@ -128,7 +130,6 @@ impl Default for FjallOptions {
 
 /// An engine on a real disk.
 pub struct FjallEngine {
-    path: PathBuf,
     load: Mutex<Option<Load>>,
     compactor: Compactor,
     ingest_bytes_min: usize,
@@ -149,6 +150,8 @@ pub struct FjallEngine {
     visible: Mutex<VisibleState>,
     checkpoints: AtomicBool,
     pool: Option<Arc<dyn ReadPool>>,
+    /// Dropped last (PINNED-1).
+    path: PinnedPath,
 }
 
 /// The state visible to readers.
@@ -169,7 +172,11 @@ impl FjallEngine {
 
     /// Opens or makes the store in the directory. Cuts a torn journal tail.
     pub fn open_with(path: impl AsRef<Path>, options: &FjallOptions) -> Result<Self, EngineError> {
-        let path = path.as_ref().to_owned();
+        Self::open_pinned(path.as_ref().to_owned().into(), options)
+    }
+
+    /// Like [`FjallEngine::open_with`], for a directory that may be moved while it is open.
+    pub fn open_pinned(path: PinnedPath, options: &FjallOptions) -> Result<Self, EngineError> {
         let (sequence, db) = match open_database(&path, options) {
             Err(EngineError::Corrupt(what)) => {
                 tracing::warn!(what, "the store does not open: verifying its table files");
@@ -293,6 +300,7 @@ impl FjallEngine {
                 pool: self.pool.clone(),
                 suspects: self.suspects.clone(),
                 _age,
+                _path: self.path.clone(),
             })
         };
         snapshot.get_or_insert_with(take).clone()
@@ -587,6 +595,8 @@ struct FjallSnapshot {
     suspects: Arc<Suspects>,
     /// Dropped after `view`.
     _age: Arc<()>,
+    /// Dropped last, because dropping an obsolete table deletes its file (PINNED-1).
+    _path: PinnedPath,
 }
 
 type Entry = Result<(Bytes, Bytes), EngineError>;

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use kv::engine::EngineError;
+use kv::pinned::shown;
 
 use crate::repair::journals;
 
@@ -25,7 +26,7 @@ impl JournalSync {
         fsync: impl FnOnce(&File) -> io::Result<()>,
     ) -> Result<(), EngineError> {
         let mut open = self.0.lock().expect("lock poisoned");
-        let missing = || EngineError::Io(format!("{} has no journal", dir.display()));
+        let missing = || EngineError::Io(format!("{} has no journal", shown(dir)));
         let (newest, path) = journals(dir)?.pop().ok_or_else(missing)?;
         let file = match open.take() {
             Some((number, file)) if number == newest => file,

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Buf;
 use kv::engine::EngineError;
+use kv::pinned::shown;
 use lsm_tree::{AbstractTree, Config, Guard, SeqNo, SequenceNumberCounter};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -48,7 +49,7 @@ pub(crate) fn verify(dir: &Path) -> Result<(), EngineError> {
             _ => false,
         };
         if !is_intact {
-            let what = format!("the manifest in {} fails its checksum", keyspace.display());
+            let what = format!("the manifest in {} fails its checksum", shown(&keyspace));
             return Err(EngineError::Corrupt(what));
         }
     }

@@ -47,6 +47,7 @@ use std::path::{Path, PathBuf};
 use bytes::Buf;
 use kv::engine::EngineError;
 use kv::keys::Space;
+use kv::pinned::shown;
 use kv::torn::{cut, end_of_data, lock, read_sparse, rewrite_and_sync};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -146,7 +147,7 @@ pub(crate) fn verify(dir: &Path, written: Option<u64>) -> Result<(), EngineError
 }
 
 fn damaged(journal: &Path, offset: usize) -> EngineError {
-    EngineError::Corrupt(format!("journal {} is damaged at byte {offset}", journal.display()))
+    EngineError::Corrupt(format!("journal {} is damaged at byte {offset}", shown(journal)))
 }
 
 /// The journals of the store, oldest first.

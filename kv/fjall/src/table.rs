@@ -29,6 +29,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use kv::engine::EngineError;
 use kv::keys::successor;
+use kv::pinned::shown;
 use lsm_tree::coding::Decode;
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::block::{BlockType, Header};
@@ -196,7 +197,7 @@ impl Repair {
         let mut repair = Repair::read(&table.path)?;
         repair.check_tail(table, tail);
         let done = repair.check_data(table).and_then(|()| repair.check_filters(table));
-        let what = || format!("{} is damaged beyond repair", table.path.display());
+        let what = || format!("{} is damaged beyond repair", shown(&table.path));
         done.map(|()| repair).ok_or_else(|| EngineError::Corrupt(what()))
     }
 
@@ -404,7 +405,7 @@ pub(crate) fn rewrite_damaged(keyspace: &Path, is_thorough: bool) -> Result<(), 
             has_contents(&read_from(&path, offset)?, offset) && (!is_thorough || opens());
         // A failure is left to fjall, which knows if the file is only an unfinished output.
         if !is_intact && rewrite(keyspace, &path, id).map_err(failure)? {
-            tracing::warn!(file = %path.display(), "rewrote a damaged table file without loss");
+            tracing::warn!(file = %shown(&path), "rewrote a damaged table file without loss");
         }
     }
     Ok(())

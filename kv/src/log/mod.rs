@@ -29,6 +29,7 @@ use futures::future::BoxFuture;
 use raft::eraftpb::{Entry, HardState};
 
 use crate::ids::RangeId;
+use crate::pinned::Moved;
 
 /// Starting index of every log. It represents the initial state and has no entry.
 pub const INITIAL_INDEX: u64 = 10;
@@ -44,6 +45,9 @@ pub enum LogError {
     /// Reading or writing failed.
     #[error("raft log failed: {0}")]
     Io(String),
+    /// The log is no longer where it was opened.
+    #[error(transparent)]
+    Moved(#[from] Moved),
     /// Stored data is corrupt.
     #[error("raft log is damaged: {0}")]
     Corrupt(String),

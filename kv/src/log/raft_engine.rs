@@ -8,6 +8,8 @@
 //! - RAFT-ENGINE-3. Group states are loaded into memory on open. Entries are read from the files.
 //! - RAFT-ENGINE-4. Entries at or below the truncation point are never returned, even if still
 //!   stored.
+//! - RAFT-ENGINE-5. A flush succeeds only if, after its write, the name of a pinned directory still
+//!   leads to the log.
 //!
 //! Hazards, from the source of raft-engine 0.4.2:
 //!
@@ -56,6 +58,7 @@ use super::raft_engine_shrink::ShrinkPolicy;
 use super::raft_engine_synced::{Queue, Synced};
 use super::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
 use crate::ids::RangeId;
+use crate::pinned::PinnedPath;
 
 const HARD_STATE: &[u8] = b"h";
 const TRUNCATED: &[u8] = b"t";
@@ -142,6 +145,8 @@ pub struct RaftEngineLog {
     shrink_policy: Mutex<ShrinkPolicy>,
     /// Groups that the last purge reported as needing truncation.
     in_the_way: Mutex<BTreeSet<RangeId>>,
+    /// Dropped last (PINNED-1).
+    path: PinnedPath,
 }
 
 impl RaftEngineLog {
@@ -155,9 +160,14 @@ impl RaftEngineLog {
         path: impl AsRef<Path>,
         options: &RaftEngineOptions,
     ) -> Result<Self, LogError> {
-        let dir = path.as_ref().to_str();
+        Self::open_pinned(path.as_ref().to_owned().into(), options)
+    }
+
+    /// Like [`RaftEngineLog::open_with`], for a directory that may be moved while it is open.
+    pub fn open_pinned(path: PinnedPath, options: &RaftEngineOptions) -> Result<Self, LogError> {
+        let dir = path.to_str();
         let dir = dir.ok_or_else(|| LogError::Io("the log's path is not valid UTF-8".into()))?;
-        repair(path.as_ref())?;
+        repair(&path)?;
         let config = Config {
             dir: dir.to_owned(),
             recovery_mode: RecoveryMode::TolerateTailCorruption,
@@ -182,8 +192,9 @@ impl RaftEngineLog {
             purge_every: options.file_bytes / 2,
             shrink_policy: Mutex::default(),
             in_the_way: Mutex::default(),
+            path,
         };
-        let synced = Synced::open(path.as_ref())?;
+        let synced = Synced::open(&log.path)?;
         log.files.synced.get_or_init(|| synced);
         let mut states = BTreeMap::new();
         for number in log.engine.raft_groups() {
@@ -519,7 +530,12 @@ impl RaftLog for RaftEngineLog {
     }
 
     fn flush(&self, sync: bool) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async move { self.flush_now(sync) })
+        Box::pin(async move {
+            let flushed = self.flush_now(sync);
+            // A deleted directory also explains a failed write (RAFT-ENGINE-5).
+            self.path.check()?;
+            flushed
+        })
     }
 }
 

@@ -39,6 +39,7 @@ use bytes::Buf;
 use super::LogError;
 use super::raft_engine_synced::{Position, Queue, Synced};
 use crate::engine::no_room;
+use crate::pinned::shown;
 use crate::torn::{cut, lock, rewrite_and_sync};
 
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
@@ -53,7 +54,7 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
         let synced = Synced::read(dir, queue).unwrap_or_default();
         let newest = newest(dir, queue)?;
         if newest.as_ref().map_or(0, |(file, _)| *file) < synced.file {
-            let (file, dir) = (synced.file, dir.display());
+            let (file, dir) = (synced.file, shown(dir));
             return Err(LogError::Corrupt(format!("log file {file} is missing from {dir}")));
         }
         let Some((file, path)) = newest else { continue };
@@ -62,7 +63,7 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
         if (Position { file, offset: valid as u64 }) < synced {
             return Err(LogError::Corrupt(format!(
                 "{} is invalid from byte {valid}, but was synced through byte {}",
-                path.display(),
+                shown(&path),
                 synced.offset
             )));
         }

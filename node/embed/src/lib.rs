@@ -16,8 +16,8 @@
 //!
 //! The database runs on threads of its own, so any Tokio runtime can use it. It installs no signal
 //! handler, allocator or panic hook, and never exits the process. A fatal error, such as a failed
-//! disk, stops only that database: see [`ErrorKind::Stopped`]. This relies on the default
-//! `panic = "unwind"`.
+//! disk or a moved directory, stops only that database: see [`ErrorKind::Stopped`]. This relies on
+//! the default `panic = "unwind"`.
 //!
 //! Programs written against this crate keep working with later releases.
 

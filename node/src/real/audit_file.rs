@@ -10,6 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kv::pinned::PinnedPath;
 use sql::auth::audit::{AuditEvent, AuditLog, AuditSink};
 
 use super::audit_retention::retain;
@@ -26,13 +27,13 @@ const OLD_FILES: u32 = 9;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts a log that appends to `path`. Fails if the file cannot be opened.
-pub(super) fn open(path: &Path) -> io::Result<AuditLog> {
-    open_file(path).map_err(|error| {
+pub(super) fn open(path: PinnedPath) -> io::Result<AuditLog> {
+    open_file(&path).map_err(|error| {
         let text = format!("cannot open the audit log {}: {error}", path.display());
         io::Error::new(error.kind(), text)
     })?;
     let (lines, queue) = channel();
-    let (path, counts) = (path.to_owned(), Arc::<Counts>::default());
+    let counts = Arc::<Counts>::default();
     let sink = Queue { lines, counts: counts.clone() };
     let thread = std::thread::Builder::new().name("audit".into());
     thread.spawn(move || write_lines(&path, &queue, &counts))?;
@@ -117,7 +118,7 @@ fn line(event: &AuditEvent, time: jiff::Timestamp) -> String {
     event.to_json(format_args!("{time:.6}")) + "\n"
 }
 
-fn write_lines(path: &Path, queue: &Receiver<Queued>, counts: &Counts) {
+fn write_lines(path: &PinnedPath, queue: &Receiver<Queued>, counts: &Counts) {
     let mut is_failing = false;
     while let Ok(first) = queue.recv() {
         let batch: Vec<_> =
@@ -229,7 +230,7 @@ mod tests {
     fn events_lost_to_a_write_error_are_counted_in_the_log() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
-        let log = open(&path).unwrap();
+        let log = open(path.clone().into()).unwrap();
         let record = || {
             log.record(AuditEvent::new("test"));
             while log.has_backlog() {

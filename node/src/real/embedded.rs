@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
+use kv::pinned::PinnedPath;
 use tokio::io::DuplexStream;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
@@ -185,8 +186,8 @@ impl Host {
     }
 
     async fn serve(self, store: &Path, is_in_memory: bool) -> Result<(), EmbeddedError> {
-        let sessions = |node: &Node| {
-            let temp = temp_files::open(store, temp_files::DEFAULT_QUOTA);
+        let sessions = |node: &Node, locked: &PinnedPath| {
+            let temp = temp_files::open(locked, temp_files::DEFAULT_QUOTA);
             Sessions::new(node, Memory::with_temp(DEFAULT_NODE_BYTES, temp))
                 .with_object_stores(object_stores())
         };

@@ -1,5 +1,6 @@
 //! Opens a stopped node's store for inspection.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -7,9 +8,12 @@ use kv::engine::EngineError;
 pub use kv::ids::RangeId;
 pub use kv::inspect::{InspectError, StoreView};
 use kv::log::LogError;
-use kv::log::raft_engine::RaftEngineLog;
-use kv_fjall::FjallEngine;
+use kv::log::raft_engine::{RaftEngineLog, RaftEngineOptions};
+use kv::pinned::PinnedPath;
+use kv_fjall::{FjallEngine, FjallOptions};
 pub use txn::mvcc::describe;
+
+use super::store_lock::pin_part;
 
 /// An error opening a store for inspection.
 #[derive(Debug, thiserror::Error)]
@@ -23,14 +27,19 @@ pub enum ViewError {
     /// The Raft log cannot be opened.
     #[error(transparent)]
     Log(#[from] LogError),
+    /// A directory cannot be opened.
+    #[error(transparent)]
+    Io(#[from] io::Error),
 }
 
 /// Opens a store. Torn writes are truncated, as at node startup.
 pub fn open(directory: &Path) -> Result<StoreView, ViewError> {
-    let (data, log) = (directory.join("data"), directory.join("log"));
-    if !data.is_dir() || !log.is_dir() {
+    if !directory.join("data").is_dir() || !directory.join("log").is_dir() {
         return Err(ViewError::Missing(directory.to_owned()));
     }
-    let engine = Arc::new(FjallEngine::open(data)?);
-    Ok(StoreView::new(engine, Arc::new(RaftEngineLog::open(log)?)))
+    let store = PinnedPath::from(directory.to_owned()).pin()?;
+    let engine = FjallEngine::open_pinned(pin_part(&store, "data")?, &FjallOptions::default())?;
+    let options = RaftEngineOptions::for_path(directory);
+    let log = RaftEngineLog::open_pinned(pin_part(&store, "log")?, &options)?;
+    Ok(StoreView::new(Arc::new(engine), Arc::new(log)))
 }

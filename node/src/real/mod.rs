@@ -45,6 +45,7 @@ pub mod setup;
 mod sql_tls;
 mod staging;
 mod store_lock;
+mod store_owner;
 mod tasks;
 pub mod temp_files;
 mod time;
@@ -54,6 +55,7 @@ mod unsynced_log;
 mod watermark_file;
 
 pub use busy_poll::disable_socket_polling;
+pub use kv::pinned::PinnedPath;
 pub use object_stores::object_stores;
 pub use rebuild_error::RebuildError;
 pub use rng::os_rng;

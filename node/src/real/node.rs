@@ -1,7 +1,7 @@
 //! A production node with its store directory, transport and threads.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
@@ -12,8 +12,9 @@ use kv::env::Env;
 use kv::failure::Failure;
 use kv::ids::NodeId;
 use kv::lineage::Lineage;
-use kv::log::raft_engine::RaftEngineLog;
+use kv::log::raft_engine::{RaftEngineLog, RaftEngineOptions};
 use kv::log::{LogError, RaftLog};
+use kv::pinned::{Moved, PinnedPath};
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join, read_ident};
 use kv::range::nodes::MembershipStatus;
 use kv::store::OpenError;
@@ -28,6 +29,8 @@ use super::files::FileBudget;
 use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{Access, Membership, verify_store};
+use super::store_lock::pin_part;
+use super::store_owner::find_denied;
 use super::transport::{ClusterId, LinkDelay, RealTransport, TransportConfig};
 use super::unsynced_log::UnsyncedLog;
 use super::watermark_file::WatermarkFile;
@@ -45,7 +48,7 @@ pub struct RealOptions {
     /// All members that are known, itself included, and where they listen.
     pub members: BTreeMap<NodeId, Address>,
     /// Where its store lives; created if it is not there.
-    pub directory: PathBuf,
+    pub directory: PinnedPath,
     /// Whether to bootstrap an empty store. Otherwise it is rejected as lost: a member that has
     /// forgotten its votes must not vote again.
     pub found: bool,
@@ -82,6 +85,12 @@ pub enum StartError {
     /// The socket, directory or system entropy is unavailable.
     #[error(transparent)]
     Io(#[from] io::Error),
+    /// This user may not use one of the store's files.
+    #[error(
+        "{0}: this user may not read or write {file}. Run the node as the store's owner, or give \
+         this user all its files with chown -R", file = .1.display()
+    )]
+    Denied(Box<StartError>, PathBuf),
     /// One of the store's loops has no thread.
     #[error("cannot start the {0} thread: {1}. Check the limits on processes and memory")]
     Thread(&'static str, String),
@@ -105,21 +114,37 @@ pub enum StartError {
     Lost,
 }
 
+impl StartError {
+    /// Adds the name of a file that this user may not use, if that can explain the error.
+    pub(super) fn with_denied_file(self, store: &PinnedPath) -> StartError {
+        let is_io = matches!(
+            self,
+            StartError::Io(_)
+                | StartError::Engine(EngineError::Io(_))
+                | StartError::Log(LogError::Io(_))
+        );
+        match is_io.then(|| find_denied(store.name())).flatten() {
+            Some(file) => StartError::Denied(Box::new(self), file),
+            None => self,
+        }
+    }
+}
+
 /// Fails if the directory holds a store that this binary cannot read.
-pub(super) fn check_format(directory: &Path) -> Result<(), StartError> {
-    let data = directory.join("data");
-    if data.is_dir() {
-        read_ident(&FjallEngine::open(data)?)?;
+pub(super) fn check_format(store: &PinnedPath) -> Result<(), StartError> {
+    if store.join("data").is_dir() {
+        read_ident(&FjallEngine::open_pinned(pin_part(store, "data")?, &FjallOptions::default())?)?;
     }
     Ok(())
 }
 
-/// Opens the engine. fjall cannot resume its own creation, so an interrupted one starts over.
+/// Opens the engine, and also returns its directory. fjall cannot resume its own creation, so an
+/// interrupted one starts over.
 fn open_engine(
-    store: &Path,
+    store: &PinnedPath,
     is_new: bool,
     options: &FjallOptions,
-) -> Result<FjallEngine, StartError> {
+) -> Result<(FjallEngine, PinnedPath), StartError> {
     let (data, marker) = (store.join("data"), store.join("data.creating"));
     // The engine receives nothing before the log exists. Only the marker proves that the log has
     // not been lost instead.
@@ -133,11 +158,12 @@ fn open_engine(
         fs::create_dir_all(store)?;
         fs::File::create(&marker)?;
     }
-    let engine = FjallEngine::open_with(data, options)?;
+    let data = pin_part(store, "data")?;
+    let engine = FjallEngine::open_pinned(data.clone(), options)?;
     if creates {
         fs::remove_file(marker)?;
     }
-    Ok(engine)
+    Ok((engine, data))
 }
 
 /// A running node. Dropping it stops it without waiting.
@@ -145,6 +171,8 @@ pub struct RealNode {
     node: Node,
     pub(super) engine: Arc<FjallEngine>,
     log: Arc<RaftEngineLog>,
+    /// The directories of the store, the engine and the log.
+    directories: [PinnedPath; 3],
     transport: Arc<RealTransport>,
     scope: RealScope,
     /// Where statements are run; stopped last.
@@ -177,15 +205,19 @@ impl RealNode {
             read_pool: Some(Arc::new(DiskReads::default())),
             ..options.config.engine.clone()
         };
-        let engine = Arc::new(open_engine(&options.directory, options.found, &engine_options)?);
+        let (engine, data) = open_engine(&options.directory, options.found, &engine_options)?;
+        let engine = Arc::new(engine);
         let explain = |error| match error {
             OpenError::Log(LogError::Corrupt(what)) => {
-                StartError::DamagedLog(what, options.directory.clone())
+                StartError::DamagedLog(what, options.directory.name().to_owned())
             }
             OpenError::Log(error) => StartError::Log(error),
             error => StartError::Open(error),
         };
-        let log = RaftEngineLog::open(options.directory.join("log"));
+        let log_path = pin_part(&options.directory, "log")?;
+        let log =
+            RaftEngineLog::open_pinned(log_path.clone(), &RaftEngineOptions::for_path(&log_path));
+        let directories = [options.directory.clone(), data, log_path];
         let files = Arc::new(log.map_err(|error| explain(error.into()))?);
         let mut log: Arc<dyn RaftLog> = files.clone();
         let supported = Binary::current().supported;
@@ -272,7 +304,7 @@ impl RealNode {
         if let Some(listener) = listener {
             transport.listen(listener, Access::member(&node))?;
         }
-        Ok(RealNode { node, engine, log: files, transport, scope, _work: work })
+        Ok(RealNode { node, engine, log: files, directories, transport, scope, _work: work })
     }
 
     /// The node's tasks that are not statements: on the runtime that the node was started on.
@@ -288,6 +320,11 @@ impl RealNode {
     /// Returns the inner node.
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// Fails if the store is no longer where it was opened (STORE-LOCK-2).
+    pub(super) fn check_directories(&self) -> Result<(), Moved> {
+        self.directories.iter().try_for_each(PinnedPath::check)
     }
 
     /// Returns whether the node knows of another one.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use kv::env::{Rng, TaskScope};
 use kv::failure::Failure;
 use kv::ids::NodeId;
+use kv::pinned::PinnedPath;
 pub use kv::placement::Locality;
 use kv::placement::Policy;
 use kv::rpc::NodeReport;
@@ -173,6 +174,12 @@ pub enum ProcessError {
     Start(PathBuf, StartError),
 }
 
+impl ProcessError {
+    fn of_start(store: &PinnedPath, error: StartError) -> ProcessError {
+        ProcessError::Start(store.name().to_owned(), error.with_denied_file(store))
+    }
+}
+
 /// A running node with its SQL port.
 pub struct Process<F> {
     node: RealNode,
@@ -180,34 +187,36 @@ pub struct Process<F> {
     sql: SqlListener<F>,
     sql_address: Option<SocketAddr>,
     monitor: Arc<Monitor>,
-    store: PathBuf,
     socket: Option<SocketFile>,
     /// Released last.
-    _lock: StoreLock,
+    lock: StoreLock,
 }
 
 impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
     /// Starts a node, waiting for cluster creation or admission. `sessions` builds the session
-    /// factory.
+    /// factory, and gets the locked store.
     pub async fn start(
         options: ProcessOptions,
-        sessions: impl FnOnce(&Node) -> F,
+        sessions: impl FnOnce(&Node, &PinnedPath) -> F,
     ) -> Result<Process<F>, ProcessError> {
         let rng = os_rng()?;
         let (mut file, lock) = StoreFile::lock(&options.store, &*rng)?;
+        let store = lock.store().clone();
+        if let Some(security) = &options.security {
+            security.pin(&store);
+        }
         if options.ports.is_none() {
             check_needs_no_ports(&file, &options.store)?;
         }
         if options.security.is_some() && !file.is_secure() {
             // Converting a store that then fails to open would lock out its own binary too.
-            check_format(&options.store)
-                .map_err(|error| ProcessError::Start(options.store.clone(), error))?;
+            check_format(&store).map_err(|error| ProcessError::of_start(&store, error))?;
         }
         check_mode(&mut file, options.security.as_ref(), options.join.is_some())?;
-        let audit =
-            options.audit_log.as_deref().map(audit_file::open).transpose()?.unwrap_or_default();
+        let audit = options.audit_log.as_deref().map(|path| audit_file::open(store.locate(path)));
+        let audit = audit.transpose()?.unwrap_or_default();
         let tls = options.security.as_ref().map(|security| security.tls.clone());
-        let revoked = revocation::file_in(&options.store);
+        let revoked = revocation::file_in(&store);
         if let Some(tls) = &tls {
             tls.revoked().load(&revoked).map_err(SetupError::from)?;
         }
@@ -288,11 +297,10 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             {
                 tracing::warn!(%why, "the default isolation level is unchanged");
             }
-            sessions(node)
+            sessions(node, &store)
         };
-        let store = (options.store, file, lock);
         start(
-            store,
+            (file, lock),
             place,
             (rpc, sql, tls),
             config,
@@ -308,11 +316,16 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
     pub async fn listen_on_socket(&mut self, directory: Option<&Path>) -> io::Result<String> {
         let port = self.sql_address.map_or(SOCKET_PORT, |address| address.port());
         let (listener, file) = match directory {
-            Some(directory) => unix_socket::bind(directory, port).await?,
-            None => unix_socket::bind_near(&self.store, port).await?,
+            Some(directory) => unix_socket::bind(&self.store().locate(directory), port).await?,
+            None => unix_socket::bind_near(self.store(), port).await?,
         };
         self.sql.accept(Source::Socket(listener));
         Ok(self.socket.insert(file).url.clone())
+    }
+
+    /// Returns the locked directory, through which every write to the store must go (STORE-LOCK-1).
+    pub fn store(&self) -> &PinnedPath {
+        self.lock.store()
     }
 
     /// Accepts clients of this process.
@@ -360,6 +373,12 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
                     (None, None) => Readiness::Ready,
                 });
             }
+            // This comes first, because a deleted directory also causes other failures.
+            if let Err(moved) = self.node.check_directories() {
+                return moved.into();
+            }
+            // A process that is killed cannot do this at its end.
+            self.lock.return_files();
             if let Some(failure) =
                 node.store().failure().or_else(|| self.node.transport().failure())
             {
@@ -417,7 +436,7 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
     sql_address: SocketAddr,
     range_options: &RangeOptions,
     locality: impl Fn(u64) -> String,
-    sessions: impl Fn(&Node) -> F,
+    sessions: impl Fn(&Node, &PinnedPath) -> F,
 ) -> Result<Vec<Process<F>>, ProcessError> {
     let rng = os_rng()?;
     let budget = FileBudget::acquire(nodes as usize)?;
@@ -449,13 +468,13 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
             Ok(listener) if id == NodeId(1) => listener,
             _ => bind(any_port(sql_address)).await?,
         };
-        let store = (directory.join(id.to_string()), file, lock);
+        let store = lock.store().clone();
         let (place, mut config) =
             ((id, membership.clone(), BTreeSet::new()), range_options.config());
         config.own.locality = locality(id.0);
-        let prepare = async |node: &Node| sessions(node);
+        let prepare = async |node: &Node| sessions(node, &store);
         let process = start(
-            store,
+            (file, lock),
             place,
             (Some(rpc), Some(sql), None),
             config,
@@ -506,7 +525,7 @@ fn membership_of(
 }
 
 async fn start<F: SessionFactory + Borrow<Sessions>>(
-    (directory, mut file, lock): (PathBuf, StoreFile, StoreLock),
+    (mut file, lock): (StoreFile, StoreLock),
     (node_id, membership, listed_addresses): (NodeId, Membership, BTreeSet<Address>),
     (rpc, sql, tls): (Option<TcpListener>, Option<TcpListener>, Option<Arc<NodeTls>>),
     mut config: NodeConfig,
@@ -529,7 +548,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
         cluster_id: membership.cluster_id,
         node_id,
         members,
-        directory: directory.clone(),
+        directory: lock.store().clone(),
         found: !matches!(file.state(), StoreState::Founded(..)),
         membership: Some(membership.clone()),
         max_offset: MAX_OFFSET,
@@ -540,7 +559,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     };
     let node = RealNode::start(options, rpc)
         .await
-        .map_err(|error| ProcessError::Start(directory.clone(), error))?;
+        .map_err(|error| ProcessError::of_start(lock.store(), error))?;
     file.founded()?;
     file.remember(membership.clone())?;
     let cluster_id = membership.cluster_id;
@@ -568,16 +587,8 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     if let Some(port) = sql {
         listener.accept(Source::Tcp(port));
     }
-    Ok(Process {
-        node,
-        rpc: address,
-        sql: listener,
-        sql_address,
-        monitor,
-        store: directory,
-        socket: None,
-        _lock: lock,
-    })
+    lock.return_files();
+    Ok(Process { node, rpc: address, sql: listener, sql_address, monitor, socket: None, lock })
 }
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, ProcessError> {

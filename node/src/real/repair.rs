@@ -8,8 +8,11 @@ use kv::engine::{Engine, EngineError};
 use kv::lineage::Lineage;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{LogError, RaftLog};
+use kv::pinned::PinnedPath;
 use kv::store::{LogReset, OpenError};
-use kv_fjall::FjallEngine;
+use kv_fjall::{FjallEngine, FjallOptions};
+
+use super::store_lock::pin_part;
 
 /// Why a store was not repaired.
 #[derive(Debug, thiserror::Error)]
@@ -42,11 +45,14 @@ pub enum RepairError {
     Io(#[from] io::Error),
 }
 
-fn open_engine(store: &Path) -> Result<FjallEngine, RepairError> {
-    match store.join("data") {
-        data if data.is_dir() => Ok(FjallEngine::open(data)?),
-        _ => Err(RepairError::Missing(store.to_owned())),
+/// Opens the engine, which locks the store, and returns the path for all further changes.
+fn open_engine(store: &Path) -> Result<(FjallEngine, PinnedPath), RepairError> {
+    if !store.join("data").is_dir() {
+        return Err(RepairError::Missing(store.to_owned()));
     }
+    let store = PinnedPath::from(store.to_owned()).pin().map_err(EngineError::from)?;
+    let data = pin_part(&store, "data").map_err(EngineError::from)?;
+    Ok((FjallEngine::open_pinned(data, &FjallOptions::default())?, store))
 }
 
 /// Replaces a damaged Raft log by an empty one that starts at the engine's state. Returns the
@@ -54,7 +60,7 @@ fn open_engine(store: &Path) -> Result<FjallEngine, RepairError> {
 #[kv::boxed]
 pub async fn reset_log(store: &Path, force: bool) -> Result<PathBuf, RepairError> {
     // Holds the store's lock until the end.
-    let engine = open_engine(store)?;
+    let (engine, store) = open_engine(store)?;
     let reset = LogReset::load(&engine)?;
     let (current, new) = (store.join("log"), store.join("log.new"));
     match RaftEngineLog::open(&current).and_then(|log| reset.verify(&log)) {
@@ -74,14 +80,14 @@ pub async fn reset_log(store: &Path, force: bool) -> Result<PathBuf, RepairError
     let kept = names.find(|path| !path.exists()).expect("the numbers do not run out");
     fs::rename(&current, &kept)?;
     fs::rename(&new, &current)?;
-    File::open(store)?.sync_all()?;
-    Ok(kept)
+    File::open(&store)?.sync_all()?;
+    Ok(kept.name().to_owned())
 }
 
 /// Makes peers accept an outdated store, for a cluster that was restored entirely from snapshots.
 #[kv::boxed]
 pub async fn accept_outdated(store: &Path) -> Result<(), RepairError> {
-    let engine = open_engine(store)?;
+    let (engine, _) = open_engine(store)?;
     kv::range::bootstrap::read_ident(&engine).map_err(OpenError::from)?.ok_or(OpenError::Empty)?;
     engine.apply(Lineage::load(&*engine.snapshot())?.override_batch())?;
     Ok(engine.sync().await?)

@@ -4,9 +4,9 @@
 //! it cannot, its last copy decides: root's certificate must work without a quorum, and nodes need
 //! their links and tokens to regain one.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kv::pinned::PinnedPath;
 use kv::report::SharedPoll;
 use sql::credentials::{self, Change, TokenRecord};
 use sql::error::SqlResult;
@@ -21,7 +21,7 @@ const POLL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The file in a store that holds the node's copy.
-pub(super) fn file_in(store: &Path) -> PathBuf {
+pub(super) fn file_in(store: &PinnedPath) -> PinnedPath {
     store.join("revoked")
 }
 
@@ -57,7 +57,7 @@ impl Revocations {
 pub(super) async fn follow(
     node: Node,
     list: RevocationList,
-    file: PathBuf,
+    file: PinnedPath,
     mut first_token: Option<TokenId>,
 ) {
     let revocations = Revocations { db: node.db().clone(), list };

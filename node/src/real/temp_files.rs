@@ -6,11 +6,11 @@
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt};
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kv::engine::DiskSpace;
+use kv::pinned::PinnedPath;
 use sql::temp::{RawFile, TempSpace, TempStorage};
 
 /// The default quota for a node's temporary files.
@@ -20,7 +20,7 @@ const OPEN_FILES: usize = 8;
 
 /// Deletes the temporary files of an earlier process, and returns the space for new ones. The
 /// caller must hold the store's lock.
-pub fn open(store: &Path, quota: u64) -> TempSpace {
+pub fn open(store: &PinnedPath, quota: u64) -> TempSpace {
     let path = store.join("sql-temp");
     if let Err(error) = fs::remove_dir_all(&path)
         && error.kind() != ErrorKind::NotFound
@@ -34,7 +34,7 @@ pub fn open(store: &Path, quota: u64) -> TempSpace {
 }
 
 struct Directory {
-    path: PathBuf,
+    path: PinnedPath,
     created: AtomicUsize,
     /// A file holds one of these locks while it is open.
     slots: [Arc<Mutex<()>>; OPEN_FILES],
@@ -52,7 +52,7 @@ impl TempStorage for Directory {
 }
 
 struct DiskFile {
-    path: PathBuf,
+    path: PinnedPath,
     slot: Arc<Mutex<()>>,
 }
 

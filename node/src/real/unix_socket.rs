@@ -4,8 +4,9 @@ use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use kv::pinned::PinnedPath;
 use tokio::net::{UnixListener, UnixStream};
 
 use super::scratch::ScratchDir;
@@ -33,7 +34,7 @@ impl OwnerListener {
 
 /// A socket's file, which is deleted on drop.
 pub(super) struct SocketFile {
-    path: PathBuf,
+    path: PinnedPath,
     pub(super) url: String,
     home: Option<ScratchDir>,
 }
@@ -46,30 +47,34 @@ impl Drop for SocketFile {
 }
 
 /// Listens in `directory`. Replaces a socket on which nothing listens.
-pub(super) async fn bind(directory: &Path, port: u16) -> io::Result<(OwnerListener, SocketFile)> {
-    let directory = std::path::absolute(directory)?;
+pub(super) async fn bind(
+    directory: &PinnedPath,
+    port: u16,
+) -> io::Result<(OwnerListener, SocketFile)> {
     let path = directory.join(format!(".s.PGSQL.{port}"));
-    let listener = listen(&path).await.map_err(|error| {
-        io::Error::new(error.kind(), format!("cannot listen on {}: {error}", path.display()))
+    let (host, name) = (std::path::absolute(directory.name())?, std::path::absolute(path.name())?);
+    let listener = listen(&path, &name).await.map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot listen on {}: {error}", name.display()))
     })?;
-    let url =
-        format!("postgresql://{USER}@/{DATABASE}?host={}&port={port}", escape_path(&directory));
+    let url = format!("postgresql://{USER}@/{DATABASE}?host={}&port={port}", escape_path(&host));
     Ok((listener, SocketFile { path, url, home: None }))
 }
 
 /// Listens in the store, or in a temporary directory if the store's path or file system does not
 /// allow that.
-pub(super) async fn bind_near(store: &Path, port: u16) -> io::Result<(OwnerListener, SocketFile)> {
+pub(super) async fn bind_near(
+    store: &PinnedPath,
+    port: u16,
+) -> io::Result<(OwnerListener, SocketFile)> {
     let in_scratch = async |parent: &Path| {
         let home = ScratchDir::within(parent)?;
-        let (listener, mut file) = bind(home.path(), port).await?;
+        let (listener, mut file) = bind(&home.path().to_owned().into(), port).await?;
         file.home = Some(home);
         Ok((listener, file))
     };
     // Drivers disagree about escapes in a URL that has no host name.
-    let store = std::path::absolute(store)?;
-    if !escape_path(&store).contains('%')
-        && let Ok(bound) = bind(&store, port).await
+    if !escape_path(&std::path::absolute(store.name())?).contains('%')
+        && let Ok(bound) = bind(store, port).await
     {
         return Ok(bound);
     }
@@ -79,13 +84,14 @@ pub(super) async fn bind_near(store: &Path, port: u16) -> io::Result<(OwnerListe
     }
 }
 
-async fn listen(path: &Path) -> io::Result<OwnerListener> {
-    if path.as_os_str().len() > MAX_PATH_BYTES {
+/// Listens at `path`, which clients reach as `name`.
+async fn listen(path: &Path, name: &Path) -> io::Result<OwnerListener> {
+    if name.as_os_str().len() > MAX_PATH_BYTES {
         return Err(io::Error::other(format!(
             "a socket's path has at most {MAX_PATH_BYTES} bytes"
         )));
     }
-    if path.as_os_str().as_bytes().contains(&b',') {
+    if name.as_os_str().as_bytes().contains(&b',') {
         return Err(io::Error::other("drivers would read a path with a comma as a list of hosts"));
     }
     let is_refused = |error: io::Error| error.kind() == ErrorKind::ConnectionRefused;

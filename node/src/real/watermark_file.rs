@@ -10,10 +10,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv::clock::{Timestamp, WatermarkStore};
+use kv::pinned::PinnedPath;
 
 const NAME: &str = "watermark";
 const VERSION: u8 = 1;
@@ -21,7 +21,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The open file of a store that has never had a peer.
 pub(super) struct WatermarkFile {
-    path: PathBuf,
+    path: PinnedPath,
     file: File,
     /// Empty if the system has none.
     boot_id: Vec<u8>,
@@ -31,11 +31,11 @@ pub(super) struct WatermarkFile {
 
 impl WatermarkFile {
     /// Returns `None` if the store has had a peer. The caller must hold the store's lock.
-    pub(super) fn open(store: &Path) -> io::Result<Option<Self>> {
+    pub(super) fn open(store: &PinnedPath) -> io::Result<Option<Self>> {
         Self::open_during(store, fs::read(BOOT_ID).unwrap_or_default())
     }
 
-    fn open_during(store: &Path, boot_id: Vec<u8>) -> io::Result<Option<Self>> {
+    fn open_during(store: &PinnedPath, boot_id: Vec<u8>) -> io::Result<Option<Self>> {
         let path = store.join(NAME);
         let file = match File::options().write(true).create(true).truncate(false).open(&path) {
             // A full disk must not prevent the start.
@@ -107,7 +107,8 @@ mod tests {
     #[test]
     fn a_watermark_counts_only_undamaged_during_its_boot_and_before_a_peer() {
         let store = tempfile::tempdir().unwrap();
-        let open = |boot: &str| WatermarkFile::open_during(store.path(), boot.into()).unwrap();
+        let path = PinnedPath::from(store.path().to_owned());
+        let open = |boot: &str| WatermarkFile::open_during(&path, boot.into()).unwrap();
         let ts = Timestamp::from_raw(7);
         for (writer, reader, found) in [("a", "a", Some(ts)), ("a", "b", None), ("", "", None)] {
             open(writer).unwrap().save(ts).unwrap();

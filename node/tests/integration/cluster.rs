@@ -49,7 +49,7 @@ async fn start(
         cluster_id: 42,
         node_id,
         members: members.iter().map(|(id, address)| (*id, (*address).into())).collect(),
-        directory: directory.join(node_id.to_string()),
+        directory: directory.join(node_id.to_string()).into(),
         found: true,
         membership: None,
         max_offset: Duration::from_millis(500),

@@ -11,7 +11,7 @@ use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Ports, Process, ProcessOptions, RangeOptions, start_cluster};
 use node::real::setup::node_infos;
-use node::real::{isolation, temp_files};
+use node::real::{PinnedPath, isolation, temp_files};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
@@ -60,7 +60,7 @@ pub(super) struct Cluster<'a> {
     workload: Option<Workload>,
 }
 
-fn sessions(node: &Node, store: &Path) -> Sessions {
+fn sessions(node: &Node, store: &PinnedPath) -> Sessions {
     let temp = temp_files::open(store, temp_files::DEFAULT_QUOTA);
     Sessions::new(node, Memory::with_temp(DEFAULT_NODE_BYTES, temp))
         .with_object_stores(node::real::object_stores())
@@ -83,9 +83,8 @@ impl<'a> Cluster<'a> {
         let nodes = if has_regions { regions::NODES } else { demo.nodes };
         ranges.link_delay = has_regions.then_some(regions::LINK_DELAY);
         let place = |id| locality(has_regions, id);
-        let open = |node: &Node| sessions(node, &directory.join(node.env().node_id.to_string()));
         let processes =
-            runtime.block_on(start_cluster(directory, nodes, sql, &ranges, place, open))?;
+            runtime.block_on(start_cluster(directory, nodes, sql, &ranges, place, sessions))?;
         let (any_port, members) = (SocketAddr::new(sql.ip(), 0), BTreeMap::new());
         let mut cluster = Cluster {
             runtime,
@@ -201,7 +200,7 @@ impl<'a> Cluster<'a> {
                 .unwrap_or(self.any_port)
         };
         let options = ProcessOptions {
-            store: store.clone(),
+            store,
             ports: Some(Ports {
                 sql: or_any(earlier.map(|member| member.sql)),
                 rpc: or_any(earlier.map(|member| member.rpc)),
@@ -215,7 +214,7 @@ impl<'a> Cluster<'a> {
             audit_log: None,
             default_isolation: None,
         };
-        let start = Box::pin(Process::start(options, |node| sessions(node, &store)));
+        let start = Box::pin(Process::start(options, sessions));
         let started = self.runtime.block_on(async { timeout(START_TIMEOUT, start).await });
         let process = started.with_context(|| format!("n{id} did not start in time"))??;
         let message = format!("n{id} is running at {}.\n", process.sql_address());

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use fjall::{AbstractTree, PersistMode};
 use kv::engine::{Engine, EngineError, FileCheck, FileChoice, RecordLoss};
 use kv::keys::Space;
+use kv::pinned::shown;
 use lsm_tree::table::BlockOffset;
 use lsm_tree::{Table, TableId};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -134,7 +135,7 @@ impl FjallEngine {
             self.discard(table, &repair, record)?;
         }
         if corrected + discarded > 0 || repair.is_unrepaired {
-            let file = table.path.display();
+            let file = shown(&table.path);
             let what = format!("{file}: {corrected} blocks corrected, {discarded} discarded");
             (check.damage, check.is_unrepaired) = (Some(what), repair.is_unrepaired);
             self.suspects.repaired();

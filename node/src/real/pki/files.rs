@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kv::pinned::{PinnedPath, shown};
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -30,6 +31,11 @@ impl CertsDir {
     pub const NODE: &str = "node";
     /// The name of the files of the operator's certificate.
     pub const OPERATOR: &str = "client.root";
+
+    /// Returns this directory, by its pinned path if it has one. The caller keeps that (PINNED-1).
+    pub(in crate::real) fn or_pinned(&self, pinned: Option<&PinnedPath>) -> CertsDir {
+        pinned.map_or_else(|| self.clone(), |pinned| CertsDir(pinned.to_path_buf()))
+    }
 
     /// The path of a certificate.
     pub fn certificate(&self, name: &str) -> PathBuf {
@@ -143,7 +149,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, PkiError> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|why| PkiError(format!("cannot read {}: {why}", path.display())))?;
+        .map_err(|why| PkiError(format!("cannot read {}: {why}", shown(path))))?;
     match bytes.len() as u64 > MAX_FILE_BYTES {
         true => Err(PkiError::at(path, "the file is larger than 1 MiB")),
         false => Ok(bytes),
@@ -206,6 +212,6 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), PkiError> {
     replace().map_err(|why| {
         // The temporary file may not have been created.
         let _ = fs::remove_file(&temporary);
-        PkiError(format!("cannot write {}: {why}", path.display()))
+        PkiError(format!("cannot write {}: {why}", shown(path)))
     })
 }

@@ -44,7 +44,7 @@ impl PkiError {
     }
 
     fn at(path: &Path, why: impl Display) -> PkiError {
-        PkiError(format!("{}: {why}", path.display()))
+        PkiError(format!("{}: {why}", kv::pinned::shown(path)))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use kv::ids::NodeId;
+use kv::pinned::{PinnedPath, shown};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ServerConfig};
@@ -141,6 +142,8 @@ struct Active {
 /// A node's certificates and the TLS configurations of its ports.
 pub struct NodeTls {
     options: TlsOptions,
+    /// The certificate directory, once the node has locked its store.
+    pinned: OnceLock<PinnedPath>,
     /// The cluster and node ID, once known.
     member: OnceLock<(u64, NodeId)>,
     active: RwLock<Option<Arc<Active>>>,
@@ -158,6 +161,7 @@ impl NodeTls {
         host_names(&options.hosts)?;
         checked(options.lifetime)?;
         let tls = NodeTls {
+            pinned: OnceLock::new(),
             member: OnceLock::new(),
             active: RwLock::new(None),
             updating: Mutex::new(()),
@@ -173,6 +177,16 @@ impl NodeTls {
     /// The settings with which this was opened.
     pub fn options(&self) -> &TlsOptions {
         &self.options
+    }
+
+    /// Keeps a certificate directory that lies in the store with it (STORE-LOCK-1).
+    pub(in crate::real) fn pin(&self, store: &PinnedPath) {
+        self.pinned.get_or_init(|| store.locate(&self.options.directory.0));
+    }
+
+    /// The directory for reads and writes.
+    fn directory(&self) -> CertsDir {
+        self.options.directory.or_pinned(self.pinned.get())
     }
 
     /// The revoked credentials that this node knows.
@@ -221,7 +235,7 @@ impl NodeTls {
     /// Saves a CA in the directory and starts using it.
     pub fn install_ca(&self, ca: &Credential) -> Result<(), PkiError> {
         let _updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
-        self.options.directory.save(CertsDir::CA, ca)?;
+        self.directory().save(CertsDir::CA, ca)?;
         self.reload()?;
         self.renew_operator()
     }
@@ -341,7 +355,7 @@ impl NodeTls {
     pub(super) fn refresh(&self) -> Result<(), PkiError> {
         let _updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(active) = self.active() else { return Ok(()) };
-        let (material, directory) = (&active.material, &self.options.directory);
+        let (material, directory) = (&active.material, &self.directory());
         // Renewal comes first, so that a damaged file cannot prevent it.
         let fresh = active.created..active.created + self.options.lifetime.as_secs() / 2;
         let is_revoked = self.is_revoked(std::slice::from_ref(&active.sql.certificate));
@@ -353,7 +367,7 @@ impl NodeTls {
             if !self.reload()? {
                 return Err(PkiError::at(&directory.0, "neither ca.key nor node.crt exists"));
             }
-            tracing::info!(directory = %directory.0.display(), "reloaded the certificates");
+            tracing::info!(directory = %shown(&directory.0), "reloaded the certificates");
             return self.renew_operator();
         }
         if is_revoked && material.supplied.is_some() {
@@ -369,7 +383,7 @@ impl NodeTls {
 
     /// Returns whether the directory had anything to load.
     fn reload(&self) -> Result<bool, PkiError> {
-        match Material::load(&self.options.directory)? {
+        match Material::load(&self.directory())? {
             Some(material) => self.activate(Arc::new(material)).map(|()| true),
             None => Ok(false),
         }
@@ -418,7 +432,7 @@ impl NodeTls {
     fn renew_operator(&self) -> Result<(), PkiError> {
         let Some(active) = self.active().filter(|_| self.member().is_some()) else { return Ok(()) };
         let Some(authority) = &active.material.authority else { return Ok(()) };
-        let directory = &self.options.directory;
+        let directory = self.directory();
         let expiry = directory.load(CertsDir::OPERATOR).and_then(|own| {
             Trust::new(std::slice::from_ref(&authority.certificate))?.check_client(&own)?;
             let expires = CertificateInfo::parse(&own.chain[0])?.expires;

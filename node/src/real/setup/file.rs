@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use kv::env::Rng;
 use kv::ids::NodeId;
+use kv::pinned::PinnedPath;
 use prost::Message;
 
 use super::proto::StoreRecord;
@@ -35,7 +36,7 @@ pub enum StoreState {
 /// The identity file and its decoded contents.
 #[derive(Debug)]
 pub struct StoreFile {
-    directory: PathBuf,
+    directory: PinnedPath,
     store_id: u64,
     state: StoreState,
     is_secure: bool,
@@ -45,7 +46,7 @@ impl StoreFile {
     /// Opens the store's `meridian.store` file. Creates it and its directory if necessary.
     pub fn open(directory: &Path, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
         create_durably(directory).map_err(|error| failed("create", directory, &error))?;
-        StoreFile::read(directory, rng)
+        StoreFile::read(directory.to_owned().into(), rng)
     }
 
     /// Like [`StoreFile::open`], for a node that is about to run on the store.
@@ -57,22 +58,24 @@ impl StoreFile {
         let lock =
             StoreLock::acquire(directory).map_err(|error| failed("lock", directory, &error))?;
         let lock = lock.ok_or_else(|| SetupError::InUse(directory.to_owned()))?;
-        Ok((StoreFile::read(directory, rng)?, lock))
+        Ok((StoreFile::read(lock.store().clone(), rng)?, lock))
     }
 
-    fn read(directory: &Path, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
-        warn_if_shared(directory);
+    fn read(directory: PinnedPath, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
+        warn_if_shared(&directory);
         let bytes = match fs::read(directory.join(NAME)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let store_id = rng.next_u64().max(1);
-                let directory = directory.to_owned();
                 let mut file =
                     StoreFile { directory, store_id, state: StoreState::Waiting, is_secure: false };
                 file.write(StoreState::Waiting)?;
                 return Ok(file);
             }
-            Err(error) => return Err(failed("read", directory, &error).into()),
+            Err(error) => {
+                let message = format!("cannot read {}: {error}", directory.join(NAME).display());
+                return Err(io::Error::new(error.kind(), message).into());
+            }
         };
         let (store_id, state) = decode(&bytes).map_err(|why| {
             SetupError::Damaged(format!("{}: {why}", directory.join(NAME).display()))
@@ -82,7 +85,7 @@ impl StoreFile {
             Binary::current().supported.check_not_newer(known.version)?;
         }
         let is_secure = bytes.first() == Some(&SECURE_VERSION);
-        Ok(StoreFile { directory: directory.to_owned(), store_id, state, is_secure })
+        Ok(StoreFile { directory, store_id, state, is_secure })
     }
 
     /// Returns the random ID assigned at store creation.
@@ -136,11 +139,13 @@ impl StoreFile {
 
     /// Replaces the file, durably.
     fn write(&mut self, state: StoreState) -> io::Result<()> {
-        self.replace(state).map_err(|error| failed("write to", &self.directory, &error))
+        self.replace(state).map_err(|error| failed("write to", self.directory.name(), &error))
     }
 
     fn replace(&mut self, state: StoreState) -> io::Result<()> {
         let (path, new) = (self.directory.join(NAME), self.directory.join("meridian.store.new"));
+        // Another user's process may have left this file behind.
+        let _ = fs::remove_file(&new);
         let mut file = File::create(&new)?;
         let version = if self.is_secure { SECURE_VERSION } else { VERSION };
         file.write_all(&encode(version, self.store_id, &state))?;
@@ -157,7 +162,7 @@ fn failed(action: &str, directory: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), message)
 }
 
-fn warn_if_shared(directory: &Path) {
+fn warn_if_shared(directory: &PinnedPath) {
     let mode = directory.metadata().map_or(PRIVATE, |found| found.mode() & 0o777);
     if mode & !PRIVATE != 0 {
         let path = directory.display();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kv::ids::NodeId;
+use kv::pinned::PinnedPath;
 use tonic::{Code, Status};
 
 use super::client::enroll;
@@ -69,6 +70,12 @@ pub(in crate::real) fn check_mode(
 }
 
 impl Security {
+    /// Keeps the certificates and secrets that lie in the store with it (STORE-LOCK-1).
+    pub(in crate::real) fn pin(&self, store: &PinnedPath) {
+        self.tls.pin(store);
+        self.secrets.pin(store);
+    }
+
     /// Gives a member its certificate, and records that its store is secure.
     pub(in crate::real) async fn establish(
         &self,
