@@ -936,6 +936,10 @@ async fn the_settings_that_a_call_changes_reach_the_session() {
         "select set_config('session_replication_role', 'replica', false) from t",
         "select set_config('app.tenant', null, false) from t",
         SHOW,
+        "select set_config('role', 'none', false), current_user from t",
+        "select set_config('role', 'r', false) from t",
+        "select set_config('session_authorization', 'r', false), current_setting('role') from t",
+        SHOW,
     ];
     let role = "create role r; grant select on t to r";
     assert_eq!(compare(role, &statements, "table t").await, "22012 42501");
@@ -946,4 +950,19 @@ async fn the_settings_that_a_call_changes_reach_the_session() {
     assert_eq!(first(&mut client, "show app.tenant").await, "2");
     ok(&mut client, "rollback to s").await;
     assert_eq!(first(&mut client, "show app.tenant").await, "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_role_none_overrides_a_default_role_on_both_nodes() {
+    let (nodes, mut client, _) = Nodes::start(None).await;
+    ok(&mut client, "create role r; grant select on t to r; alter role root set role = r").await;
+    for mode in ["off", "always"] {
+        let mut client = session(&nodes.gateway);
+        ok(&mut client, &format!("set remote_execution = {mode}")).await;
+        let show = "select current_setting('role'), current_user from t where k = 1";
+        assert_eq!(first(&mut client, show).await, "r,r");
+        let set = "select set_config('role', 'none', false) from t where k = 1";
+        assert_eq!(first(&mut client, set).await, "none");
+        assert_eq!(first(&mut client, show).await, "none,root");
+    }
 }

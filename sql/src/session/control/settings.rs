@@ -120,7 +120,7 @@ async fn become_role(
     local: bool,
 ) -> SqlResult<()> {
     let mut settings = session.settings.clone();
-    settings.set_role(key, role.filter(|role| *role != "none" || key == "role"), local);
+    settings.set_role(key, role, local);
     session.statement_context()?.with_settings(&settings).current_role().await?;
     session.settings = settings;
     Ok(())

@@ -48,7 +48,7 @@ impl Assignment {
         if !Settings::is_role(name) {
             return settings.set(name, value.as_deref(), *local);
         }
-        settings.set_role(name, value.as_deref().filter(|role| *role != "none"), *local);
+        settings.set_role(name, value.as_deref(), *local);
         settings.set_schema_of_user(self.has_user_schema);
         Ok(None)
     }

@@ -575,7 +575,8 @@ impl Settings {
         if local && key == "session_authorization" {
             self.local.insert("role".into(), Value::short("none"));
         }
-        if let Some(role) = role {
+        // The role `none` is a value, which overrides a stored default role.
+        if let Some(role) = role.filter(|role| *role != "none" || key == "role") {
             let values = if local { &mut self.local } else { &mut self.session };
             values.insert(key.to_owned(), Value::short(role));
         } else if local {

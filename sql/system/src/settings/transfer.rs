@@ -14,11 +14,14 @@ impl Settings {
     /// Returns the names and values, in turn, of all settings that may differ from the built-in ones.
     pub fn export(&self) -> Vec<String> {
         let assigned = self.session.iter().chain(&self.local).map(|(name, it)| (name, it.text()));
+        // A change of role can remove these values, so they must not become initial ones.
+        let assigned = assigned.filter(|(name, _)| !Settings::is_role(name));
         let mut all: BTreeMap<&str, &str> = BTreeMap::new();
         for (name, value) in self.cluster.iter().chain(&self.start).chain(assigned) {
             all.insert(name, value);
         }
-        all.extend(self.present.role.as_deref().map(|role| (ROLE, role)));
+        let role = self.present.role.as_deref().or(self.assigned("role").map(String::as_str));
+        all.extend(role.map(|role| (ROLE, role)));
         all.extend(self.present.session_role.as_deref().map(|role| (SESSION_ROLE, role)));
         all.extend((self.has_schema == Some(true)).then_some((HAS_SCHEMA, "")));
         all.into_iter().flat_map(|(name, value)| [name.to_owned(), value.to_owned()]).collect()
