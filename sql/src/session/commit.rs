@@ -37,6 +37,17 @@ impl Session {
         }
     }
 
+    /// Like [`Session::failed`], after sending the notices that preceded the error.
+    pub(super) fn failed_after_notices(
+        &mut self,
+        error: SqlError,
+        sink: &mut dyn ResultSink,
+    ) -> SqlError {
+        // The statement's own error matters more than one of the sink.
+        let _ = self.send_notices(sink);
+        self.failed(error)
+    }
+
     /// Handles an error: rolls back an implicit transaction or marks a block as failed
     /// (TRANSACTION-2 and TRANSACTION-4).
     pub(super) fn failed(&mut self, error: SqlError) -> SqlError {
@@ -46,6 +57,8 @@ impl Session {
             self.engine.forget_typed_plans(&|_| true);
         }
         self.audit.failed(&error);
+        // Unsent notices must not accompany a later statement, which may be another client's.
+        drop(self.resources.advisory.notices());
         self.horizon.note_error(&self.engine, &self.state, &error);
         (self.running.procedure, self.running.wants_permit) = (None, false);
         nested_ddl::adopt_temporary(self);

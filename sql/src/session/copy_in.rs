@@ -414,7 +414,7 @@ impl Session {
             Ok(()) => Box::pin(self.run_queue(sink)).await,
             Err(error) => {
                 self.query.end();
-                Err(self.failed(error))
+                Err(self.failed_after_notices(error, sink))
             }
         }
     }

@@ -200,7 +200,7 @@ impl Session {
         self.query.is_block = false;
         self.report_cluster_defaults(sink)?;
         let result = self.payer().charge(pin!(self.try_execute(name, max_rows, last, sink))).await;
-        result.map_err(|error| self.failed(error))
+        result.map_err(|error| self.failed_after_notices(error, sink))
     }
 
     async fn try_execute(

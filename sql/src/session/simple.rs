@@ -115,7 +115,7 @@ impl Session {
                 Ok(waiting) => return Ok(waiting),
                 Err(error) => {
                     self.query.end();
-                    return Err(self.failed(error));
+                    return Err(self.failed_after_notices(error, sink));
                 }
             }
         }

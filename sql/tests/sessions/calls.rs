@@ -966,3 +966,27 @@ async fn the_role_none_overrides_a_default_role_on_both_nodes() {
         assert_eq!(first(&mut client, show).await, "none,root");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_statement_sends_its_notices_in_both_protocols() {
+    let (_nodes, mut client, _) = Nodes::start(None).await;
+    let create = "create function f(pause int) returns int language plpgsql as $$ begin
+        raise notice 'hi'; perform pg_sleep(pause) from t; raise exception 'failed'; end $$";
+    ok(&mut client, create).await;
+    ok(&mut client, "set statement_timeout = 1000").await;
+    for mode in ["off", "always"] {
+        ok(&mut client, &format!("set remote_execution = {mode}")).await;
+        for (query, code) in [("select f(0)", "P0001"), ("select f(5)", "57014")] {
+            let mut outputs = [Transcript::default(), Transcript::default()];
+            let simple = client.simple_query(query, &mut outputs[0]).await.map(drop);
+            client.parse("", query, &[]).await.expect("Parse succeeds");
+            client.bind("", "", &[]).await.expect("Bind succeeds");
+            let extended = client.execute("", 0, true, &mut outputs[1]).await.map(drop);
+            client.sync().await.expect("Sync succeeds");
+            for (result, output) in [simple, extended].into_iter().zip(outputs) {
+                let found = (result.map_err(|error| code_of(error.state)), output.notices.len());
+                assert_eq!(found, (Err(code), 1), "{mode}: {query}");
+            }
+        }
+    }
+}
