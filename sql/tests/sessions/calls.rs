@@ -1,5 +1,6 @@
 //! Statements that run at their leaseholder, in one call.
 
+mod effects;
 mod removals;
 
 use std::sync::Arc;
@@ -920,73 +921,4 @@ async fn untyped_records_come_back_from_a_call() {
     let delete = "delete from t where k = 1 returning (k::oid, 'ok'::mood, int4range(k, k))";
     assert_eq!(first(&mut client, delete).await, "(1,ok,empty)");
     assert_eq!(nodes.commits(), before + 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_settings_that_a_call_changes_reach_the_session() {
-    const SHOW: &str = "select current_setting('app.tenant'), current_user";
-    let set = "select set_config('app.tenant', k::text, false) from t where k = 2";
-    let statements = [
-        set,
-        SHOW,
-        "update t set v = 1 returning set_config('app.tenant', 'local', true)",
-        "update t set v = 2 returning set_config('app.tenant', 'undone', false), 1 / (k - 3)",
-        "select current_setting('app.tenant') from t",
-        "select set_config('role', 'r', false) from t",
-        "select set_config('session_replication_role', 'replica', false) from t",
-        "select set_config('app.tenant', null, false) from t",
-        SHOW,
-        "select set_config('role', 'none', false), current_user from t",
-        "select set_config('role', 'r', false) from t",
-        "select set_config('session_authorization', 'r', false), current_setting('role') from t",
-        SHOW,
-    ];
-    let role = "create role r; grant select on t to r";
-    assert_eq!(compare(role, &statements, "table t").await, "22012 42501");
-    let (_nodes, mut client, _) = Nodes::start(None).await;
-    ok(&mut client, "set app.tenant = 0").await;
-    ok(&mut client, "begin; savepoint s").await;
-    assert_eq!(place(&mut client, set).await, "node 1");
-    assert_eq!(first(&mut client, "show app.tenant").await, "2");
-    ok(&mut client, "rollback to s").await;
-    assert_eq!(first(&mut client, "show app.tenant").await, "0");
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_role_none_overrides_a_default_role_on_both_nodes() {
-    let (nodes, mut client, _) = Nodes::start(None).await;
-    ok(&mut client, "create role r; grant select on t to r; alter role root set role = r").await;
-    for mode in ["off", "always"] {
-        let mut client = session(&nodes.gateway);
-        ok(&mut client, &format!("set remote_execution = {mode}")).await;
-        let show = "select current_setting('role'), current_user from t where k = 1";
-        assert_eq!(first(&mut client, show).await, "r,r");
-        let set = "select set_config('role', 'none', false) from t where k = 1";
-        assert_eq!(first(&mut client, set).await, "none");
-        assert_eq!(first(&mut client, show).await, "none,root");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_failed_statement_sends_its_notices_in_both_protocols() {
-    let (_nodes, mut client, _) = Nodes::start(None).await;
-    let create = "create function f(pause int) returns int language plpgsql as $$ begin
-        raise notice 'hi'; perform pg_sleep(pause) from t; raise exception 'failed'; end $$";
-    ok(&mut client, create).await;
-    ok(&mut client, "set statement_timeout = 1000").await;
-    for mode in ["off", "always"] {
-        ok(&mut client, &format!("set remote_execution = {mode}")).await;
-        for (query, code) in [("select f(0)", "P0001"), ("select f(5)", "57014")] {
-            let mut outputs = [Transcript::default(), Transcript::default()];
-            let simple = client.simple_query(query, &mut outputs[0]).await.map(drop);
-            client.parse("", query, &[]).await.expect("Parse succeeds");
-            client.bind("", "", &[]).await.expect("Bind succeeds");
-            let extended = client.execute("", 0, true, &mut outputs[1]).await.map(drop);
-            client.sync().await.expect("Sync succeeds");
-            for (result, output) in [simple, extended].into_iter().zip(outputs) {
-                let found = (result.map_err(|error| code_of(error.state)), output.notices.len());
-                assert_eq!(found, (Err(code), 1), "{mode}: {query}");
-            }
-        }
-    }
 }
