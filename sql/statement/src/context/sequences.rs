@@ -415,7 +415,9 @@ impl<'a> StatementSequences<'a> {
 
     /// Reads a sequence's latest descriptor. That must not involve a state in another region.
     async fn descriptor(&self, txn: &mut Txn, id: TableId) -> SqlResult<Descriptor> {
-        if self.engine.regions().is_some()
+        // Drivers call `lastval` after each insert, whose lease on the sequence saves the requests.
+        let is_latest = self.session.known().latest == Some(id);
+        if (is_latest || self.engine.regions().is_some())
             && !self.is_changed(id)
             && let Some(table) = self.catalog.committed_descriptor(txn, id).await?
             && table.sequence().is_some()

@@ -1,6 +1,6 @@
-//! The settings and notices that a statement leaves to its session, wherever it runs.
+//! The settings, notices and sequence values that a statement leaves to its session, wherever it runs.
 
-use super::{Nodes, Transcript, code_of, compare, first, ok, place, session};
+use super::{Nodes, Transcript, code_of, compare, first, ok, place, session, state};
 
 #[tokio::test(start_paused = true)]
 async fn the_settings_that_a_call_changes_reach_the_session() {
@@ -70,4 +70,20 @@ async fn a_failed_statement_sends_its_notices_in_both_protocols() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lastval_needs_no_request_and_ends_with_its_sequence() {
+    let (nodes, mut client, mut other) = Nodes::start(None).await;
+    ok(&mut client, "create table s (id serial primary key)").await;
+    let mut requests = 0;
+    for number in 1..=3 {
+        ok(&mut client, "insert into s default values").await;
+        let before = nodes.cluster.sent().len();
+        assert_eq!(first(&mut client, "select lastval()").await, number.to_string());
+        requests = nodes.cluster.sent().len() - before;
+    }
+    assert_eq!(requests, 0);
+    ok(&mut other, "drop table s").await;
+    assert_eq!(state(&mut client, "select lastval()").await, "55000");
 }
