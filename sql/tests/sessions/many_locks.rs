@@ -499,3 +499,24 @@ async fn a_duplicate_key_is_reported_before_a_later_row_breaks_a_policy() {
     assert_eq!(state(client, "update t set u = 2").await, "23505");
     assert_eq!(state(client, "update t set u = u + 2").await, "42501");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_default_is_reported_before_a_later_key_makes_a_duplicate() {
+    let client = &mut new_session();
+    for (default, expected) in [(1, "23503"), (2, "23505")] {
+        let tables = format!(
+            "create table p (id int primary key); insert into p values (1), (2), (3);
+            create table c (p int primary key default {default} references p on delete set default);
+            insert into c values (1), (2)"
+        );
+        ok(client, &tables).await;
+        for level in ["serializable", "read committed"] {
+            ok(client, &format!("begin isolation level {level}; savepoint s")).await;
+            assert_eq!(state(client, "delete from p where id < 3").await, expected, "{level}");
+            ok(client, "rollback to s; delete from p where id = 3; rollback").await;
+        }
+        assert_eq!(state(client, "delete from p").await, expected);
+        assert_eq!(rows(client, "table c order by 1").await, ["1", "2"]);
+        ok(client, "drop table c, p").await;
+    }
+}

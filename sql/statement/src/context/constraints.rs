@@ -408,15 +408,7 @@ impl StatementContext<'_> {
             ReferentialAction::Restrict => self.forbid_referring(link, gone, true).await,
             ReferentialAction::SetNull => self.change(link, &nothing("null"), gone).await,
             ReferentialAction::SetDefault => {
-                // A default that equals an earlier removed key is left to the deferred check.
-                let is_deferred =
-                    self.open.constraints.is_deferred(link.key.oid, link.key.deferral);
-                for gone in gone.chunks(if is_deferred { 1 } else { usize::MAX }) {
-                    self.change(link, &nothing("default"), gone).await?;
-                    // The default may equal the removed key.
-                    self.confirm_action(link, gone).await?;
-                }
-                Ok(())
+                Box::pin(self.set_defaults(link, &nothing("default"), gone)).await
             }
             ReferentialAction::Cascade if is_deleted => {
                 self.change(link, &format!("delete from {table}"), gone).await

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sql_catalog::descriptor::family::{KeyPart, KeySource};
 use sql_catalog::descriptor::foreign_key::ReferentialAction;
 use sql_exec::changes::ConstraintChanges;
-use sql_rows::Row;
+use sql_rows::{OrSql, Row};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
@@ -135,6 +135,38 @@ impl StatementContext<'_> {
     async fn watch_referring(&mut self, link: &Link, gone: &[&Key]) -> SqlResult<()> {
         let what = format!("select pg_catalog.count(*) from {}", own(&link.referring.table));
         self.change(link, &what, gone).await
+    }
+
+    /// Runs the statement `what` of SET DEFAULT, and fails if the default is a removed key.
+    pub(super) async fn set_defaults(
+        &mut self,
+        link: &Link,
+        what: &str,
+        gone: &[&Key],
+    ) -> SqlResult<()> {
+        let mut failure = None;
+        // Under a deferred key, a default that equals an earlier removed key waits for the commit.
+        if gone.len() > 1 && !self.open.constraints.is_deferred(link.key.oid, link.key.deferral) {
+            let start = self.open.txn.savepoint().or_sql()?;
+            match self.change(link, what, gone).await {
+                // An earlier key may fail its check first, which only a run for each key shows.
+                Err(error) if error.state.as_str().starts_with("23") => {
+                    self.open.txn.rollback_to(start).or_sql()?;
+                    self.open.txn.release(start).or_sql()?;
+                    failure = Some(error);
+                }
+                changed => {
+                    let released = self.open.txn.release(start).or_sql();
+                    changed.and(released)?;
+                    return self.confirm_action(link, gone).await;
+                }
+            }
+        }
+        for key in gone.chunks(1) {
+            self.change(link, what, key).await?;
+            self.confirm_action(link, key).await?;
+        }
+        failure.map_or(Ok(()), Err)
     }
 
     /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
