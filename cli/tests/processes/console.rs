@@ -69,6 +69,17 @@ fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
         assert!(!get(&cluster, &app, page).body.contains("payroll"));
     }
     wait_until("own", || get(&cluster, &app, "statements").body.contains("by_app"));
+    let history = eventually("the statement has a history", || {
+        let all = get(&cluster, &root, "statements").json();
+        let mut rows = all["statements"].as_array()?.iter();
+        let row = rows.find(|row| row["query"].as_str() == Some("SELECT * FROM payroll"))?;
+        Some(format!("statement?id={}", row["id"].as_str()?))
+    });
+    let shown = get(&cluster, &root, &history).json();
+    assert_eq!(shown["histories"][0]["minutes"][0]["calls"], 1, "{shown}");
+    assert!(shown["histories"][0]["plans"][0]["plan"].to_string().contains("payroll"), "{shown}");
+    assert_eq!(get(&cluster, &app, &history).json()["histories"], json!([]));
+    assert_eq!(get(&cluster, &root, "statement?id=x").status, 400);
     eventually("the database counts as backed up", || {
         get(&cluster, &root, "overview").json()["backups"]["databases"][0]["last"].as_f64()
     });

@@ -93,6 +93,50 @@ impl Pair {
     }
 }
 
+/// The transformations of PostgreSQL's planner that no other test of this file covers.
+#[tokio::test(start_paused = true)]
+async fn views_functions_and_implied_conditions_reach_indexes() {
+    let mut pair = Pair::new(BLOG).await;
+    let functions = "create function next(int) returns int immutable language sql as 'select $1 + 1';
+        create function is_by(post, int) returns bool stable language sql as 'select $1.author = $2';
+        create function posts() returns setof post stable language sql as 'select * from post'";
+    ok(&mut pair.optimized, functions).await;
+    let cases = [
+        // Constant folding, and inlining of SQL functions and WITH queries.
+        (2, "select at from post where id = next(2 * 3)"),
+        (10, "select id from post where is_by(post, 5) order by 1"),
+        (2, "select at from posts() where id = 5"),
+        (2, "with p as (select * from post) select at from p where id = 5"),
+        (
+            4,
+            "with p as not materialized (table post) select a.at, b.at from p a, p b where a.id = 5 and b.id = 6",
+        ),
+        // Conditions below grouping and set operations.
+        (10, "select author, count(*) from post group by 1 having author = 5"),
+        (10, "select * from (select author, max(at) from post group by 1) x where author = 5"),
+        (10, "select * from (select distinct author from post) x where author = 5"),
+        (4, "select * from (select id from post union select id from author) x where id = 5"),
+        // Equivalence classes, and the reduction of outer joins.
+        (4, "select p.at, q.at from post p join post q on q.id = p.id where p.id = 5"),
+        (
+            12,
+            "select x.n from author a left join (select author, count(*) n from post group by 1) x on x.author = a.id where a.id = 5",
+        ),
+        (4, "select p.id from post p left join post q on q.id = p.id where q.id = 5"),
+        (4, "select p.id from post p full join post q on q.id = p.id where p.id = 5"),
+        // Semi and anti joins.
+        (12, "select id from post where author in (select id from author where id = 5) order by 1"),
+        (60, "select id from author a where not exists (select from post p where p.id = a.id)"),
+        (60, "select a.id from author a left join post p on p.id = a.id where p.id is null"),
+        // MIN and MAX, row comparisons, NULL tests and ORs.
+        (4, "select min(at), max(at) from post"),
+        (4, "select author, at from post where (author, at) > (5, 100) order by 1, 2 limit 3"),
+        (1, "select id from post where at is null"),
+        (10, "select id from post where at = 7 or state = 'new' and id > 0 order by 1"),
+    ];
+    pair.read_at_most(&cases).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_limit_stops_windows_sorts_and_groups() {
     let cases = [
