@@ -85,9 +85,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(Node::Sort(node::Sort { input, keys, limit: None, method }), up)
         }
         Node::Limit(mut barrier) if barrier.is_barrier() => {
-            let (down, up) = parts
-                .into_iter()
-                .partition(|part| !part.is_volatile() && super::barrier::may_pass(part, facts));
+            let (down, up) = super::barrier::divide(parts, &barrier.input, facts);
             *barrier.input = push(super::take(&mut barrier.input), down, facts);
             filtered(Node::Limit(barrier), up)
         }

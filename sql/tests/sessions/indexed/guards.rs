@@ -1,10 +1,11 @@
-//! Statements that 0.2.0 ran, and that would fail if a rewrite moved an expression below a join.
-//! PostgreSQL's result depends on its plan.
+//! Expressions that may fail, and the rewrites that could move them below a join.
 
 use txn_testing::LocalCluster;
 
+use super::partial::keys_read;
 use crate::support::{engine, ok, rows, session};
 
+/// PostgreSQL's result depends on its plan, but 0.2.0 runs all these statements.
 #[tokio::test(start_paused = true)]
 async fn a_cast_sees_only_the_rows_that_a_lateral_subquery_or_a_window_yields() {
     let client = &mut session(&engine(&LocalCluster::new()));
@@ -28,5 +29,30 @@ async fn a_cast_sees_only_the_rows_that_a_lateral_subquery_or_a_window_yields() 
         ),
     ] {
         assert_eq!(rows(client, &format!("{query} order by 1")).await, ["2", "3"], "{query}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_computed_value_reaches_an_index_behind_a_policy_with_a_subquery() {
+    let client = &mut session(&engine(&LocalCluster::new()));
+    let schema = "create table member (id int primary key);
+        insert into member select generate_series(1, 300);
+        create table note (id int primary key, org int);
+        insert into note select g, g from generate_series(1, 600) g;
+        alter table note enable row level security;
+        create policy own on note using (org in (select id from member));
+        create role reader; grant select on member, note to reader; set app.id = 7";
+    ok(client, schema).await;
+    ok(client, "analyze").await;
+    ok(client, "set role reader").await;
+    for query in [
+        "select org from note where id = current_setting('app.id')::int",
+        "select org from note where id = (select current_setting('app.id')::int)",
+        "select org from member m join note using (id) where m.id = 7 and m.id % 2 = 1",
+        "select org from note, unnest('{7}'::int[]) u where id = u",
+    ] {
+        assert_eq!(rows(client, query).await, ["7"], "{query}");
+        let plan = ok(client, &format!("explain analyze {query}")).await;
+        assert!((1..10).contains(&keys_read(&plan)), "{query}: {plan:#?}");
     }
 }
