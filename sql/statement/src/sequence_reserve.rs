@@ -128,7 +128,11 @@ impl Reserves {
     /// Returns the stock of the state with the request's stamp once no node draws from it.
     pub(crate) fn watch(self: &Arc<Self>, request: Request, policy: Policy) {
         let (own, key) = (self.clone(), (request.database, request.id));
-        match &mut self.uses().entry(key).or_default().refill {
+        let mut uses = self.uses();
+        let used = uses.entry(key).or_default();
+        // `note_call` has counted only the first call of the statement that needed this refill.
+        used.streak += request.size.saturating_sub(1);
+        match &mut used.refill {
             Some(last) => {
                 // Refills can be reported out of order.
                 let order = |it: &Request| (it.known.map(|known| known.version), it.stamp);
@@ -137,6 +141,7 @@ impl Reserves {
             }
             unset => *unset = Some(request),
         }
+        drop(uses);
         let task = async move { own.return_when_idle(key, policy).await };
         self.env.tasks.spawn("unused sequence values", Box::pin(task));
     }

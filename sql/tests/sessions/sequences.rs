@@ -196,6 +196,27 @@ async fn all_nodes_draw_consecutive_values_from_one_stock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn statements_that_take_many_values_make_the_stock_grow() {
+    let cluster = LocalCluster::new();
+    let db = crate::support::db(&cluster);
+    db.detect_single_node(|| true);
+    let mut client = session(&crate::support::engine_over(db, &cluster.env));
+    ok(&mut client, "create sequence s").await;
+    let before = cluster.sent().len();
+    for first in (1..2_000).step_by(20) {
+        let values = take(&mut client, "select nextval('s') from generate_series(1, 20)").await;
+        assert_eq!(values, Vec::from_iter(first..first + 20));
+    }
+    let requests = cluster.sent().split_off(before).into_iter().flat_map(|batch| batch.requests);
+    let is_state = |key: &[u8]| key[0] == sql::row::DATA_PREFIX;
+    let writes =
+        requests.filter(|it| matches!(&it.kind, Some(RequestKind::Put(put)) if is_state(&put.key)));
+    // With a stock of 32 values, two of three statements would wait for a commit.
+    let commits = writes.count();
+    assert!((8..40).contains(&commits), "{commits}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stock_leaves_no_gap_and_follows_changes() {
     let cluster = LocalCluster::new();
     let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
