@@ -201,18 +201,17 @@ async fn statements_that_take_many_values_make_the_stock_grow() {
     let db = crate::support::db(&cluster);
     db.detect_single_node(|| true);
     let mut client = session(&crate::support::engine_over(db, &cluster.env));
-    ok(&mut client, "create sequence s").await;
+    ok(&mut client, "create table t (id serial primary key, n int)").await;
     let before = cluster.sent().len();
     for first in (1..2_000).step_by(20) {
-        let values = take(&mut client, "select nextval('s') from generate_series(1, 20)").await;
-        assert_eq!(values, Vec::from_iter(first..first + 20));
+        let insert = "insert into t (n) select g from generate_series(1, 20) g returning id";
+        assert_eq!(take(&mut client, insert).await, Vec::from_iter(first..first + 20));
     }
-    let requests = cluster.sent().split_off(before).into_iter().flat_map(|batch| batch.requests);
-    let is_state = |key: &[u8]| key[0] == sql::row::DATA_PREFIX;
-    let writes =
-        requests.filter(|it| matches!(&it.kind, Some(RequestKind::Put(put)) if is_state(&put.key)));
-    // With a stock of 32 values, two of three statements would wait for a commit.
-    let commits = writes.count();
+    let batches = cluster.sent().into_iter().skip(before).map(|batch| batch.requests);
+    let puts = batches
+        .map(|all| all.iter().filter(|it| matches!(it.kind, Some(RequestKind::Put(_)))).count());
+    // With a stock of 32 values, two of three statements would wait for the sequence's commit.
+    let commits = puts.filter(|count| *count == 1).count();
     assert!((8..40).contains(&commits), "{commits}");
 }
 
