@@ -4,9 +4,9 @@
 //! barrier below which these rules could move nothing unsafe is removed before them, so that a
 //! table with policies gets the plans of one without. The others stay until the joins are planned.
 //!
-//! A policy with a subquery becomes a join, so it hides rows *late*: after the scan's conditions
-//! have seen them. An expression then reveals such a row merely by failing or raising a notice
-//! because of it, even if it reads none of its columns.
+//! A policy with a subquery or a volatile call may hide rows *late*: after the scan's other
+//! conditions have seen them. An expression then reveals such a row merely by failing or raising a
+//! notice because of it, even if it reads none of its columns.
 
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_plan::{Expr, Node, node};
@@ -64,10 +64,14 @@ fn shows_evaluation(expr: &Expr, facts: &Facts<'_>) -> bool {
 /// True if a condition that is pushed into a node may run before those of the node.
 fn hides_late(node: &Node) -> bool {
     node.contains(&|node| match node {
-        Node::Scan(_) | Node::VirtualScan(_) | Node::Append(_) | Node::Sort(_) => false,
-        Node::Limit(_) | Node::Values(_) => false,
-        // Pushdown cannot move these conditions to the front of a scan's filter.
-        Node::Filter(it) => it.predicate.is_volatile() && !matches!(*it.input, Node::Scan(_)),
+        Node::Append(_) | Node::Sort(_) | Node::Limit(_) | Node::Values(_) => false,
+        // A volatile condition runs last (`effects`).
+        Node::Filter(it) => it.predicate.is_volatile(),
+        Node::Scan(node::Scan { filter, .. })
+        | Node::VirtualScan(node::VirtualScan { filter, .. }) => {
+            filter.as_ref().is_some_and(Expr::is_volatile)
+        }
+        // Pushdown leaves the conditions on these columns above the projection.
         Node::Project(it) => it.exprs.iter().any(|it| it.is_volatile() || it.has_subquery()),
         _ => true,
     })
