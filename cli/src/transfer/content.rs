@@ -97,7 +97,10 @@ impl Content {
     }
 
     fn of_text(text: &str, path: &Path) -> Option<Content> {
-        let is_filler = |line: &str| matches!(line, "" | "--") || line.starts_with("```");
+        let is_filler = |line: &str| {
+            matches!(line, "" | "--")
+                || ["```", "//", "# "].iter().any(|mark| line.starts_with(mark))
+        };
         let mut lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !is_filler(line));
         let (first, second) = (lines.next()?, lines.next());
         let opens = |opening: &str| {

@@ -203,7 +203,12 @@ fn wanted_names(
             let present = table.iter().filter(|column| has_all || !column.is_generated);
             (present.map(|column| column.name.clone()).collect(), "the table")
         }
-        None => return Ok((0..used_width).map(|at| (at, String::new())).collect()),
+        None => {
+            // A last column of only `\N` is a column, not a trailing separator.
+            let has_all = matches!(&source.structure, Structure::Csv(layout) if layout.marks_nulls);
+            let width = if has_all { headings.len() } else { used_width };
+            return Ok((0..width).map(|at| (at, String::new())).collect());
+        }
     };
     ensure!(
         (used_width..=headings.len()).contains(&names.len()),

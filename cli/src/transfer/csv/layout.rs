@@ -27,7 +27,7 @@ pub(in crate::transfer) struct Layout {
     /// The table is enclosed in a Markdown code fence.
     pub(super) is_fenced: bool,
     /// NULL is `\N`, and an empty field is the empty string.
-    pub(super) marks_nulls: bool,
+    pub marks_nulls: bool,
     /// The line of a row of totals.
     pub total_line: Option<u64>,
     /// The fields that each row must have. Unnamed columns at the end are optional.

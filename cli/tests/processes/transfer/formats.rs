@@ -6,9 +6,10 @@ use super::Fixture;
 fn import_names_other_formats() {
     let fixture = Fixture::new();
     let utf16: Vec<u8> = "\u{feff}{\"a\":1}".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let cases: [(&[u8], &str); 14] = [
+    let cases: [(&[u8], &str); 15] = [
         (b"{\"a\":\"x\"}\n{\"a\":\"y\"}\n", "is JSON Lines,"),
         (b"{\"a\": NaN, \"b\": 2}\r\n\r\n{\"a\": 3, \"b\": 4}\r\n", "is JSON Lines,"),
+        (b"// exported\n{\"a\":1}\n{\"a\":2}\n", "is JSON Lines,"),
         (b"[1,2]\n[3,4]\n", "is JSON Lines,"),
         (b"[{\"a\":1},{\"a\":2}]", "is JSON,"),
         (b"\xef\xbb\xbf[\n  1,\n  2\n]\n", "is JSON,"),
