@@ -15,7 +15,6 @@ const OBJECTS: &str = "
     CREATE VIEW hashes AS SELECT @hmac(body, 'k', 'md5'), d FROM sheet, @digest(body, 'md5') d;
     CREATE VIEW headers AS SELECT * FROM @pgp_armor_headers(@armor('a'));
     CREATE VIEW slow AS SELECT query, calls FROM @pg_stat_statements;
-    CREATE VIEW counted AS SELECT calls FROM @pg_stat_statements(false);
     CREATE FUNCTION named(a text, space uuid DEFAULT @uuid_ns_dns()) RETURNS uuid RETURN @uuid_generate_v5(space, a);
     CREATE FUNCTION hashed(a text) RETURNS bytea BEGIN ATOMIC SELECT @digest(a, 'md5') FROM (SELECT 1) digest(n); END;
     CREATE FUNCTION busy() RETURNS bigint RETURN (SELECT count(*) FROM @pg_stat_statements);
