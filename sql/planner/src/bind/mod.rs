@@ -338,6 +338,14 @@ pub(crate) struct HiddenColumns {
     needs_xmin: bool,
     /// True if tables include their stored `xmin`.
     scans_xmin: bool,
+    /// True if the body of an inlined function, which has its own binder, reads `xmin`.
+    has_inlined_xmin: bool,
+}
+
+impl HiddenColumns {
+    fn reads_xmin(&self) -> bool {
+        self.needs_xmin || self.has_inlined_xmin
+    }
 }
 
 /// What the caller binds, and for which purpose.
@@ -456,7 +464,7 @@ impl<'a> Binder<'a> {
     }
 
     fn finish(mut self, mut root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
-        if self.hidden_columns.needs_xmin && !self.mode.fills_view {
+        if self.hidden_columns.reads_xmin() && !self.mode.fills_view {
             xmin_order::add_guards(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
         }
         for ty in columns.iter().map(|column| column.ty).chain(self.parameters.types.clone()) {
