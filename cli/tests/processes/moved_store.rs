@@ -16,6 +16,7 @@ const CREATE: &str = "CREATE TABLE t (id serial PRIMARY KEY, v text)";
 /// Enough incompressible rows for a clean stop to start a new log file and a new journal.
 const FILL: &str = "INSERT INTO t (v) SELECT (SELECT string_agg(md5(a || '.' || b), '') \
                     FROM generate_series(1, 64) b) FROM generate_series(1, 3000) a";
+const INSERT: &str = "INSERT INTO t DEFAULT VALUES";
 const COUNT: &str = "SELECT count(*) FROM t";
 
 fn sh(directory: &Path, script: &str) {
@@ -25,8 +26,9 @@ fn sh(directory: &Path, script: &str) {
 
 /// Creates `parent/alone` and its copy `yesterday`, which also has the files that a node deletes.
 fn prepare(directory: &Path) {
-    shell(&directory.join("parent/alone"), CREATE).unwrap();
-    sh(directory, "cp -a parent/alone yesterday; cd yesterday; touch meridian.url .s.PGSQL.26257");
+    // The node is killed, so that a later clean stop has work to do in either directory.
+    start(directory, "parent/alone").sql(&format!("{CREATE}; {FILL}"));
+    sh(directory, "cp -a parent/alone yesterday; touch yesterday/.s.PGSQL.26257; rm node.log");
 }
 
 /// Starts a node on `store`, which is relative to `directory`.
@@ -54,7 +56,7 @@ fn assert_both_survive(store: &str, script: &str, moved: &str) {
         prepare(path);
         sh(path, "ln -s parent/alone link");
         let mut node = start(path, store);
-        node.sql(FILL);
+        node.sql(INSERT);
         while_paused(&node, path, script);
         if is_written {
             assert!(!node.try_sql(FILL).status.success());
@@ -65,10 +67,10 @@ fn assert_both_survive(store: &str, script: &str, moved: &str) {
             node.terminate();
         }
         sh(path, &format!("diff -r yesterday {store}/"));
-        assert_eq!(shell(&path.join(store), COUNT).unwrap(), "0\n");
+        assert_eq!(shell(&path.join(store), COUNT).unwrap(), "3000\n");
         // The outcome of the refused insert is unknown.
         let count = shell(&path.join(moved), COUNT).unwrap();
-        assert!(count == "3000\n" || is_written && count == "6000\n", "{count}");
+        assert!(count == "3001\n" || is_written && count == "6001\n", "{count}");
     }
 }
 
@@ -94,13 +96,13 @@ fn copies_in_the_place_of_the_log_and_the_engine_are_left_alone() {
     let path = directory.path();
     prepare(path);
     let mut node = start(path, "parent/alone");
-    node.sql(FILL);
+    node.sql("INSERT INTO t (v) VALUES ('kept')");
     let script = "mkdir old; mv parent/alone/* old; cp -a yesterday/* parent/alone";
     while_paused(&node, path, script);
-    assert!(!node.try_sql("INSERT INTO t DEFAULT VALUES").status.success());
+    assert!(!node.try_sql(INSERT).status.success());
     assert_eq!(node.ended(), Some(1));
     sh(path, "for part in data log; do diff -r yesterday/$part parent/alone/$part; done");
-    assert_eq!(shell(&path.join("old"), "SELECT count(v) FROM t").unwrap(), "3000\n");
+    assert_eq!(shell(&path.join("old"), "SELECT count(v) FROM t").unwrap(), "3001\n");
 }
 
 #[tokio::test]
@@ -111,11 +113,11 @@ async fn no_write_is_acknowledged_after_a_move_or_a_deletion() {
         prepare(path);
         let mut node = start(path, "parent/alone");
         let client = connect(&node.sql).await.unwrap();
-        client.batch_execute("INSERT INTO t VALUES (1)").await.unwrap();
+        client.batch_execute("INSERT INTO t VALUES (-1)").await.unwrap();
         while_paused(&node, path, script);
-        let error = client.batch_execute("INSERT INTO t VALUES (2)").await.unwrap_err();
+        let error = client.batch_execute("INSERT INTO t VALUES (-2)").await.unwrap_err();
         // The log may have the write, so the error must not claim a rollback.
-        assert!(error.code().is_none_or(|code| code.code() != "40001"), "{error:?}");
+        assert!(error.code().is_none_or(|code| code.code() == "40003"), "{error:?}");
         assert_eq!(node.ended(), Some(1));
         assert!(node.log().contains(MOVED) && !path.join("parent/alone").exists());
     }
@@ -144,16 +146,16 @@ async fn an_embedded_store_stops_and_its_successor_continues() {
     prepare(path);
     let first = Meridian::open(&store).await.unwrap();
     let client = first.connect().await.unwrap();
-    client.batch_execute(FILL).await.unwrap();
+    client.batch_execute(INSERT).await.unwrap();
     sh(path, "mv parent/alone old; cp -a yesterday parent/alone");
     let second = Meridian::open(&store).await.unwrap();
     client.batch_execute("DELETE FROM t WHERE id = 1").await.unwrap_err();
     let error = first.close().await.unwrap_err();
     assert!(error.kind() == ErrorKind::Stopped && error.to_string().contains(MOVED), "{error}");
-    second.connect().await.unwrap().batch_execute("INSERT INTO t DEFAULT VALUES").await.unwrap();
+    second.connect().await.unwrap().batch_execute(INSERT).await.unwrap();
     second.close().await.unwrap();
-    assert_eq!(shell(&store, COUNT).unwrap(), "1\n");
-    assert_eq!(shell(&path.join("old"), "SELECT count(*) FROM t WHERE id > 1").unwrap(), "2999\n");
+    assert_eq!(shell(&store, COUNT).unwrap(), "3001\n");
+    assert_eq!(shell(&path.join("old"), "SELECT count(*) FROM t WHERE id > 1").unwrap(), "3000\n");
 }
 
 #[tokio::test]

@@ -13,8 +13,9 @@ use crate::embedded::shell;
 use crate::harness::{Node, free, meridian, run, text, wait_until};
 
 const NOBODY: u32 = 65_534;
-/// Enough rows for new table files, and for a new journal when the engine closes.
-const FILL: &str = "INSERT INTO t SELECT repeat(md5(a::text), 64) FROM generate_series(1, 900) a";
+/// Enough incompressible rows for new table files, and for a new journal when the engine closes.
+const FILL: &str = "INSERT INTO t SELECT (SELECT string_agg(md5(a || '.' || b), '') \
+                    FROM generate_series(1, 64) b) FROM generate_series(1, 900) a";
 
 /// The directory of a user other than root, with a binary that this user can reach.
 struct Home(TempDir);
