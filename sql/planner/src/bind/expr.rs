@@ -167,6 +167,9 @@ impl Binder<'_> {
                 right = self.as_collated_array(bare(written), right, left.0.ty())?;
                 left = self.as_collated_array(bare(first), left, right.0.ty())?;
             }
+            if [first, written].iter().any(|side| matches!(bare(side), ast::Expr::Cast { .. })) {
+                left.0 = as_record_value(left.0, &right.0);
+            }
             expr = self.operate(op, left, right, position)?;
             place = position;
         }
@@ -361,6 +364,15 @@ fn cast_to_any_array(expr: Expr) -> SqlResult<Expr> {
     }
     let text = format!("cannot cast type {} to anyarray", expr.ty().name());
     Err(SqlError::new(SqlState::CANNOT_COERCE, text))
+}
+
+/// A row constructor under a cast to `record` compares as one value, with NULL fields equal. Rows with
+/// unlike fields keep comparing field by field, because they could not compare as values.
+fn as_record_value(expr: Expr, other: &Expr) -> Expr {
+    let types = |parts: &[Expr]| parts.iter().map(|part| part.ty().base()).collect::<Vec<_>>();
+    let is_alike = matches!((&expr, other), (Expr::Row(one, None), Expr::Row(other, None))
+        if types(one) == types(other) && !types(one).contains(&SqlType::Unknown));
+    if is_alike { Expr::Coalesce(vec![expr], SqlType::Record) } else { expr }
 }
 
 /// Strips enclosing parentheses.
