@@ -6,7 +6,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::function::{Body, Function};
 use sql_plan::Expr;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 
 use super::Functions;
 use super::collate::KEY;
@@ -17,6 +17,18 @@ const TOTAL_FUNCTIONS: &str = "arraycontained arraycontains arrayoverlap jsonb_c
     lower starts_with ts_match_qv ts_match_vq upper";
 
 /// True if evaluating the expression reveals nothing about its row but the result.
+pub(crate) fn hides_values(expr: &Expr, functions: &Functions, catalog: &dyn CatalogView) -> bool {
+    // Records of two types fail to compare only if their first fields are equal.
+    let mut first = None;
+    let mut may_mismatch = |part: &Expr| {
+        let ty = part.ty().element().unwrap_or(part.ty()).underlying();
+        ty.form() == Form::Record && (ty == SqlType::Record || *first.get_or_insert(ty) != ty)
+    };
+    is_leakproof(expr, functions, catalog)
+        && (!expr.any(&mut may_mismatch) || expr.slots().is_empty())
+}
+
+/// Like [`hides_values`], but admits all comparisons of records. Not enough for hidden rows.
 pub(crate) fn is_leakproof(expr: &Expr, functions: &Functions, catalog: &dyn CatalogView) -> bool {
     let is_safe_call =
         |function: &Function, args: &[Expr]| is_leakproof_call(function, args, functions, catalog);

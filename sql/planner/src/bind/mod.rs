@@ -115,7 +115,7 @@ pub(crate) use deparse::{deparse_expression, deparse_view};
 pub(crate) use fold::{constant_cast, fold_call};
 pub(crate) use implication::{implies, refutes, with_implicit_casts};
 pub use inline::statements_of;
-pub(crate) use leakproof::is_leakproof;
+pub(crate) use leakproof::{hides_values, is_leakproof};
 pub(crate) use literals::with_literals;
 pub use literals::{literal_constants, literal_type};
 pub use lock::first_lock;

@@ -10,7 +10,7 @@ use sql_plan::{Expr, Node, OnConflict, PolicyCheck, PolicyStage, node};
 use sql_values::error::SqlResult;
 
 use super::Binder;
-use super::leakproof::is_leakproof;
+use super::leakproof::hides_values;
 use super::policy::ProtectedTable;
 use super::target::Target;
 
@@ -56,7 +56,7 @@ impl Binder<'_> {
             .iter()
             .map(|check| &check.condition)
             .chain(condition)
-            .any(|it| !is_leakproof(it, self.resolver.functions, self.resolver.catalog));
+            .any(|it| !hides_values(it, self.resolver.functions, self.resolver.catalog));
         let wanted = [
             (true, PolicyStage::Inserted, Insert, Check),
             (reads, PolicyStage::Inserted, Select, Using),

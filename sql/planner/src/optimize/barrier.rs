@@ -10,11 +10,10 @@
 
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_plan::{Expr, Node, node};
-use sql_values::types::{Form, SqlType};
 
 use super::facts::{Facts, conjuncts_of};
 use super::over_inputs;
-use crate::bind::is_leakproof;
+use crate::bind;
 
 /// The conditions that a later rule may push into a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,16 +43,8 @@ pub(super) fn divide(parts: Vec<Expr>, input: &Node, facts: &Facts<'_>) -> (Vec<
     (down, up)
 }
 
-/// True if an expression reveals nothing of the values that it reads but its result.
 fn hides_values(expr: &Expr, facts: &Facts<'_>) -> bool {
-    // Records of two types fail to compare only if their first fields are equal.
-    let mut first = None;
-    let mut may_mismatch = |part: &Expr| {
-        let ty = part.ty().element().unwrap_or(part.ty()).underlying();
-        ty.form() == Form::Record && (ty == SqlType::Record || *first.get_or_insert(ty) != ty)
-    };
-    is_leakproof(expr, facts.functions, facts.catalog)
-        && (!expr.any(&mut may_mismatch) || expr.slots().is_empty())
+    bind::hides_values(expr, facts.functions, facts.catalog)
 }
 
 /// True if a part that reads no column, and so counts as leakproof, may fail or raise a notice.
