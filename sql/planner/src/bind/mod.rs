@@ -34,6 +34,7 @@ mod function_columns;
 mod geometric_element;
 mod geometry;
 mod group;
+mod home;
 mod implication;
 mod inline;
 mod insert;
@@ -86,6 +87,7 @@ mod window;
 mod with;
 mod write_policy;
 mod write_rules;
+mod xmin_order;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -104,7 +106,7 @@ use level::{Clause, Level, Levels};
 use scope::{AliasedRows, Item, PresenceMarkers, Scope, WholeRows};
 
 pub(crate) use arbiter::indexed;
-pub use body::{Rename, bind_body};
+pub use body::{Rename, bind_body, body_with_homes};
 pub(crate) use collate::KEY;
 pub use definition::{BoundDefinition, ConstantMode, Usage, bind_definition, with_object_names};
 pub use deparse::deparse_policy;
@@ -336,6 +338,14 @@ pub(crate) struct HiddenColumns {
     needs_xmin: bool,
     /// True if tables include their stored `xmin`.
     scans_xmin: bool,
+    /// True if the body of an inlined function, which has its own binder, reads `xmin`.
+    has_inlined_xmin: bool,
+}
+
+impl HiddenColumns {
+    fn reads_xmin(&self) -> bool {
+        self.needs_xmin || self.has_inlined_xmin
+    }
 }
 
 /// What the caller binds, and for which purpose.
@@ -351,6 +361,10 @@ struct Mode {
     is_standalone: bool,
     /// True in a CALL until its procedure is resolved.
     is_call: bool,
+    /// True for the query of a materialized view, which the restore of a dump must be able to run.
+    fills_view: bool,
+    /// True if a recorded definition is for display, and qualifies members with their [`home`].
+    shows_homes: bool,
 }
 
 impl<'a> Binder<'a> {
@@ -449,7 +463,10 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn finish(mut self, root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+    fn finish(mut self, mut root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+        if self.hidden_columns.reads_xmin() && !self.mode.fills_view {
+            xmin_order::add_guards(&mut root, &mut self.subplans.ctes, self.resolver.functions)?;
+        }
         for ty in columns.iter().map(|column| column.ty).chain(self.parameters.types.clone()) {
             search_object::note_type(&mut self.resolver, ty);
         }
