@@ -62,16 +62,16 @@ const STATEMENTS: [(&str, u64, usize); 25] = [
     ("SELECT k FROM o, LATERAL (SELECT k FROM c WHERE t = o.u ORDER BY k LIMIT 1) x WHERE @", 3, 30),
     // One round trip for each level.
     (
-        "WITH RECURSIVE r (id, level) AS (SELECT u, 0 FROM o WHERE @ UNION ALL
-            SELECT code, level + 1 FROM r JOIN u USING (id) WHERE level < 3) TABLE r",
+        "WITH RECURSIVE r (id, level) AS (SELECT u, 0 FROM o WHERE id <= 8 UNION ALL
+            SELECT code + 8, level + 1 FROM r JOIN u USING (id) WHERE level < 3) TABLE r",
         5,
-        120,
+        32,
     ),
     (
-        "WITH RECURSIVE r (id, level) AS (SELECT u, 0 FROM o WHERE @ UNION ALL
-            SELECT (SELECT code FROM u WHERE u.id = r.id), level + 1 FROM r WHERE level < 3) TABLE r",
+        "WITH RECURSIVE r (id, level) AS (SELECT u, 0 FROM o WHERE id <= 8 UNION ALL
+            SELECT (SELECT code + 8 FROM u WHERE id = r.id), level + 1 FROM r WHERE level < 3) TABLE r",
         5,
-        120,
+        32,
     ),
     ("DELETE FROM p RETURNING t", 12, 30),
     ("UPDATE p SET id = 2 RETURNING t", 20, 30),
