@@ -60,7 +60,7 @@ export function binary(): string {
 /**
  * Starts a server that runs until `close` or the end of this process.
  *
- * @param path The store's directory, which is created if it is missing or empty. Without it or with
+ * @param path The store's directory, which is created if it is missing. Without it or with
  * `':memory:'`, the data is deleted when the server stops.
  */
 export async function open(path = ':memory:', options: Options = {}): Promise<Server> {
@@ -96,7 +96,7 @@ export async function open(path = ':memory:', options: Options = {}): Promise<Se
   return server;
 }
 
-/** Refuses to create a store among other files. Hidden ones, such as `.gitkeep`, may stay. */
+/** Warns of a new store among files that are not hidden. Programs may rely on it, so it is no error. */
 function checkDirectory(store: string): void {
   let names: string[];
   try {
@@ -106,7 +106,7 @@ function checkDirectory(store: string): void {
     return;
   }
   if (names.length > 0 && !names.some((name) => name.startsWith('meridian.store'))) {
-    throw new Error(`${store} is neither a store nor empty: name a directory of its own`);
+    process.emitWarning(`${store} is neither a store nor empty: name a directory of its own`);
   }
 }
 

@@ -62,21 +62,20 @@ test('a program that does not close its server ends, and so does the server', as
   }
 });
 
-test('a store is not created among other files', async (t) => {
+test('a new store among other files gives a warning', async (t) => {
   const store = newPath(t);
   const source = join(store, 'app.js');
   fs.mkdirSync(store);
   for (const file of [source, join(store, '.gitkeep')]) fs.writeFileSync(file, '');
-  await assert.rejects(open(store), /neither a store nor empty/);
-  assert.deepEqual(fs.readdirSync(store).sort(), ['.gitkeep', 'app.js']);
-  fs.rmSync(source);
+  const warn = t.mock.method(process, 'emitWarning', () => {});
   const first = await open(store);
   await query(first, 'CREATE TABLE t AS SELECT 1 AS n');
   await first.close();
-  fs.writeFileSync(source, '');
   const second = await open(store);
   assert.deepEqual(await query(second, 'TABLE t'), [{ n: 1 }]);
   await second.close();
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /neither a store nor empty/);
 });
 
 test('errors name their cause', async (t) => {

@@ -2,10 +2,11 @@
 
 import os
 import time
+import warnings
 from collections.abc import Sequence
 
 from meridian._database import Database
-from meridian._process import Error, NodeProcess, StoreInUseError, isolation_level
+from meridian._process import NodeProcess, StoreInUseError, isolation_level
 
 # The server of a program that has just ended may still be stopping.
 _BUSY_SECONDS = 2
@@ -47,7 +48,7 @@ def open(
     """Starts a server that runs until `close` or the end of this process.
 
     Args:
-        path: The store's directory, which is created if it is missing or empty. With `None` or
+        path: The store's directory, which is created if it is missing. With `None` or
             `":memory:"`, the data is deleted when the server stops.
         isolation: The default isolation level, which the store keeps.
         tcp: Listen on a loopback port, which admits every local user, instead of a private socket.
@@ -57,7 +58,7 @@ def open(
 
     Raises:
         StoreInUseError: Another server has the directory open.
-        Error: The directory has other files and no store, or the server did not start.
+        Error: The server did not start.
     """
     if path == "":
         raise ValueError("the path is empty: name a directory, or omit it for an in-memory store")
@@ -84,14 +85,14 @@ def open(
 
 
 def _check_directory(store: str) -> None:
-    """Refuses to create a store among other files. Hidden ones, such as `.gitkeep`, may stay."""
+    """Warns of a new store among files that are not hidden. Programs may rely on it, so it is no error."""
     try:
         names = [name for name in os.listdir(store) if name != "lost+found" and name[0] != "."]
     except OSError:
         # The server creates the directory, or reports why it cannot.
         return
     if names and not any(name.startswith("meridian.store") for name in names):
-        raise Error(f"{store} is neither a store nor empty: name a directory of its own")
+        warnings.warn(f"{store} is neither a store nor empty: name a directory of its own", stacklevel=3)
 
 
 def _start(arguments: list[str], timeout: float) -> Server:
