@@ -85,14 +85,15 @@ def open(
 
 
 def _check_directory(store: str) -> None:
-    """Warns of a new store among files that are not hidden. Programs may rely on it, so it is no error."""
+    """Warns of a new store among visible files. Programs may rely on it, so it is no error."""
     try:
         names = [name for name in os.listdir(store) if name != "lost+found" and name[0] != "."]
     except OSError:
         # The server creates the directory, or reports why it cannot.
         return
     if names and not any(name.startswith("meridian.store") for name in names):
-        warnings.warn(f"{store} is neither a store nor empty: name a directory of its own", stacklevel=3)
+        message = f"{store} is neither a store nor empty: name a directory of its own"
+        warnings.warn(message, stacklevel=3)
 
 
 def _start(arguments: list[str], timeout: float) -> Server:
