@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use meridian_embed::{ErrorKind, Meridian};
+use tokio_postgres::error::SqlState;
 
 use crate::embedded::shell;
 use crate::harness::{Node, connect, free, meridian, text, wait_until};
@@ -116,8 +117,10 @@ async fn no_write_is_acknowledged_after_a_move_or_a_deletion() {
         client.batch_execute("INSERT INTO t VALUES (-1)").await.unwrap();
         while_paused(&node, path, script);
         let error = client.batch_execute("INSERT INTO t VALUES (-2)").await.unwrap_err();
-        // The log may have the write, so the error must not claim a rollback.
-        assert!(error.code().is_none_or(|code| code.code() == "40003"), "{error:?}");
+        // The log may have the write, so the error must not claim a rollback. A node that notices
+        // the move before the statement ends the session instead.
+        let code = error.code().map(SqlState::code);
+        assert!(matches!(code, None | Some("40003" | "57P01")), "{error:?}");
         assert_eq!(node.ended(), Some(1));
         assert!(node.log().contains(MOVED) && !path.join("parent/alone").exists());
     }
