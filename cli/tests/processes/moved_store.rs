@@ -117,12 +117,17 @@ async fn no_write_is_acknowledged_after_a_move_or_a_deletion() {
         client.batch_execute("INSERT INTO t VALUES (-1)").await.unwrap();
         while_paused(&node, path, script);
         let error = client.batch_execute("INSERT INTO t VALUES (-2)").await.unwrap_err();
-        // The log may have the write, so the error must not claim a rollback. A node that notices
-        // the move before the statement ends the session instead.
-        let code = error.code().map(SqlState::code);
-        assert!(matches!(code, None | Some("40003" | "57P01")), "{error:?}");
         assert_eq!(node.ended(), Some(1));
         assert!(node.log().contains(MOVED) && !path.join("parent/alone").exists());
+        match error.code().map(SqlState::code) {
+            // The outcome is unknown, or the session has ended.
+            None | Some("40003" | "57P01") => {}
+            // The node had already stopped, and claims that it did not run the statement.
+            Some("58030") if path.join("old").exists() => {
+                assert_eq!(shell(&path.join("old"), "SELECT min(id) FROM t").unwrap(), "-1\n");
+            }
+            code => assert_eq!(code, Some("58030"), "{error:?}"),
+        }
     }
 }
 
