@@ -7,6 +7,7 @@ mod bench;
 mod consumers;
 mod external;
 mod figures;
+mod guided;
 mod hot_functions;
 mod lint;
 mod node;
@@ -100,9 +101,15 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
         "lint-scripts" => prepare().and_then(|()| lint::scripts(root)),
         "node" => node::run(args),
         "package" => {
-            let options = package::Options::parse(root, args)?;
-            if options.needs_build {
-                prepare()?;
+            let mut options = package::Options::parse(root, args)?;
+            if options.needs_build && std::env::var_os("MERIDIAN").is_none() {
+                match guided::profile_merger() {
+                    Ok(merger) => options.binary = guided::build(root, &merger)?,
+                    Err(why) => {
+                        eprintln!("warning: building without profile-guided optimization: {why}");
+                        prepare()?;
+                    }
+                }
             }
             package::build(root, &options)
         }

@@ -220,6 +220,12 @@ impl Server {
         Ok(())
     }
 
+    /// Lets each process exit by itself, where dropping the server kills them.
+    pub(crate) fn shut_down(mut self) -> Result<()> {
+        self.processes.iter().try_for_each(|process| process.signal("TERM"))?;
+        Ok(self.processes.iter_mut().try_for_each(Service::finish)?)
+    }
+
     /// Kills a Meridian node, starts it again after `downtime`, and waits until it serves.
     pub(crate) fn kill_for(&mut self, index: usize, downtime: Duration) -> Result<()> {
         let login = self.logins().swap_remove(index);
