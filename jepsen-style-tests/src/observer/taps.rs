@@ -289,6 +289,10 @@ impl Engine for Tapped<dyn Engine> {
         self.inner.is_congested()
     }
 
+    fn write_rate(&self) -> Option<u64> {
+        self.inner.write_rate()
+    }
+
     fn progress(&self) -> u64 {
         self.inner.progress()
     }

@@ -25,7 +25,7 @@ use kv::engine::EngineError;
 use lsm_tree::compaction::MoveDown;
 
 use crate::manifest::IDLE;
-use crate::reclaim::{SnapshotEpochs, delete_obsolete};
+use crate::reclaim::delete_obsolete;
 use crate::suspects::Suspects;
 use crate::tiers::{L1_BYTES, Shape};
 
@@ -39,6 +39,8 @@ const BULK_PAUSE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(500);
 /// Runs in level 0 up to which a step on the tiers waits for other compactions to end.
 const L0_RUNS_PATIENT: usize = 18;
+/// Compactions count as hung if none has finished for this long.
+const HUNG_AFTER: Duration = Duration::from_secs(600);
 
 /// The strategy that compacts level 0 at `tables`. The level sizes do not depend on that number.
 fn strategy(tables: u8) -> Arc<Leveled> {
@@ -60,7 +62,6 @@ pub(crate) struct Compactor {
 struct Shared {
     space: Keyspace,
     db: Database,
-    epochs: Arc<SnapshotEpochs>,
     suspects: Arc<Suspects>,
     last_ingestion: Mutex<Option<Instant>>,
     /// The sequence number after the last ingestion of a run.
@@ -70,6 +71,8 @@ struct Shared {
     /// Held by a leveled compaction, if lsm-tree has debug assertions.
     serial: Option<Mutex<()>>,
     running: AtomicUsize,
+    /// When a compaction last finished, or began while no other ran.
+    last_advance: Mutex<Instant>,
     is_stopped: AtomicBool,
     failure: OnceLock<EngineError>,
 }
@@ -78,7 +81,6 @@ impl Compactor {
     pub(crate) fn start(
         db: &Database,
         space: &Keyspace,
-        epochs: &Arc<SnapshotEpochs>,
         suspects: &Arc<Suspects>,
         threads: usize,
         has_assertions: bool,
@@ -86,13 +88,13 @@ impl Compactor {
         let shared = Arc::new(Shared {
             space: space.clone(),
             db: db.clone(),
-            epochs: epochs.clone(),
             suspects: suspects.clone(),
             last_ingestion: Mutex::default(),
             load_end: AtomicU64::new(0),
             turn: RwLock::default(),
             serial: has_assertions.then(Mutex::default),
             running: AtomicUsize::new(0),
+            last_advance: Mutex::new(Instant::now()),
             is_stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
         });
@@ -130,6 +132,13 @@ impl Compactor {
         self.shared.running.load(Ordering::SeqCst) + self.shared.db.active_compactions() > 0
     }
 
+    /// Returns true while a compaction runs that can be expected to end. lsm-tree reports nothing
+    /// before then, and one that only drops entries writes no file either.
+    pub(crate) fn is_advancing(&self) -> bool {
+        self.shared.running.load(Ordering::SeqCst) > 0
+            && self.shared.last_advance.lock().expect("lock poisoned").elapsed() < HUNG_AFTER
+    }
+
     /// Returns true if compactions are too far behind for further ingestions.
     pub(crate) fn is_congested(&self) -> bool {
         self.level0_runs() >= L0_RUNS_CONGESTED
@@ -164,11 +173,13 @@ impl Shared {
                 thread::park_timeout(POLL);
                 continue;
             }
-            self.running.fetch_add(1, Ordering::SeqCst);
+            if self.running.fetch_add(1, Ordering::SeqCst) == 0 {
+                self.note_advance();
+            }
             let result = self.compact().map_err(|error| self.suspects.compaction_failed(error));
             self.running.fetch_sub(1, Ordering::SeqCst);
             match result {
-                Ok(true) => {}
+                Ok(true) => self.note_advance(),
                 Ok(false) | Err(EngineError::Unreadable(_)) => thread::park_timeout(POLL),
                 Err(error) => {
                     self.failure.get_or_init(|| error);
@@ -176,6 +187,10 @@ impl Shared {
                 }
             }
         }
+    }
+
+    fn note_advance(&self) {
+        *self.last_advance.lock().expect("lock poisoned") = Instant::now();
     }
 
     /// Runs at most one compaction. Returns true if the set of tables has changed.
@@ -190,10 +205,9 @@ impl Shared {
             && (self.step_tiers(tables)? || tree.l0_run_count() < L0_RUNS_PATIENT);
         // If the turn is taken, another thread works on the tiers, and compacts afterwards.
         if !is_left_to_tiers && let Ok(_shared) = self.turn.try_read() {
-            let oldest = self.epochs.turn(self.db.visible_seqno());
-            self.leveled(|| Ok(tree.compact(strategy(tables), oldest)?))?;
+            self.leveled(|| Ok(tree.compact(strategy(tables), self.db.visible_seqno())?))?;
         }
-        delete_obsolete(&self.db, &self.space, &self.epochs)?;
+        delete_obsolete(&self.db, &self.space)?;
         Ok(tree.current_version().id() != before)
     }
 
@@ -213,7 +227,7 @@ impl Shared {
         let Ok(_alone) = self.turn.try_write() else { return Ok(false) };
         // The levels may have changed before the turn was taken.
         if let Some(step) = self.shape().step(tables) {
-            self.space.tree.compact(Arc::new(step), self.epochs.turn(self.db.visible_seqno()))?;
+            self.space.tree.compact(Arc::new(step), self.db.visible_seqno())?;
         }
         Ok(true)
     }

@@ -43,8 +43,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, CompressionPolicy};
 use fjall::{
-    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode,
-    Readable, Slice,
+    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Slice,
 };
 use futures::future::BoxFuture;
 use kv::engine::{
@@ -64,12 +63,12 @@ use crate::links::LastBatch;
 use crate::load::Load;
 use crate::pressure::{MEMTABLE_BYTES, Pressure};
 use crate::read_pool::{ReadPool, pooled, pooled_scan};
-use crate::reclaim::{self, SnapshotEpochs};
+use crate::reclaim;
 use crate::repair::{LINK_KEY, repair, repair_tables};
 use crate::rows::RowCache;
-use crate::scan::Sources;
 use crate::spans::SpanCache;
 use crate::suspects::Suspects;
+use crate::view::{KnownMemtables, View};
 use crate::{checkpoint, ingest};
 
 const KEYSPACE: &str = "meridian";
@@ -136,13 +135,14 @@ pub struct FjallEngine {
     db: Database,
     space: Keyspace,
     hot: Arc<HotKeys>,
-    ages: Arc<SnapshotEpochs>,
     pressure: Pressure,
     journal: JournalSync,
     /// Held while applying a batch.
     applying: Mutex<LastBatch>,
     /// See [`Engine::progress`]. Only the holder of `applying` advances it.
     progress: AtomicU64,
+    /// The calls of [`Engine::progress`] that found writes behind a running compaction.
+    excuses: AtomicU64,
     suspects: Arc<Suspects>,
     repairs: Repairs,
     rows: Arc<RowCache>,
@@ -162,6 +162,7 @@ struct VisibleState {
     /// Lazily created snapshot after those batches. Readers use it during the next batch
     /// (FJALL-ENGINE-5).
     snapshot: Option<Arc<FjallSnapshot>>,
+    memtables: KnownMemtables,
 }
 
 impl FjallEngine {
@@ -186,11 +187,9 @@ impl FjallEngine {
             opened => opened?,
         };
         let space = db.keyspace(KEYSPACE, || keyspace_options(options)).map_err(failure)?;
-        let (hot, ages, suspects) =
-            (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
+        let (hot, suspects) = (Arc::default(), Arc::new(Suspects::new(&space)));
         let threads = options.compaction_threads;
-        let compactor =
-            Compactor::start(&db, &space, &ages, &suspects, threads, options.has_assertions)?;
+        let compactor = Compactor::start(&db, &space, &suspects, threads, options.has_assertions)?;
         let (applying, visible) = (Mutex::new(LastBatch::recovered(sequence)), Mutex::default());
         let rows = Arc::new(RowCache::new(options.caches.rows / 4 * 3));
         let pressure =
@@ -204,11 +203,11 @@ impl FjallEngine {
             db,
             space,
             hot,
-            ages,
             pressure,
             journal,
             applying,
             progress: AtomicU64::new(0),
+            excuses: AtomicU64::new(0),
             suspects,
             repairs: Repairs::default(),
             rows,
@@ -283,27 +282,29 @@ impl FjallEngine {
 
     /// Returns the snapshot shared by all readers between two batches.
     fn present(&self) -> Arc<FjallSnapshot> {
-        let VisibleState { batches, snapshot } = &mut *self.visible();
+        let VisibleState { batches, snapshot, memtables } = &mut *self.visible();
         let take = || {
-            // Enter the epoch first, so that the view is no older than it.
-            let _age = self.ages.enter();
-            let (space, hot, rows) = (self.space.clone(), self.hot.clone(), self.rows.clone());
-            let (view, batches) = (self.db.snapshot(), *batches);
             Arc::new(FjallSnapshot {
-                sources: Sources::capture(&self.space, view.seqno()),
-                view,
-                batches,
-                space,
-                hot,
-                rows,
+                view: View::capture(&self.space, self.db.visible_seqno(), memtables),
+                batches: *batches,
+                hot: self.hot.clone(),
+                rows: self.rows.clone(),
                 spans: self.spans.clone(),
                 pool: self.pool.clone(),
                 suspects: self.suspects.clone(),
-                _age,
                 _path: self.path.clone(),
             })
         };
         snapshot.get_or_insert_with(take).clone()
+    }
+
+    /// Lets readers see the batches up to this one.
+    fn publish(&self, batches: u64) {
+        let mut visible = self.visible();
+        visible.batches = batches;
+        let replaced = visible.snapshot.take();
+        // It may be the last owner of a memtable, which takes long to free.
+        drop((visible, replaced));
     }
 
     fn note_progress(&self) {
@@ -331,13 +332,14 @@ impl FjallEngine {
             })
         })?;
         self.note_progress();
-        *self.visible() = VisibleState { batches, snapshot: None };
+        self.publish(batches);
         self.compactor.note_ingestion(batch.has_run());
         Ok(true)
     }
 
     /// Returns true if an ingestion would be quick.
     fn prepare_ingestion(&self, last: &mut LastBatch) -> Result<bool, EngineError> {
+        self.pressure.measure(&self.space);
         if !last.is_empty {
             // An ingestion is not in the journal, so no link would cover the batch before it.
             self.commit_empty(last)?;
@@ -365,7 +367,8 @@ impl FjallEngine {
     /// Drops the cached snapshot, which would pin obsolete tables indefinitely on an idle store.
     fn release_snapshot(&self) {
         if let Ok(_applying) = self.applying.try_lock() {
-            self.visible().snapshot = None;
+            let released = self.visible().snapshot.take();
+            drop(released);
         }
     }
 
@@ -450,7 +453,7 @@ impl Engine for FjallEngine {
             self.note_progress();
         }
         self.commit(writes, &mut last)?;
-        *self.visible() = VisibleState { batches, snapshot: None };
+        self.publish(batches);
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
     }
 
@@ -471,7 +474,7 @@ impl Engine for FjallEngine {
         let batches = self.present().batches + 1;
         self.rows.invalidate(batches, |invalidate| load.hashes.drain(..).for_each(invalidate));
         load.finish()?;
-        *self.visible() = VisibleState { batches, snapshot: None };
+        self.publish(batches);
         self.compactor.note_ingestion(false);
         Ok(())
     }
@@ -480,8 +483,15 @@ impl Engine for FjallEngine {
         self.compactor.is_congested()
     }
 
+    fn write_rate(&self) -> Option<u64> {
+        self.pressure.rate()
+    }
+
     fn progress(&self) -> u64 {
-        self.progress.load(Ordering::Relaxed)
+        if self.pressure.is_behind() && self.compactor.is_advancing() {
+            self.excuses.fetch_add(1, Ordering::Relaxed);
+        }
+        self.progress.load(Ordering::Relaxed) + self.excuses.load(Ordering::Relaxed)
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
@@ -517,7 +527,7 @@ impl Engine for FjallEngine {
         let free = self.space().map_or(u64::MAX, |space| space.free);
         let is_busy = || self.compactor.is_busy();
         let _turn = self.compactor.share_turn();
-        let step = || reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
+        let step = || reclaim::step(&self.db, &self.space, free, is_busy);
         let done = self.compactor.leveled(step);
         let explain = |error| match error {
             fjall::Error::Poisoned => self.explain(error),
@@ -582,19 +592,14 @@ fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
 }
 
 struct FjallSnapshot {
-    /// Dropped before `view`, so that fjall's own thread frees an old memtable.
-    sources: Option<Sources>,
-    view: fjall::Snapshot,
+    view: View,
     /// See [`VisibleState::batches`].
     batches: u64,
-    space: Keyspace,
     hot: Arc<HotKeys>,
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
     pool: Option<Arc<dyn ReadPool>>,
     suspects: Arc<Suspects>,
-    /// Dropped after `view`.
-    _age: Arc<()>,
     /// Dropped last, because dropping an obsolete table deletes its file (PINNED-1).
     _path: PinnedPath,
 }
@@ -603,8 +608,8 @@ type Entry = Result<(Bytes, Bytes), EngineError>;
 
 impl FjallSnapshot {
     fn read(&self, key: &[u8]) -> Result<Option<Slice>, EngineError> {
-        let found = pooled(self.pool.as_deref(), || self.view.get(&self.space, key));
-        found.map_err(|error| self.suspects.read_failed(error, key, key))
+        let found = pooled(self.pool.as_deref(), || self.view.get(key));
+        found.map_err(|error| self.suspects.read_failed(error.into(), key, key))
     }
 
     fn read_span(
@@ -612,12 +617,11 @@ impl FjallSnapshot {
         span: Range<Bytes>,
         reverse: bool,
     ) -> impl Iterator<Item = Result<(Slice, Slice), EngineError>> {
-        let mut entries = self.view.range::<&[u8], _>(&self.space, &span.start[..]..&span.end[..]);
+        let mut entries = self.view.range(&span.start[..]..&span.end[..]);
         let next = move || if reverse { entries.next_back() } else { entries.next() };
-        pooled_scan(self.pool.as_deref(), next).map(move |guard| {
-            guard
-                .into_inner()
-                .map_err(|error| self.suspects.read_failed(error, &span.start, &span.end))
+        pooled_scan(self.pool.as_deref(), next).map(move |entry| match entry {
+            Ok(entry) => Ok((entry.key.user_key, entry.value)),
+            Err(error) => Err(self.suspects.read_failed(error.into(), &span.start, &span.end)),
         })
     }
 
@@ -626,7 +630,7 @@ impl FjallSnapshot {
         // A seek lists all tables of its span, so the span covers only keys that begin alike.
         let shared = (start.len() / 2).clamp(1, NEIGHBOUR_PREFIX);
         let end = Bytes::from([&start[..shared], &[0xff]].concat());
-        let Some(sources) = self.sources.as_ref().filter(|_| start < end) else { return };
+        let Some(sources) = self.view.sources.as_ref().filter(|_| start < end) else { return };
         let failed = |error: lsm_tree::Error| failure(error);
         // A damaged block must fail only the reads that need it.
         drop(sources.visit_first(&(start..end), NEIGHBOURS, self.pool.as_deref(), failed, visit));
@@ -673,7 +677,7 @@ impl FjallSnapshot {
                     continue;
                 }
             };
-            if let Some(sources) = self.sources.as_ref().filter(|_| !reverse) {
+            if let Some(sources) = self.view.sources.as_ref().filter(|_| !reverse) {
                 let failed = |error: lsm_tree::Error| {
                     self.suspects.read_failed(error.into(), &span.start, &span.end)
                 };
@@ -794,121 +798,4 @@ fn to_bytes(slice: Slice) -> Bytes {
 }
 
 #[cfg(test)]
-#[expect(clippy::disallowed_methods, reason = "fjall's worker is a real thread")]
-mod tests {
-    use std::sync::mpsc;
-    use std::time::Duration;
-
-    use super::*;
-
-    fn put(engine: &FjallEngine, key: u64, bytes: usize) -> Result<(), EngineError> {
-        let mut batch = EngineBatch::default();
-        batch.put(key.to_be_bytes().to_vec().into(), vec![7; bytes].into());
-        engine.apply(batch)
-    }
-
-    #[test]
-    fn a_busy_worker_neither_deadlocks_nor_lets_the_memtable_grow() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = FjallEngine::open(dir.path()).unwrap();
-        let tree = &engine.space.tree;
-        // The worker blocks in its next flush, as it would in a long compaction.
-        let busy = tree.get_flush_lock();
-        put(&engine, 0, 1).unwrap();
-        engine.space.rotate_memtable().unwrap();
-        // A full memtable, then more batches than the worker's queue has slots.
-        for key in 0..1_200 {
-            put(&engine, key, if key < 64 { 1 << 20 } else { 8 }).unwrap();
-        }
-        let size = tree.active_memtable().size();
-        drop(busy);
-        assert!(size <= MEMTABLE_BYTES, "the memtable has {size} bytes");
-        let is_flushed = |_| {
-            std::thread::sleep(Duration::from_millis(10));
-            tree.sealed_memtable_count() == 0
-        };
-        assert!((0..6_000).any(is_flushed));
-    }
-
-    #[test]
-    fn a_steady_batch_adds_only_its_own_entries() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = FjallEngine::open(dir.path()).unwrap();
-        let sizes = |keys: Range<u64>| {
-            keys.for_each(|key| put(&engine, key, 100).unwrap());
-            engine.sync_with(|_| Ok(())).unwrap();
-            let mut journal = vec![0; 64 << 10];
-            io::Read::read_exact(&mut File::open(dir.path().join("0.jnl")).unwrap(), &mut journal)
-                .unwrap();
-            (engine.space.approximate_len(), kv::torn::end_of_data(&journal))
-        };
-        let (before, after) = (sizes(0..10), sizes(10..110));
-        // fjall frames a batch with 26 bytes, and an entry with 21.
-        assert_eq!((after.0 - before.0, after.1 - before.1), (100, 100 * (26 + 21 + 8 + 100)));
-    }
-
-    #[test]
-    fn a_miss_caches_the_following_rows_as_its_snapshot_sees_them() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = FjallEngine::open(dir.path()).unwrap();
-        let number = |n: u64| ((Space::Data as u64) << 56) + n;
-        let key = |n: u64| number(n).to_be_bytes();
-        (0..600).for_each(|n| put(&engine, number(n), 1).unwrap());
-        let old = engine.present();
-        put(&engine, number(5), 2).unwrap();
-        engine.rows.invalidate_all(old.batches);
-        engine.rows.invalidate(old.batches + 1, |note| note(xxh3_64(&key(5))));
-        let new = engine.present();
-        let is_cached = |n: u64| engine.rows.get_cached(new.batches, &[&key(n)]).1[0].is_some();
-        old.get(&key(0)).unwrap();
-        assert!(is_cached(4) && !is_cached(5));
-        assert_eq!(new.get(&key(5)).unwrap().unwrap().len(), 2);
-        assert_eq!((6..600).filter(|n| is_cached(*n)).count(), NEIGHBOURS);
-        assert_eq!(old.get(&key(5)).unwrap().unwrap().len(), 1);
-    }
-
-    #[test]
-    fn long_random_keys_have_neighbours() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = FjallEngine::open(dir.path()).unwrap();
-        let key = |n: u8| [vec![Space::Data as u8; 7], vec![n; 19]].concat();
-        let mut batch = EngineBatch::default();
-        (0..100).for_each(|n| batch.put(key(n).into(), vec![n].into()));
-        engine.apply(batch).unwrap();
-        let snapshot = engine.present();
-        engine.rows.invalidate_all(snapshot.batches);
-        snapshot.get(&key(0)).unwrap();
-        assert!(engine.rows.get_cached(snapshot.batches, &[&key(99)[..]]).1[0].is_some());
-    }
-
-    #[test]
-    fn journals_beyond_the_hard_limit_stop_the_engine() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = FjallOptions { memtable_bytes: 1 << 10, ..FjallOptions::default() };
-        let engine = FjallEngine::open_with(dir.path(), &options).unwrap();
-        put(&engine, 0, 2 << 10).unwrap();
-        let journal = File::options().write(true).open(dir.path().join("0.jnl")).unwrap();
-        journal.set_len(5 * options.journal_bytes).unwrap();
-        let error = put(&engine, 1, 2 << 10).unwrap_err().to_string();
-        assert!(error.contains("journals have grown to 2560 MiB"), "{error}");
-    }
-
-    #[test]
-    fn a_batch_is_applied_while_the_journal_is_synced() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = &FjallEngine::open(dir.path()).unwrap();
-        put(engine, 0, 100).unwrap();
-        std::thread::scope(|threads| {
-            let slow_fsync = |_: &File| {
-                let journal = std::fs::read(dir.path().join("0.jnl"))?;
-                assert!(journal[..4096].windows(100).any(|bytes| bytes == [7; 100]));
-                let (done, applied) = mpsc::channel();
-                threads.spawn(move || done.send(put(engine, 1, 1)));
-                applied.recv_timeout(Duration::from_secs(60)).expect("apply is blocked").unwrap();
-                Err(io::Error::other("the disk failed"))
-            };
-            let error = engine.sync_with(slow_fsync).unwrap_err();
-            assert!(error.to_string().contains("the disk failed"), "{error}");
-        });
-    }
-}
+mod tests;

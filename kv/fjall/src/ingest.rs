@@ -87,8 +87,8 @@ pub(crate) fn write(
     mut on_write: impl FnMut(&[u8]),
 ) -> Result<(), EngineError> {
     // The ingestion would flush at its end (FJALL-INGEST-2), in one long step with the syncs of its
-    // own files.
-    space.tree.flush_active_memtable(0).map_err(failure)?;
+    // own files. It would also keep the memtable until a compaction thread is free.
+    space.tree.flush_active_memtable(SeqNo::MAX).map_err(failure)?;
     // `Keyspace::start_ingestion` would request a compaction each time (`compactor`).
     let mut tables = space.tree.ingestion().map_err(failure)?;
     let mut write = |key: &[u8], value: Option<&[u8]>| -> Result<(), EngineError> {

@@ -27,6 +27,7 @@ mod hot;
 mod rows;
 mod scan;
 mod spans;
+mod view;
 
 mod engine;
 

@@ -8,18 +8,13 @@
 //! That strategy cannot merge a table whose keys extend beyond those of the next level. Levels are
 //! therefore emptied from the bottom, and the last level ends with [`LAST_KEY`]. A store created
 //! without that key is compacted whole if it is small.
-//!
-//! An obsolete table is deleted once no snapshot can read it. fjall does not expose its oldest
-//! snapshot, so the engine approximates it with epochs (`SnapshotEpochs`), each with a first
-//! sequence number and a count of open snapshots.
 
-use std::collections::VecDeque;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use fjall::compaction::Leveled;
-use fjall::{AbstractTree, Database, Keyspace, SeqNo};
+use fjall::{AbstractTree, Database, Keyspace};
 use kv::engine::{EngineBatch, EngineError};
 use kv::keys;
 
@@ -42,36 +37,6 @@ const JOURNAL_FULL_BYTES: u64 = 64_200_000;
 /// A smaller journal is not worth filling.
 const JOURNAL_BYTES_MIN: u64 = 2 << 20;
 const PADDING_BYTES: usize = 60_000;
-
-/// Snapshot epochs. Each snapshot holds a reference to its epoch.
-pub(crate) struct SnapshotEpochs(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
-
-impl Default for SnapshotEpochs {
-    fn default() -> Self {
-        SnapshotEpochs(Mutex::new([(0, Arc::default())].into()))
-    }
-}
-
-impl SnapshotEpochs {
-    fn ages(&self) -> MutexGuard<'_, VecDeque<(SeqNo, Arc<()>)>> {
-        self.0.lock().expect("lock poisoned")
-    }
-
-    /// Pins the current epoch. Call this before taking a snapshot.
-    pub(crate) fn enter(&self) -> Arc<()> {
-        self.ages().back().map(|(_, age)| age.clone()).unwrap_or_default()
-    }
-
-    /// Starts an epoch. Returns the first sequence number of the oldest epoch still in use.
-    pub(crate) fn turn(&self, now: SeqNo) -> SeqNo {
-        let mut ages = self.ages();
-        ages.push_back((now, Arc::default()));
-        while ages.len() > 1 && ages.front().is_some_and(|(_, age)| Arc::strong_count(age) == 1) {
-            ages.pop_front();
-        }
-        ages.front().map_or(0, |(first, _)| *first)
-    }
-}
 
 /// The journal size that is a notable part of the store.
 pub(crate) fn notable_journal_bytes(space: &Keyspace) -> u64 {
@@ -100,7 +65,6 @@ pub(crate) fn journal_padding(
 pub(crate) fn step(
     db: &Database,
     space: &Keyspace,
-    ages: &SnapshotEpochs,
     free_bytes: u64,
     is_busy: impl Fn() -> bool,
 ) -> Result<bool, fjall::Error> {
@@ -110,10 +74,10 @@ pub(crate) fn step(
     let tree = &space.tree;
     let before = tree.current_version().id();
     let levels: Vec<usize> = (1..6).filter(|at| tree.level_table_count(*at) > Some(0)).collect();
-    let oldest = ages.turn(db.visible_seqno());
+    let now = db.visible_seqno();
     let has_room = free_bytes / 2 > space.disk_space().min(50 * WIDE_TABLE_BYTES);
     for strategy in strategies(&levels, has_room) {
-        tree.compact(Arc::new(strategy), oldest)?;
+        tree.compact(Arc::new(strategy), now)?;
         if is_busy() || tree.current_version().id() != before {
             return Ok(true);
         }
@@ -123,13 +87,13 @@ pub(crate) fn step(
         && space.disk_space() <= WHOLE_BYTES_MAX.min(free_bytes / 2)
     {
         tracing::info!(tombstones, "compacting the whole store");
-        tree.major_compact(TABLE_BYTES, oldest)?;
+        tree.major_compact(TABLE_BYTES, now)?;
     }
     // fjall deletes a sealed journal only at a later flush.
     if db.journal_count() > 1 {
         space.rotate_memtable()?;
     }
-    delete_obsolete(db, space, ages)?;
+    delete_obsolete(db, space)?;
     Ok(false)
 }
 
@@ -154,14 +118,10 @@ fn strategies(levels: &[usize], has_room: bool) -> Vec<Leveled> {
     deeper.iter().rev().map(one_level).chain([all_levels]).flat_map(sized).collect()
 }
 
-/// Drops the tree's versions that no snapshot uses, and with them their tables and memtables.
-pub(crate) fn delete_obsolete(
-    db: &Database,
-    space: &Keyspace,
-    ages: &SnapshotEpochs,
-) -> Result<(), fjall::Error> {
-    let oldest = ages.turn(db.visible_seqno());
-    Ok(space.tree.get_version_history_lock().maintenance(space.path(), oldest)?)
+/// Drops the tree's earlier states, and with them the tables and memtables that no view owns.
+pub(crate) fn delete_obsolete(db: &Database, space: &Keyspace) -> Result<(), fjall::Error> {
+    let now = db.visible_seqno();
+    Ok(space.tree.get_version_history_lock().maintenance(space.path(), now)?)
 }
 
 #[cfg(test)]
@@ -173,7 +133,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let db = Database::builder(dir.path()).open().unwrap();
         let space = db.keyspace("test", Default::default).unwrap();
-        let (tree, ages) = (&space.tree, SnapshotEpochs::default());
+        let tree = &space.tree;
         // Each table above the last level extends beyond the table below it.
         for (level, last) in [6, 5, 4, 0].into_iter().zip([LAST_KEY, b"x", b"y", b"z"]) {
             space.insert("a", "").unwrap();
@@ -194,21 +154,8 @@ mod tests {
             }
             assert!(tree.level_table_count(level) > Some(0), "level {level} is empty");
         }
-        while step(&db, &space, &ages, 0, || false).unwrap() {}
+        while step(&db, &space, 0, || false).unwrap() {}
         assert_eq!(tree.level_table_count(6), Some(tree.table_count()));
         assert_eq!(space.len().unwrap(), 5);
-    }
-
-    #[test]
-    fn oldest_epoch_with_a_snapshot_counts() {
-        let ages = SnapshotEpochs::default();
-        let first = ages.enter();
-        assert_eq!(ages.turn(10), 0);
-        let second = ages.enter();
-        assert_eq!(ages.turn(20), 0);
-        drop(first);
-        assert_eq!(ages.turn(30), 10);
-        drop(second);
-        assert_eq!(ages.turn(40), 40);
     }
 }

@@ -1,4 +1,4 @@
-//! Ascending scans that read the memtable and the blocks of tables in place.
+//! Ascending scans that read the memtables and the blocks of tables in place.
 //!
 //! fjall's iterator makes an owned key and value of every entry, passes them through a heap and
 //! several adapters, and seeks both ends of the span in every table. That costs several times as
@@ -21,6 +21,7 @@ use kv::engine::{EngineError, Visit};
 use lsm_tree::file_accessor::FileAccessor;
 use lsm_tree::table::block::BlockType;
 use lsm_tree::table::block::decoder::ParsedItem;
+use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::table::util::load_block;
 use lsm_tree::table::{Block, BlockHandle, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{Error, InternalValue, Memtable, SeqNo, Slice, Table, TreeId};
@@ -31,11 +32,16 @@ use crate::read_pool::{ReadPool, pooled};
 /// Returns the tables of each sorted run that overlap a span, the last one first.
 type Runs = dyn Fn(&Range<Bytes>) -> Vec<Vec<Table>> + Send + Sync;
 
-/// The memtable and the tables of a snapshot.
+/// Returns the newest entry of a key in the tables.
+type Lookup = dyn Fn(&[u8]) -> Result<Option<InternalValue>, Error> + Send + Sync;
+
+/// The memtables and the tables of a snapshot.
 pub(crate) struct Sources {
-    memtable: Arc<Memtable>,
-    /// A closure, because lsm-tree does not export the type of a version.
+    /// Newest first.
+    memtables: Vec<Arc<Memtable>>,
+    /// Closures, because lsm-tree does not export the type of a version.
     runs: Box<Runs>,
+    lookup: Box<Lookup>,
     tree: TreeId,
     files: FileAccessor,
     /// Entries from this sequence number on are newer than the snapshot.
@@ -43,23 +49,36 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Captures the sources of a snapshot that was just taken at `seqno` (FJALL-SCAN-1). Returns
-    /// `None` while a memtable awaits its flush, because lsm-tree gives no access to it.
-    pub(crate) fn capture(space: &Keyspace, seqno: SeqNo) -> Option<Self> {
+    /// Adds the tables to the memtables that were just found unflushed (FJALL-SCAN-1). If one has been
+    /// flushed since, its entries appear twice, which is harmless (FJALL-SCAN-2).
+    pub(crate) fn capture(
+        space: &Keyspace,
+        memtables: Vec<Arc<Memtable>>,
+        seqno: SeqNo,
+    ) -> Option<Self> {
         let tree = &space.tree;
-        // In this order, each earlier memtable is known to be in the tables. If this one is flushed
-        // meanwhile, its entries appear twice, which is harmless (FJALL-SCAN-2).
-        let memtable = tree.active_memtable();
-        if tree.sealed_memtable_count() > 0 {
-            return None;
-        }
         let version = tree.current_version();
+        let same = version.clone();
         let runs = move |span: &Range<Bytes>| -> Vec<Vec<Table>> {
             let runs = version.iter_levels().flat_map(|level| level.iter());
             runs.map(|run| overlapping(run, span)).filter(|tables| !tables.is_empty()).collect()
         };
+        let lookup = move |key: &[u8]| {
+            let (runs, hash) = (same.iter_levels().flat_map(|it| it.iter()), Bloom::get_hash(key));
+            let mut tables = runs.filter_map(|run| run.get_for_key(key));
+            tables.find_map(|table| table.get(key, seqno, hash).transpose()).transpose()
+        };
         let files = FileAccessor::DescriptorTable(tree.tree_config().descriptor_table.clone()?);
-        Some(Sources { memtable, runs: Box::new(runs), tree: tree.id(), files, seqno })
+        let (runs, lookup) = (Box::new(runs), Box::new(lookup));
+        Some(Sources { memtables, runs, lookup, tree: tree.id(), files, seqno })
+    }
+
+    /// Returns the entry of a key that counts, which may be a tombstone.
+    pub(crate) fn newest(&self, key: &[u8]) -> Result<Option<InternalValue>, Error> {
+        match self.memtables.iter().find_map(|memtable| memtable.get(key, self.seqno)) {
+            None => (self.lookup)(key),
+            found => Ok(found),
+        }
     }
 
     /// Calls `visit` for each entry of a span until it breaks. The seeks run through `pool`.
@@ -115,9 +134,9 @@ impl Sources {
     /// Returns a cursor at the first entry of each source that has any, in their order.
     fn seek(&self, span: &Range<Bytes>) -> Result<Vec<Cursor<'_>>, Error> {
         let runs = (self.runs)(span);
-        let mut cursors = Vec::with_capacity(runs.len() + 1);
+        let mut cursors = Vec::with_capacity(runs.len() + self.memtables.len());
         let runs = runs.into_iter().map(|tables| Source::Run(RunCursor { tables, open: None }));
-        for source in runs.chain([self.memory(span)]) {
+        for source in runs.chain(self.memtables.iter().map(|it| self.memory(it, span))) {
             let mut cursor = Cursor { key: Vec::with_capacity(span.end.len()), seqno: 0, source };
             while cursor.advance(self, span)? {
                 if cursor.key[..] >= span.start[..] {
@@ -130,14 +149,14 @@ impl Sources {
         Ok(cursors)
     }
 
-    fn memory(&self, span: &Range<Bytes>) -> Source<'_> {
+    fn memory<'s>(&'s self, memtable: &'s Memtable, span: &Range<Bytes>) -> Source<'s> {
         // lsm-tree does not export the type of these keys either, and refuses to make an empty one.
         let before = |user_key: &[u8]| {
             let mut key = InternalValue::new_tombstone(&[0_u8][..], SeqNo::MAX).key;
             key.user_key = user_key.into();
             key
         };
-        let entries = self.memtable.items.range(before(&span.start)..before(&span.end));
+        let entries = memtable.items.range(before(&span.start)..before(&span.end));
         let entries = entries.filter(|entry| entry.key().seqno < self.seqno);
         let entries = entries
             .map(|entry| InternalValue { key: entry.key().clone(), value: entry.value().clone() });

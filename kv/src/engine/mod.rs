@@ -203,8 +203,14 @@ pub trait Engine: Send + Sync {
     fn is_congested(&self) -> bool {
         false
     }
-    /// Returns a number that changes whenever a bulk load has advanced, and at no other time. It
-    /// tells a long batch from a blocked one, so it must not block.
+    /// Returns the bytes per second that a writer must keep to, if compactions are so far behind that
+    /// [`Engine::apply`] would soon stall. It must not block.
+    fn write_rate(&self) -> Option<u64> {
+        None
+    }
+    /// Returns a number that changes whenever a bulk load has advanced, or a compaction that writes
+    /// may wait for, and at no other time. It tells a long batch from a blocked one, so it must not
+    /// block.
     fn progress(&self) -> u64 {
         0
     }

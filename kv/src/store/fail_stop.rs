@@ -244,6 +244,10 @@ impl Engine for FailStopEngine {
         self.engine.is_congested()
     }
 
+    fn write_rate(&self) -> Option<u64> {
+        self.engine.write_rate()
+    }
+
     fn progress(&self) -> u64 {
         self.engine.progress()
     }

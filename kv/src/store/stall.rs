@@ -10,8 +10,8 @@
 //! - STALL-3. After [`ENDED_AFTER`], the store fails with a disk error, and peers elect new leaders
 //!   immediately.
 //! - STALL-4. An engine write's age counts from the last [progress](Engine::progress) of a bulk
-//!   load, which takes long on a busy machine. A batch has a bounded size, so progress ends soon
-//!   after the disk hangs. It excuses neither a log write nor a sync.
+//!   load, or of a compaction that it waits for. Both take long on a busy machine. Progress excuses
+//!   neither a log write nor a sync, so these still reveal a disk that hangs.
 //!
 //! HAZARD: after SIGSTOP, every operation would appear old by the clock. The watchdog therefore
 //! counts its own checks, which pause with the process.

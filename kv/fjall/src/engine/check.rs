@@ -19,7 +19,7 @@ use lsm_tree::table::BlockOffset;
 use lsm_tree::{Table, TableId};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{FjallEngine, VisibleState};
+use super::FjallEngine;
 use crate::table::{Repair, is_tail, read_from, tail_start};
 use crate::{manifest, repair};
 
@@ -167,7 +167,7 @@ impl FjallEngine {
         let _applying = self.applying();
         let batches = self.present().batches + 1;
         self.rows.invalidate_all(batches);
-        *self.visible() = VisibleState { batches, snapshot: None };
+        self.publish(batches);
         Ok(())
     }
 

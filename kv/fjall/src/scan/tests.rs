@@ -1,4 +1,4 @@
-//! Compares scans in place with fjall's iterator, over trees of every shape.
+//! Compares the reads of a view with those of fjall's snapshot, over trees of every shape.
 
 use fjall::config::{BlockSizePolicy, HashRatioPolicy, PartitioningPolicy, RestartIntervalPolicy};
 use fjall::{Database, KeyspaceCreateOptions, Readable, Snapshot};
@@ -7,6 +7,7 @@ use kv_sim::rng::Seeded;
 
 use super::*;
 use crate::compactor::idle_strategy;
+use crate::view::{KnownMemtables, View};
 
 const KEYS: u64 = 900;
 
@@ -20,7 +21,10 @@ fn value(rng: &Seeded) -> Vec<u8> {
 }
 
 /// Compares random scans, and returns the number of their entries.
-fn compare(space: &Keyspace, (view, sources): &(Snapshot, Sources), rng: &Seeded) -> usize {
+fn compare(space: &Keyspace, (view, own): &(Snapshot, View), rng: &Seeded) -> usize {
+    for key in (0..30).map(|_| key(rng.below(KEYS))) {
+        assert_eq!(own.get(&key).unwrap(), view.get(space, &key).unwrap(), "{key:?}");
+    }
     let mut count = 0;
     for _ in 0..6 {
         let first = rng.below(KEYS);
@@ -30,6 +34,11 @@ fn compare(space: &Keyspace, (view, sources): &(Snapshot, Sources), rng: &Seeded
         let entries = view.range::<&[u8], _>(space, &span.start[..]..&span.end[..]).take(limit);
         let entries = entries.map(|entry| entry.into_inner().unwrap());
         let expected: Vec<_> = entries.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
+        let entries = own.range(&span.start[..]..&span.end[..]).take(limit).map(Result::unwrap);
+        assert!(
+            entries.map(|it| (it.key.user_key.to_vec(), it.value.to_vec())).eq(expected.clone())
+        );
+        let Some(sources) = &own.sources else { continue };
         let mut found = Vec::new();
         let mut visit = |key: &[u8], value: &[u8]| {
             found.push((key.to_vec(), value.to_vec()));
@@ -52,7 +61,8 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
     let db = Database::builder(dir.path()).worker_threads(1).open().unwrap();
     let space = db.keyspace("test", || options.compaction_strategy(idle_strategy())).unwrap();
     let (tree, mut count) = (&space.tree, 0);
-    let mut snapshots: Vec<(Snapshot, Sources)> = Vec::new();
+    let mut snapshots: Vec<(Snapshot, View)> = Vec::new();
+    let mut known = KnownMemtables::default();
     for round in 0..24 {
         for _ in 0..200 {
             // A few keys get versions that fill several blocks.
@@ -63,6 +73,8 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
             }
         }
         match round % 8 {
+            // Without a request to the worker, these stay sealed until the next flush.
+            0 | 2 | 7 if round > 0 => drop(tree.rotate_memtable().unwrap()),
             1 | 3 => tree.flush_active_memtable(0).unwrap(),
             // This makes one run of many tables, without versions that the open snapshots see
             // (FJALL-SCAN-1).
@@ -80,16 +92,19 @@ fn check_scans(seed: u64, options: KeyspaceCreateOptions) {
             _ => {}
         }
         let view = db.snapshot();
-        let sources = Sources::capture(&space, view.seqno()).unwrap();
-        snapshots.push((view, sources));
+        let own = View::capture(&space, view.seqno(), &mut known);
+        assert!(own.sources.is_some());
+        snapshots.push((view, own));
         if snapshots.len() > 4 {
             snapshots.remove(0);
         }
         count += snapshots.iter().map(|snapshot| compare(&space, snapshot, rng)).sum::<usize>();
     }
     assert!(count > 5_000, "{count}");
-    tree.rotate_memtable().unwrap();
-    assert!(Sources::capture(&space, db.snapshot().seqno()).is_none(), "a memtable is sealed");
+    let view = db.snapshot();
+    let own = View::capture(&space, view.seqno(), &mut KnownMemtables::default());
+    assert!(own.sources.is_none(), "the sealed memtable is unknown");
+    compare(&space, &(view, own), rng);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Queues proposals for the consensus loop, and awaits their outcomes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use prost::Message;
@@ -23,6 +24,21 @@ use crate::store::driver::{BACKGROUND_DELAY, CROWD};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::version::Gate;
 
+/// The longest pause after one proposal. With a run's other delays, it stays below a request's timeout.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A timer would lengthen a shorter pause.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// What an engine needs for an operation besides its key and value, approximately.
+const OP_OVERHEAD: usize = 64;
+
+/// Returns how long the proposer of `bytes` must pause to keep to [`Engine::write_rate`].
+///
+/// [`Engine::write_rate`]: crate::engine::Engine::write_rate
+fn pause(bytes: usize, rate: u64) -> Option<Duration> {
+    let pause = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+    (pause >= PAUSE_MIN).then_some(pause.min(PAUSE_MAX))
+}
+
 /// A [`Proposal`] that can still be dropped without an unknown outcome.
 pub(super) struct Prepared {
     pub(super) range: RangeId,
@@ -42,6 +58,10 @@ impl StoreHandle {
         &self,
         parts: Vec<JointPart>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
+        let pause = self.engine.write_rate().and_then(|rate| {
+            let size = |batch: &WriteBatch| batch.bytes() + OP_OVERHEAD * batch.ops.len();
+            pause(parts.iter().map(|part| size(&part.batch)).sum(), rate)
+        });
         let (mut prepared, mut writes) = (Vec::with_capacity(parts.len()), Vec::new());
         for JointPart { eval, batch, write_ts, callbacks } in parts {
             let (range, callbacks) = (eval.descriptor.id(), Some(callbacks));
@@ -63,6 +83,11 @@ impl StoreHandle {
                 Ok(_) => report(Event::Acknowledged),
                 Err(ProposeError::Rejected(_)) => report(Event::Refused),
                 Err(ProposeError::Unknown) => {}
+            }
+            // Only the answer waits. A pause before the proposal would hold its latches, and one in
+            // the engine would delay the small writes behind it.
+            if let Some(pause) = pause.filter(|_| result.is_ok()) {
+                handle.env.clock.sleep(pause).await;
             }
             result.map(|_| ())
         })
@@ -237,5 +262,16 @@ impl Drop for WakeGuard<'_> {
         if self.has_inputs() {
             self.0.shared.wake.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_writes_pause_and_none_for_long() {
+        let pauses = [500, 1 << 18, 1 << 30].map(|bytes| pause(bytes, 1 << 20));
+        assert_eq!(pauses, [None, Some(Duration::from_millis(250)), Some(PAUSE_MAX)]);
     }
 }
