@@ -15,9 +15,6 @@ impl Piece for Amend {
     fn start(&self) -> &Bytes {
         &self.key
     }
-    fn cut(&mut self, _: &Bytes) -> Option<Self> {
-        None
-    }
     fn size(&self) -> usize {
         // The command may also hold the version that moves to the history.
         2 * (self.key.len() + self.value.len())

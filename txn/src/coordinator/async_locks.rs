@@ -104,9 +104,6 @@ impl Piece for Grant {
     fn start(&self) -> &Bytes {
         &self.key
     }
-    fn cut(&mut self, _: &Bytes) -> Option<Self> {
-        None
-    }
     fn size(&self) -> usize {
         2 * self.key.len()
     }

@@ -26,9 +26,6 @@ impl Piece for Get {
     fn start(&self) -> &Bytes {
         &self.key
     }
-    fn cut(&mut self, _: &Bytes) -> Option<Self> {
-        None
-    }
     fn size(&self) -> usize {
         self.key.len()
     }

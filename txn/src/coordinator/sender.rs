@@ -77,7 +77,10 @@ pub(crate) trait Piece: Clone + Send + 'static {
     /// Returns the first key.
     fn start(&self) -> &Bytes;
     /// Truncates the piece at `end`, which must be after its start, and returns the remainder.
-    fn cut(&mut self, end: &Bytes) -> Option<Self>;
+    /// The default suits only a piece of one key, which has no remainder.
+    fn cut(&mut self, _end: &Bytes) -> Option<Self> {
+        None
+    }
     /// Roughly its share of a batch, in bytes.
     fn size(&self) -> usize;
     /// Returns the part at or after `key`.
@@ -90,9 +93,6 @@ impl Piece for Bytes {
     fn start(&self) -> &Bytes {
         self
     }
-    fn cut(&mut self, _: &Bytes) -> Option<Self> {
-        None
-    }
     fn size(&self) -> usize {
         self.len()
     }
@@ -101,9 +101,6 @@ impl Piece for Bytes {
 impl Piece for Put {
     fn start(&self) -> &Bytes {
         &self.key
-    }
-    fn cut(&mut self, _: &Bytes) -> Option<Self> {
-        None
     }
     fn size(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
