@@ -228,13 +228,7 @@ impl SessionLocks {
             }
             asked.is_answered = true;
             if is_async {
-                self.note_pending(Grant {
-                    key: key.clone(),
-                    number,
-                    strength: lock.strength,
-                    since,
-                    fenced_at: 0,
-                });
+                self.note_pending(key, lock, number, since);
             }
             self.state().has_locked = true;
             return Ok(number);
@@ -249,19 +243,15 @@ impl SessionLocks {
         if self.sender.here().and_then(|here| here.fast_lock(&txn, key, mode)).is_none() {
             return false;
         }
-        self.note_pending(Grant {
-            key: key.clone(),
-            number,
-            strength: lock.strength,
-            since,
-            fenced_at: 0,
-        });
+        self.note_pending(key, lock, number, since);
         self.state().has_locked = true;
         true
     }
 
     /// Schedules the replication of a lock that was granted from memory (TXN-SESSION-4).
-    fn note_pending(&self, grant: Grant) {
+    fn note_pending(&self, key: &Bytes, lock: RowLock, number: u32, since: Timestamp) {
+        let grant =
+            Grant { key: key.clone(), number, strength: lock.strength, since, fenced_at: 0 };
         let mut state = self.state();
         if let Some(heartbeater) = &state.heartbeater {
             // Without a record, a pusher judges by the age of a lock, and none is older than its owner.
