@@ -101,16 +101,7 @@ impl StatementContext<'_> {
             // and nobody needs one on the children of a table.
             let mut left = vec![(named, self.current_role.bound.clone())];
             while let Some((id, role)) = left.pop() {
-                let OpenTxn { txn, catalog, .. } = &mut *self.open;
-                let Some(Descriptor::Relation(table)) = catalog.read_current(txn, id).await? else {
-                    continue;
-                };
-                if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
-                    continue;
-                }
-                if let Some(role) = role {
-                    check_may_lock(&role, &table, lock.mode)?;
-                }
+                let Some(table) = self.read_lockable(id, role, lock.mode).await? else { continue };
                 if seen.insert(id) {
                     self.lock_table(&table, lock).await.map_err(|error| match error.state {
                         SqlState::LOCK_NOT_AVAILABLE if lock.nowait => not_available(&table),
@@ -146,22 +137,33 @@ impl StatementContext<'_> {
         let (mut left, mut seen) =
             (vec![(named, self.current_role.bound.clone())], BTreeSet::new());
         while let Some((id, role)) = left.pop() {
-            let OpenTxn { txn, catalog, .. } = &mut *self.open;
-            let Some(Descriptor::Relation(table)) = catalog.read_current(txn, id).await? else {
-                continue;
-            };
-            if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
-                continue;
-            }
-            if let Some(role) = role {
-                check_may_lock(&role, &table, mode)?;
-            }
+            let Some(table) = self.read_lockable(id, role, mode).await? else { continue };
             if let Some(view) = table.view().filter(|_| seen.insert(id)) {
                 let reader = self.reader_behind(&table).await?;
                 left.extend(view.names.iter().map(|name| (name.table, reader.clone())));
             }
         }
         Ok(())
+    }
+
+    /// Returns the current descriptor of a table or view, after checking the privilege of `role`.
+    async fn read_lockable(
+        &mut self,
+        id: TableId,
+        role: Option<Arc<Authority>>,
+        mode: TableLockMode,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let OpenTxn { txn, catalog, .. } = &mut *self.open;
+        let Some(Descriptor::Relation(table)) = catalog.read_current(txn, id).await? else {
+            return Ok(None);
+        };
+        if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
+            return Ok(None);
+        }
+        if let Some(role) = role {
+            check_may_lock(&role, &table, mode)?;
+        }
+        Ok(Some(table))
     }
 
     /// Resolves a table or view. Returns `None` for a system table, which is never written.
