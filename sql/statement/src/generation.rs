@@ -5,7 +5,8 @@ use std::sync::Arc;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::scalar::{self, NoCatalog};
 use sql_plan::Expr;
-use sql_planner::bind::{Environment, bind_generated};
+use sql_planner::bind::bind_generated;
+use sql_system::view::for_definitions;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
@@ -21,13 +22,7 @@ pub struct Generation(Expr);
 impl Generation {
     /// Compiles the expression of column `at`, if it needs nothing but immutable built-ins.
     pub fn of(table: &TableDescriptor, at: usize) -> Option<Self> {
-        let environment = Environment {
-            catalog: &NoCatalog,
-            functions: sql_functions::registry(),
-            parameters: &[],
-            arguments: None,
-            keeps_calls: true,
-        };
+        let environment = for_definitions(&NoCatalog);
         let column = table.columns.get(at)?;
         let parsed = sql_parse::parse_expression(&table.generation(column)?).ok()?;
         let table = Arc::new(table.clone());

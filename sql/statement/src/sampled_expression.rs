@@ -8,8 +8,9 @@ use std::sync::Arc;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::scalar::{self, NoCatalog};
 use sql_plan::Expr;
-use sql_planner::bind::{Environment, bind_any};
+use sql_planner::bind::bind_any;
 use sql_schema::statistics::CompiledExpression;
+use sql_system::view::for_definitions;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
@@ -26,13 +27,7 @@ pub(crate) fn compile(
     table: &Arc<TableDescriptor>,
     text: &str,
 ) -> Option<Box<dyn CompiledExpression>> {
-    let environment = Environment {
-        catalog: &NoCatalog,
-        functions: sql_functions::registry(),
-        parameters: &[],
-        arguments: None,
-        keeps_calls: true,
-    };
+    let environment = for_definitions(&NoCatalog);
     let mut expr = bind_any(&sql_parse::parse_expression(text).ok()?, table, &environment).ok()?;
     let ty = expr.ty().base();
     if matches!(expr, Expr::Guarded(..)) || expr.waits() || SqlType::from_oid(ty.oid()) != Some(ty)
