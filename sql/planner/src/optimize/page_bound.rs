@@ -41,16 +41,36 @@ pub(super) fn hoist(node: Node, facts: &Facts<'_>) -> Node {
     if values.is_empty() {
         return node;
     }
+    if let Node::Limit(node::Limit { limit: Some(limit), .. }) = &node
+        && !matches!(limit, Expr::Const(..))
+    {
+        values = values.into_iter().map(|value| unless_zero(value, limit, facts)).collect();
+    }
     let count = values.len();
-    let nothing = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
     let both = Node::Apply(node::Apply {
         kind: JoinKind::Inner,
-        input: Box::new(Node::Project(node::Project { input: Box::new(nothing), exprs: values })),
+        input: Box::new(row_of(values)),
         inner: Box::new(page),
         condition: None,
     });
     let exprs = slots(&both).split_off(count);
     Node::Project(node::Project { input: Box::new(both), exprs })
+}
+
+fn row_of(exprs: Vec<Expr>) -> Node {
+    let nothing = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
+    Node::Project(node::Project { input: Box::new(nothing), exprs })
+}
+
+/// Returns `(SELECT value LIMIT limit)`, because an empty page must not report its subquery's error.
+fn unless_zero(value: Expr, limit: &Expr, facts: &Facts<'_>) -> Expr {
+    if matches!(&value, Expr::Subquery { plan, .. } if never_fails(plan, facts)) {
+        return value;
+    }
+    let (ty, limit) = (value.ty(), Some(limit.clone()));
+    let input = Box::new(row_of(vec![value]));
+    let guarded = Node::Limit(node::Limit { input, limit, offset: None, ties: Vec::new() });
+    Expr::Subquery { kind: SubqueryKind::Scalar, plan: add_outer_level(guarded).into(), ty }
 }
 
 /// True for a LIMIT 0, and for a filter with a condition that is tested before any row is read.
