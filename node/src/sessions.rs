@@ -277,9 +277,9 @@ impl PgSession for NodeSession {
         self.0.needs_sync()
     }
 
-    fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {
+    fn sync<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<()>> {
         let span = spans::sync(&self.0);
-        traced(span, self.0.sync())
+        traced(span, self.0.end_batch(sink))
     }
 
     fn begin_retry_scope(&mut self) -> bool {

@@ -161,7 +161,7 @@ pub trait PgSession: Send + 'static {
         true
     }
     /// The end of a batch: commits the implicit transaction, or rolls it back after an error.
-    fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>>;
+    fn sync<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<()>>;
     /// Begins a retry scope. Returns false if an open transaction prevents that.
     fn begin_retry_scope(&mut self) -> bool {
         false

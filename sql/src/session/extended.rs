@@ -423,7 +423,7 @@ impl Session {
         self.portals.remove(name);
     }
 
-    /// False if [`Session::sync`] would do nothing.
+    /// False if [`Session::end_batch`] would do nothing.
     pub fn needs_sync(&self) -> bool {
         self.copy.is_some()
             || match &self.state {
@@ -433,9 +433,15 @@ impl Session {
             }
     }
 
-    /// The end of a batch: commits the implicit transaction.
-    #[txn::boxed]
+    /// Like [`Session::end_batch`], for a caller that wants no notices.
     pub async fn sync(&mut self) -> SqlResult<()> {
+        self.end_batch(&mut Collected::default()).await
+    }
+
+    /// Commits the implicit transaction. `sink` receives the notices of deferred triggers, and the
+    /// parameters that change with the transaction's end.
+    #[txn::boxed]
+    pub async fn end_batch(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.copy = None;
         if self.status() != TxnStatus::Idle {
             // The unnamed portal ends with its batch; named ones live on in the block.
@@ -443,10 +449,10 @@ impl Session {
         }
         let finished = match self.state {
             State::Idle => Ok(()),
-            _ => self.payer().charge(pin!(self.finish_implicit(&mut Collected::default()))).await,
+            _ => self.payer().charge(pin!(self.finish_implicit(sink))).await,
         };
         self.settle_locks().await;
-        finished.map_err(|error| self.failed(error))
+        finished.map_err(|error| self.failed_after_notices(error, sink))
     }
 
     /// Records an error outside the session, after which messages are skipped until Sync.

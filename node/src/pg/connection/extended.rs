@@ -162,18 +162,24 @@ where
         backend::close_complete(&mut self.wire.writer.out);
     }
 
+    /// Commits the implicit transaction, and sends what the commit reports.
+    pub(super) async fn end_batch(&mut self) -> SqlResult<()> {
+        let mut sink = WireSink::simple(&mut self.wire.writer, &mut self.values);
+        self.session.sync(&mut sink).await
+    }
+
     pub(super) async fn sync(&mut self) -> Result<(), End> {
         self.skipping = false;
         if self.session.mutation(Mutant::ReadyBeforeCommit) {
             self.pipeline.end();
             Box::pin(self.ready_for_query()).await;
             // The client already has ReadyForQuery and cannot receive the error.
-            let _ = self.session.sync().await;
+            let _ = self.end_batch().await;
             return Ok(());
         }
         // Not to be cancelled: it commits, and commits are short.
         if self.session.needs_sync()
-            && let Err(error) = self.session.sync().await
+            && let Err(error) = self.end_batch().await
             && let Err(error) = Box::pin(self.sync_again(Err(error))).await?
         {
             self.report(&error).await?;

@@ -41,7 +41,7 @@ where
         };
         self.session.close(Kind::Portal, NAME);
         self.session.close(Kind::Statement, NAME);
-        let synced = self.session.sync().await;
+        let synced = self.end_batch().await;
         self.finish_simple(result.and(synced)).await
     }
 }

@@ -276,7 +276,7 @@ where
         let end = connection.run().await.err().unwrap_or(End::Gone);
         if connection.session.mutation(Mutant::EndTakenForSync) {
             // No client is left to receive an error.
-            let _ = connection.session.sync().await;
+            let _ = connection.end_batch().await;
         }
         connection.session.disconnect();
         let clock = connection.clock.clone();

@@ -116,7 +116,7 @@ where
                 Err(error) if self.can_retry(error) => {
                     result = self.run_again(attempt).await?;
                     if result.is_ok() {
-                        result = self.session.sync().await;
+                        result = self.end_batch().await;
                     }
                 }
                 _ => break,

@@ -263,7 +263,7 @@ impl PgSession for FakeSession {
 
     fn close(&mut self, _: Kind, _: &str) {}
 
-    fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {
+    fn sync<'a>(&'a mut self, _: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<()>> {
         done(Ok(()))
     }
 

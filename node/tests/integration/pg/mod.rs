@@ -6,6 +6,7 @@ mod disconnect;
 mod fake;
 mod faults;
 mod hostile;
+mod implicit_commit;
 mod replication;
 
 use std::sync::Arc;
