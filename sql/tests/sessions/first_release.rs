@@ -134,6 +134,32 @@ async fn earlier_syntax_runs_with_a_warning() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_read_only_transaction_locks_rows_with_a_warning() {
+    let (mut one, mut other) = shop().await;
+    let setup = "create temp table own as table price;
+        create function hold() returns int language plpgsql as
+            'begin for i in 1..3 loop perform from price for share; end loop; return 0; end'";
+    ok(&mut one, setup).await;
+    for text in [
+        "select v from price where k = 1 for update",
+        "select v from (select v from price for share) p",
+        "select price.v from price join sale using (k) limit 1 for key share of price skip locked",
+        "with p as materialized (select v from price for no key update) table p",
+        "select hold()",
+    ] {
+        ok(&mut one, "begin isolation level read committed, read only").await;
+        assert_eq!(warned(&mut one, text).await[0], "0");
+        assert_eq!(state(&mut other, "select from price for update nowait").await, "55P03");
+        ok(&mut one, "commit").await;
+    }
+    let mut output = Transcript::default();
+    let allowed = "begin read only; table price; table own for update;
+        update own set v = price.v from price; commit; table price for update";
+    one.simple_query(allowed, &mut output).await.expect("runs");
+    assert!(output.notices.is_empty(), "{:?}", output.notices);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_setting_makes_now_follow_the_clock() {
     let (mut one, mut other) = two_sessions();
     let test = "'now'::timestamptz = now()";

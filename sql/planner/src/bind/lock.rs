@@ -59,7 +59,7 @@ impl Locking {
 }
 
 /// Returns the clause name used in PostgreSQL's errors.
-pub(crate) fn shown(lock: RowLock) -> &'static str {
+pub fn shown(lock: RowLock) -> &'static str {
     match lock.strength {
         LockStrength::Update => "FOR UPDATE",
         LockStrength::NoKeyUpdate => "FOR NO KEY UPDATE",

@@ -118,7 +118,7 @@ pub use inline::statements_of;
 pub(crate) use leakproof::{hides_values, is_leakproof};
 pub(crate) use literals::with_literals;
 pub use literals::{literal_constants, literal_type};
-pub use lock::first_lock;
+pub use lock::{first_lock, shown as lock_clause};
 pub use policy::condition_as_view;
 pub(crate) use qualify::spelled_out;
 pub use standalone::{

@@ -121,6 +121,9 @@ impl StatementContext<'_> {
         }
         if self.open.read_only {
             self.check_writable(plan, verb(plan))?;
+            if is_new && !matches!(mode, RunMode::Dry(_)) {
+                self.tolerate_row_locks(plan);
+            }
         }
         self.open.note_locality(self.session.engine, &plan.tables);
         self.open.show_unwritten(plan)?;

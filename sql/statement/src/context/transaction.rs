@@ -140,6 +140,8 @@ pub struct OpenTxn {
     pub explicit: bool,
     /// The transaction is READ ONLY.
     pub read_only: bool,
+    /// It has been warned that it locks rows although it is READ ONLY.
+    pub(super) has_lock_warning: bool,
     pub(crate) isolation: IsolationLevel,
     /// The transaction is DEFERRABLE.
     pub deferrable: bool,
@@ -251,6 +253,7 @@ impl OpenTxn {
             catalog,
             explicit,
             read_only,
+            has_lock_warning: false,
             isolation,
             deferrable,
             started: time,
