@@ -165,3 +165,39 @@ async fn a_transaction_that_a_bind_opens_begins_at_that_time() {
         assert_eq!(output.lines, ["t", "SELECT 1"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_page_of_partitions_runs_no_subquery() {
+    let client = &mut new_session();
+    let page = |bound: &str| format!("select id from log where id > ({bound}) order by id");
+    let (failing, valid) = (page("select id from log0"), page("select min(id) from log1"));
+    let setup = format!(
+        "create table log (id int primary key) partition by range (id);
+         create table log0 partition of log for values from (0) to (5);
+         create table log1 partition of log for values from (5) to (10);
+         insert into log select generate_series(0, 9);
+         prepare page (int, int) as {failing} limit $1 offset $2;
+         prepare peers (int) as {failing} fetch first $1 rows with ties"
+    );
+    ok(client, &setup).await;
+    let lateral =
+        |page, n| format!("select id from (values (0), ({n})) v (n), lateral ({page} limit n) p");
+    for (text, expected) in [
+        ("execute page (0, 0)", "SELECT 0"),
+        ("execute page (1, 0)", "21000"),
+        ("execute page (null, 0)", "21000"),
+        ("execute page (0, -1)", "2201X"),
+        ("execute peers (0)", "SELECT 0"),
+        (&*format!("{failing} limit (select 0)"), "SELECT 0"),
+        (&*format!("{valid} limit (select 2)"), "6 7 SELECT 2"),
+        (&*lateral(&failing, 0), "SELECT 0"),
+        (&*lateral(&failing, 1), "21000"),
+        (&*lateral(&valid, 2), "6 7 SELECT 2"),
+    ] {
+        let found = match super::run(client, text).await {
+            Ok(lines) => lines.join(" "),
+            Err(error) => error.state.as_str().to_owned(),
+        };
+        assert_eq!(found, expected, "{text}");
+    }
+}

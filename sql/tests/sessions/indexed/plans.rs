@@ -5,7 +5,7 @@ use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
 use super::partial::keys_read;
-use crate::support::{code_of, engine, first, ok, pause, rows, run, session, state, unfinalized};
+use crate::support::{engine, first, ok, pause, rows, session, state, unfinalized};
 
 const BLOG: &str = "
     create table author (id int primary key, name varchar(9) not null);
@@ -310,35 +310,6 @@ async fn a_page_of_partitions_starts_at_the_value_of_a_subquery() {
         ),
     ];
     Pair::new(LOG).await.find_within(&cases).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_empty_page_of_partitions_runs_no_subquery() {
-    let mut pair = Pair::new(LOG).await;
-    let page = |bound: &str| format!("select id from log where id > ({bound}) order by id");
-    let (failing, valid) = (page("select id from log0"), page("select min(id) from log3"));
-    let prepare = format!(
-        "prepare page (int, int) as {failing} limit $1 offset $2;
-         prepare peers (int) as {failing} fetch first $1 rows with ties"
-    );
-    ok(&mut pair.optimized, &prepare).await;
-    let lateral =
-        |page, n| format!("select id from (values (0), ({n})) v (n), lateral ({page} limit n) p");
-    for (text, expected) in [
-        ("execute page (0, 0)", "00000"),
-        ("execute page (1, 0)", "21000"),
-        ("execute page (null, 0)", "21000"),
-        ("execute page (0, -1)", "2201X"),
-        ("execute peers (0)", "00000"),
-        (&*format!("{failing} limit (select 0)"), "00000"),
-        (&*lateral(&failing, 0), "00000"),
-        (&*lateral(&failing, 1), "21000"),
-    ] {
-        let error = run(&mut pair.optimized, text).await.err();
-        assert_eq!(error.map_or("00000", |it| code_of(it.state)), expected, "{text}");
-    }
-    let computed = format!("{valid} limit (select 2)");
-    pair.find_within(&[(20, &*computed, "151 152"), (20, &*lateral(&valid, 2), "151 152")]).await;
 }
 
 #[tokio::test(start_paused = true)]
