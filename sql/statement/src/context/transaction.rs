@@ -203,6 +203,7 @@ pub(crate) struct Outer<'a> {
     pub(crate) call_state: &'a CallState,
     pub(crate) active_tables: &'a [TableId],
     pub(crate) has_locked_table: bool,
+    has_lock_warning: bool,
     pub(crate) past: Option<&'a HistoricalRead>,
     pub(crate) modes: Modes,
     pub(crate) started: i64,
@@ -310,6 +311,7 @@ impl OpenTxn {
             call_state: &self.call_state,
             active_tables: &self.active_tables,
             has_locked_table: self.has_locked_table,
+            has_lock_warning: self.has_lock_warning,
             past: self.past.as_ref(),
             started: self.started,
             shown: self.shown.as_ref(),
@@ -326,6 +328,7 @@ impl OpenTxn {
         open.call_state = outer.call_state.clone();
         open.active_tables = outer.active_tables.to_vec();
         open.has_locked_table = outer.has_locked_table;
+        open.has_lock_warning = outer.has_lock_warning;
         open.past = outer.past.cloned();
         (open.below, open.statements) = (outer.depth, 1);
         open.shown = outer.shown.cloned();
@@ -364,6 +367,7 @@ impl OpenTxn {
     ) -> SqlResult<()> {
         self.catalog.join(inner.catalog);
         self.has_locked_table |= inner.has_locked_table;
+        self.has_lock_warning |= inner.has_lock_warning;
         if has_failed {
             return Ok(());
         }
