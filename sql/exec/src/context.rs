@@ -167,6 +167,9 @@ pub trait Routines: Send + Sync {
         Box::pin(async { Err(SqlError::unsupported("a large object function in this context")) })
     }
 
+    /// Tells later calls that the client has received rows, so that its statement cannot restart.
+    fn note_sent_rows(&self) {}
+
     /// True if a call has changed a setting since the statement began.
     fn has_changed_settings(&self) -> bool {
         false
@@ -232,6 +235,9 @@ pub struct ExecContext<'a> {
     /// The plan is the client's own statement, which the session restarts after a serialization
     /// failure.
     pub may_restart: bool,
+    /// The plan is a function's statement at READ COMMITTED, and the session can still restart the
+    /// client's statement that has called it.
+    pub may_restart_caller: bool,
     /// The role may update the tables into which the statement inserts with ON CONFLICT or MERGE.
     pub may_lock_conflicts: bool,
 }
@@ -249,6 +255,7 @@ impl<'a> ExecContext<'a> {
             changes,
             may_repeat: false,
             may_restart: false,
+            may_restart_caller: false,
             may_lock_conflicts: false,
         }
     }

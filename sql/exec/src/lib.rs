@@ -135,12 +135,11 @@ pub async fn run(
                 }
             }
             if sink.is_full() {
-                flush_if_full(txn, sink).await?;
+                execution.flush(plan, txn, ctx, sink).await?;
             }
         }
         if count > 0 {
-            flush_if_full(txn, sink).await?;
-            execution.shared.has_output = !sink.can_discard();
+            execution.flush(plan, txn, ctx, sink).await?;
         }
     }
     Ok(execution.affected())
@@ -525,6 +524,34 @@ impl Execution {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// Like [`flush_if_full`], and records whether the statement can still restart.
+    async fn flush(
+        &mut self,
+        plan: &Plan,
+        txn: &mut Txn,
+        ctx: &ExecContext<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<()> {
+        // The first flush may advance the snapshot, and is the last chance to enforce RECHECK-7. A
+        // write has selected all its rows by then.
+        if self.shared.examined.oldest().is_some()
+            && sink.is_full()
+            && sink.can_discard()
+            && !(plan.root.is_modification() || self.is_done())
+        {
+            Box::pin(txn.resolve_uncertainty()).await.or_sql()?;
+            self.shared.has_output = false;
+            let mut run = Run { txn, ctx, shared: &mut self.shared, outer: Vec::new() };
+            Box::pin(read::recheck::check_examined(&mut run)).await?;
+        }
+        flush_if_full(txn, sink).await?;
+        self.shared.has_output = !sink.can_discard();
+        if self.shared.has_output {
+            ctx.routines.note_sent_rows();
+        }
+        Ok(())
     }
 
     /// Makes more rows. The state is `Ended` after the last ones, and after an error.

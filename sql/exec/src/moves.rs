@@ -68,8 +68,17 @@ pub(crate) fn record_reuse(key: &Bytes, is_freed: bool, run: &mut Run<'_>) -> Sq
     }
 }
 
+/// True if a restart would stay hidden from the client. A function's statement repeats all the work
+/// of its callers, so it gives up after a few attempts.
+pub(crate) fn can_restart(run: &Run<'_>) -> bool {
+    run.ctx.may_restart && !run.shared.is_streaming()
+        || run.ctx.may_restart_caller
+            && !run.shared.is_paused
+            && run.txn.failed_attempts() < MAX_WATCHED_ATTEMPTS
+}
+
 fn checks_reuse(run: &Run<'_>) -> bool {
-    has_markers(run.txn) && run.ctx.may_restart && !run.shared.is_streaming()
+    has_markers(run.txn) && can_restart(run)
 }
 
 /// Enforces only MOVES-5 and MOVES-6, for changed rows that a statement has looked up by their keys.
@@ -113,9 +122,12 @@ async fn forbid_reuse(
     checked
 }
 
-/// True for the first attempt of a statement whose locks would outlast it.
+/// True for the first attempt of a client's statement whose locks would outlast it.
 fn may_release(run: &Run<'_>) -> bool {
-    run.txn.failed_attempts() == 0 && !run.ctx.may_repeat && !run.shared.is_paused
+    run.ctx.may_restart
+        && run.txn.failed_attempts() == 0
+        && !run.ctx.may_repeat
+        && !run.shared.is_paused
 }
 
 /// Fails if spans of markers have changed since a timestamp.

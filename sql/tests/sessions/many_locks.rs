@@ -520,3 +520,100 @@ async fn a_removed_default_is_reported_before_a_later_key_makes_a_duplicate() {
         ok(client, "drop table c, p").await;
     }
 }
+
+/// Tables, and the ways to run a write from a function. `run` executes its argument.
+const CALLERS: &str = "create table t (id int primary key, k int, n int);
+    create table s (id int primary key, x int); insert into s values (1, 1);
+    create function run(write text) returns int language plpgsql as 'begin execute write; return 0; end';
+    create procedure perform(write text) language plpgsql as 'begin perform run(write); end';
+    create function fire() returns trigger language plpgsql as 'begin execute new.write; return new; end';
+    create table early (write text); create table late (write text);
+    create trigger fire before insert on early for each row execute function fire();
+    create trigger fire after insert on late for each row execute function fire()";
+
+fn callers_of(write: &str) -> [String; 5] {
+    [
+        format!("select run('{write}')"),
+        format!("begin; select 1; select run('{write}'); commit"),
+        format!("call perform('{write}')"),
+        format!("insert into early values ('{write}')"),
+        format!("insert into late values ('{write}')"),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_function_sees_all_or_none_of_a_commit_that_its_subquery_meets() {
+    let config = Config { flush_keys: 0, flush_locks: 0, ..Config::default() };
+    let engine = configured(&LocalCluster::new(), config);
+    let [holder, writer, caller] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    ok(writer, CALLERS).await;
+    ok(caller, "set default_transaction_isolation = 'read committed'").await;
+    for call in callers_of("update t set n = (select x from s where s.id = t.n + 1) where k = 1") {
+        ok(writer, "delete from t; update s set x = 1").await;
+        ok(writer, "insert into t values (1, 1, 0), (2, 0, 0)").await;
+        ok(holder, "begin; select from t where id = 1 for update").await;
+        ok(writer, "begin isolation level read committed; update t set k = 1 where id = 2").await;
+        ok(writer, "update s set x = 2").await;
+        pause(100).await;
+        let commit = async {
+            pause(100).await;
+            ok(writer, "commit").await;
+            ok(holder, "commit").await
+        };
+        tokio::join!(Box::pin(ok(caller, &call)), Box::pin(commit));
+        let found = rows(caller, "select n from t order by id").await;
+        assert!(found == ["1", "0"] || found == ["2", "2"], "{call}: {found:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_function_takes_no_reinserted_row_for_an_update_while_its_caller_can_restart() {
+    let engine = engine(&LocalCluster::new());
+    let [holder, writer, caller] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    ok(writer, CALLERS).await;
+    ok(caller, "set default_transaction_isolation = 'read committed'").await;
+    let write = "update t set n = n + (select max(x) from s) where n >= 0";
+    let streamed = format!(
+        "select case when g = 3000 then run('{write}') end from generate_series(1, 3000) g"
+    );
+    // After rows were sent, a restart would reach the client as 40001.
+    let cases = callers_of(write).map(|call| (call, "2")).into_iter().chain([(streamed, "1")]);
+    for (call, first_row) in cases {
+        ok(writer, "delete from t; update s set x = 1").await;
+        ok(writer, "insert into t values (1, 0, 0), (2, 0, 0)").await;
+        ok(holder, "begin; select from t where id = 1 for update").await;
+        let replace = async {
+            pause(100).await;
+            let text =
+                "delete from t where id = 2; insert into t values (2, 0, 10); update s set x = 2";
+            ok(writer, text).await;
+            ok(holder, "commit").await
+        };
+        let mut output = Transcript::default();
+        output.capacity = Some(10);
+        let called = caller.simple_query(&call, &mut output);
+        tokio::join!(Box::pin(called), Box::pin(replace)).0.expect(&call);
+        assert_eq!(first(caller, "select n from t where id = 1").await, first_row, "{call}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locking_query_sees_all_or_none_of_a_commit_before_it_sends_rows() {
+    let engine = engine(&LocalCluster::new());
+    let [holder, writer, scanner] = &mut *Box::new([(); 3].map(|()| session(&engine)));
+    ok(writer, "create table t (id int primary key, k bool)").await;
+    ok(writer, "insert into t select g, g < 30 and g <> 2 from generate_series(1, 5000) g").await;
+    ok(scanner, "set default_transaction_isolation = 'read committed'").await;
+    ok(holder, "begin; select from t where id = 1 for update").await;
+    let change = async {
+        pause(100).await;
+        ok(writer, "update t set k = true where id in (2, 5000)").await;
+        ok(holder, "commit").await
+    };
+    let mut output = Transcript::default();
+    output.capacity = Some(10);
+    let query = scanner.simple_query("select id from t where k for update", &mut output);
+    tokio::join!(Box::pin(query), Box::pin(change)).0.expect("succeeds");
+    let has = |id: &str| output.lines.iter().any(|line| line == id);
+    assert_eq!(has("2"), has("5000"), "{:?}", output.lines);
+}

@@ -21,6 +21,9 @@ pub(crate) struct Transcript {
     marked: usize,
     /// Asks for all columns in binary form.
     pub(crate) binary: bool,
+    /// The number of lines beyond which it sends them, like a connection.
+    pub(crate) capacity: Option<usize>,
+    has_sent: bool,
 }
 
 impl ResultSink for Transcript {
@@ -66,8 +69,11 @@ impl ResultSink for Transcript {
         self.lines.push(String::from_utf8_lossy(data).trim_end().to_owned());
         Ok(())
     }
+    fn is_full(&self) -> bool {
+        !self.has_sent && self.capacity.is_some_and(|most| self.lines.len() > most)
+    }
     fn can_discard(&self) -> bool {
-        true
+        !self.has_sent
     }
     fn discard(&mut self) {
         self.lines.truncate(self.statement);
@@ -84,6 +90,7 @@ impl ResultSink for Transcript {
         self.statement = self.marked;
     }
     fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {
+        self.has_sent |= self.is_full();
         async { Ok(()) }.boxed()
     }
 }

@@ -14,9 +14,9 @@
 //! - RECHECK-6. The stored writes of a transaction that the statement has waited for can be uncertain.
 //!   If a later page advances the snapshot, the statement restarts, because it would see only some.
 //! - RECHECK-7. When the snapshot advances, the pages that locking scans have examined must be
-//!   unchanged, or the statement restarts. A function's statement, or one that has produced rows,
-//!   checks this only if a page meets an uncertain version. A plain scan fails there too, so its
-//!   client can still restart it (CERTAINTY-2).
+//!   unchanged, or the statement restarts. A cursor, or a statement whose client has received rows,
+//!   checks this only if a page meets an uncertain version. A plain scan fails there too
+//!   (CERTAINTY-2).
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -46,9 +46,7 @@ pub(super) fn keep_snapshot(before: Option<Timestamp>, run: &Run<'_>) -> SqlResu
 }
 
 fn may_restart(run: &Run<'_>) -> bool {
-    run.ctx.may_restart
-        && !run.shared.is_streaming()
-        && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS
+    moves::can_restart(run) && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS
 }
 
 /// True if RECHECK-7 applies to a scan. SKIP LOCKED promises no consistent view.

@@ -58,7 +58,12 @@ impl StatementContext<'_> {
             done => done,
         };
         if plan.writes && is_all && done.is_ok() {
+            // AFTER triggers run when the client may have received the statement's rows.
+            let may_restart =
+                (self.calls.is_nested() || plan.columns.is_empty()) && self.may_restart_client();
+            let outer = self.calls.may_restart.replace(may_restart);
             done = self.settle().await.and(done);
+            self.calls.may_restart = outer;
         }
         // Errors of these classes do not depend on row contents.
         if !done.as_ref().is_err_and(|error| error.state.as_str().starts_with(['4', '5'])) {
@@ -177,6 +182,18 @@ impl StatementContext<'_> {
         }
     }
 
+    /// True if the session would restart the client's READ COMMITTED statement, unless the running
+    /// plan has sent rows.
+    fn may_restart_client(&self) -> bool {
+        let open = &*self.open;
+        // Outside any plan, only the statements of DO and CALL are known to belong to a restartable one.
+        let is_own = || self.calls.triggers == 0 && self.exemption != Exemption::NamedTables;
+        let may_restart = || is_own() && (open.alone || open.can_repeat_statement());
+        open.is_read_committed()
+            && self.calls.may_restart.unwrap_or_else(may_restart)
+            && !open.call_state.lock().cursors.is_unrepeatable
+    }
+
     /// Runs any plan other than a short query, which needs little of this context.
     async fn run_operators(
         &mut self,
@@ -187,6 +204,15 @@ impl StatementContext<'_> {
         mut mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let source = self.snapshot_source();
+        let may_restart_client = match &mode {
+            RunMode::Each(..) => false,
+            RunMode::Fetch(execution, _) => {
+                execution.view().is_none() && (self.calls.is_nested() || !execution.is_begun())
+            }
+            _ => true,
+        } && self.may_restart_client();
+        let may_restart_caller =
+            may_restart_client && self.calls.is_nested() && source != SnapshotSource::Omitted;
         let (session, open) = (&self.session, &mut *self.open);
         let (engine, pid) = (session.engine, session.connection_id);
         let present = session.settings.present();
@@ -241,6 +267,7 @@ impl StatementContext<'_> {
             schema_locks: tokio::sync::Mutex::new(&mut *self.schema_locks),
             inner: Mutex::default(),
             has_changed_settings: false.into(),
+            may_restart: may_restart_client.into(),
         };
         let memory = match &mode {
             RunMode::Fetch(execution, _) | RunMode::Profile(execution, ..) => {
@@ -282,6 +309,7 @@ impl StatementContext<'_> {
             changes: &changes,
             may_repeat,
             may_restart,
+            may_restart_caller,
             may_lock_conflicts: tables.bound.as_ref().is_none_or(|it| may_lock_conflicts(plan, it)),
         };
         let done = run_as(mode, authorized, (txn, snapshot), &context, &view).await;

@@ -94,6 +94,8 @@ pub(crate) struct Depth {
     pub(crate) pin: Option<Suspended>,
     /// Where the next statement gets its snapshot at READ COMMITTED.
     pub(crate) snapshot: SnapshotSource,
+    /// Whether the client's statement can restart, if a plan or its triggers have made the call.
+    pub(crate) may_restart: Option<bool>,
 }
 
 impl Depth {
@@ -112,6 +114,7 @@ impl Depth {
                 is_read_only: false,
                 pin: None,
                 snapshot: SnapshotSource::Transaction,
+                may_restart: self.may_restart,
             });
         }
         let text = "stack depth limit exceeded";
@@ -132,6 +135,8 @@ pub(crate) struct StatementRoutines<'a> {
     pub(crate) schema_locks: tokio::sync::Mutex<&'a mut SchemaLocks>,
     pub(crate) inner: Mutex<Progress>,
     pub(crate) has_changed_settings: AtomicBool,
+    /// The client's statement can still restart.
+    pub(crate) may_restart: AtomicBool,
 }
 
 /// The state that a statement keeps between its calls.
@@ -200,6 +205,7 @@ impl StatementRoutines<'_> {
         mut unwritten: Option<&mut BufferedWrites>,
     ) -> SqlResult<Vec<Datum>> {
         let mut calls = self.calls.deeper(matches!(called, CallTarget::Trigger(..)))?;
+        calls.may_restart = Some(self.may_restart.load(Ordering::Relaxed));
         let mut inner = {
             let mut progress = self.progress();
             if progress.savepoint.is_none() {
@@ -300,6 +306,10 @@ impl Routines for StatementRoutines<'_> {
             let mut values = self.run(txn, CallTarget::LargeObject(request), None).await?;
             Ok(values.pop().unwrap_or(Datum::Null))
         })
+    }
+
+    fn note_sent_rows(&self) {
+        self.may_restart.store(false, Ordering::Relaxed);
     }
 
     fn has_changed_settings(&self) -> bool {
