@@ -194,7 +194,7 @@ async fn an_empty_page_of_partitions_runs_no_subquery() {
         (&*lateral(&failing, 1), "21000"),
         (&*lateral(&valid, 2), "6 7 SELECT 2"),
     ] {
-        let found = match super::run(client, text).await {
+        let found = match run(client, text).await {
             Ok(lines) => lines.join(" "),
             Err(error) => error.state.as_str().to_owned(),
         };
