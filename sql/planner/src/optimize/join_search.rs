@@ -25,6 +25,9 @@ const REORDERING: f64 = 5.0;
 const PAGE_ROWS: f64 = 1_000.0;
 /// The factor by which their round trips count less.
 const PAGE_DISCOUNT: f64 = 8.0;
+/// The most row-by-row lookups that get this discount. Each really takes most of its estimate, so
+/// many more would lose to a cached scan.
+const DISCOUNTED_LOOKUPS: f64 = 300.0;
 
 /// A plan for a set of relations.
 pub(super) struct Candidate {
@@ -207,13 +210,12 @@ impl Search<'_> {
             let mut inner =
                 Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
             // A page of lookups costs the same however large the table grows, and needs no column cache.
-            if !is_pinned
-                && left.cost.rows * self.fraction <= PAGE_ROWS
-                && right.cost.rows > 2.0 * PAGE_ROWS
-            {
+            let lookups = left.cost.rows * self.fraction;
+            if !is_pinned && lookups <= PAGE_ROWS && right.cost.rows > 2.0 * PAGE_ROWS {
+                let share = (DISCOUNTED_LOOKUPS / lookups).min(1.0);
                 match lookup.is_batched {
                     true => inner.run -= inner.run.min(cost::SEEK) / 2.0,
-                    false => inner.startup /= PAGE_DISCOUNT,
+                    false => inner.startup *= share / PAGE_DISCOUNT + (1.0 - share),
                 }
             }
             let mut cost = left.cost.apply(kind, inner, lookup.is_batched, rows);

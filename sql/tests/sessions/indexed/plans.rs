@@ -93,6 +93,25 @@ impl Pair {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_page_looks_up_its_aggregates_and_more_rows_join_them() {
+    let mut pair = Pair::new(
+        "create table stock (id int primary key, amount int not null);
+        create table sale (item int, day int, amount int not null, primary key (item, day));
+        insert into stock select g, g % 7 from generate_series(1, 450) g;
+        insert into sale select g / 2, g % 2, g % 3 from generate_series(1, 20000) g",
+    )
+    .await;
+    let all = "select count(*) from stock s \
+        where amount > (select sum(amount) from sale where item = s.id)";
+    pair.find_within(&[(400, &format!("{all} and id <= 100"), "57")]).await;
+    assert_eq!(rows(&mut pair.optimized, all).await, ["257"]);
+    let plan = ok(&mut pair.optimized, &format!("explain analyze {all}")).await;
+    let words = plan.iter().flat_map(|line| line.split(' '));
+    let requests = words.filter_map(|word| word.strip_prefix("requests=")?.parse::<u64>().ok());
+    assert!((2..50).contains(&requests.sum::<u64>()), "{plan:#?}");
+}
+
 /// The transformations of PostgreSQL's planner that no other test of this file covers.
 #[tokio::test(start_paused = true)]
 async fn views_functions_and_implied_conditions_reach_indexes() {
