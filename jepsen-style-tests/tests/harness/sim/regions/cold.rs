@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use jepsen_style_tests::sim::wan::{nodes_in, region_of};
+use jepsen_style_tests::sim::wan::{REGIONS, nodes_in, region_of};
 use jepsen_style_tests::sim::wire_client::WireClient;
 use kv::ids::NodeId;
 use tokio::time::sleep;
@@ -67,13 +67,21 @@ async fn total(observer: &mut Client) -> u64 {
 
 /// Runs the statements, and describes those that take over five round trips by the node's count or
 /// by the time.
-async fn too_slow(wan: &Wan, requests: &Requests, node: NodeId, client: &mut Client) -> String {
+async fn too_slow(
+    wan: &Wan,
+    requests: &Requests,
+    (node, client): (NodeId, &mut Client),
+    statements: &[&str],
+) -> String {
     let (mut observer, mut report) = (wan.connect("us").await, String::new());
-    for statement in STATEMENTS {
+    for statement in statements {
         let before = total(&mut observer).await;
         requests.lock().unwrap().clear();
         let (_, waited) = round_trips(client.region, client.run(statement)).await;
         let mut sent = std::mem::take(&mut *requests.lock().unwrap());
+        if std::env::var_os("MERIDIAN_TRACE").is_some() {
+            eprintln!("{}", sent.join("\n"));
+        }
         let counted = total(&mut observer).await - before;
         let summary = format!("{node} counted {counted} and waited for {waited}: {statement}");
         eprintln!("{summary}");
@@ -86,7 +94,7 @@ async fn too_slow(wan: &Wan, requests: &Requests, node: NodeId, client: &mut Cli
     report
 }
 
-async fn check(goal: &str, idle: Option<Duration>) {
+async fn start() -> (Wan, Requests) {
     let requests = Requests::default();
     let sink = requests.clone();
     let trace = move |line: &str| {
@@ -94,14 +102,18 @@ async fn check(goal: &str, idle: Option<Duration>) {
             sink.lock().unwrap().push(line.to_owned());
         }
     };
-    let wan = Wan::start_traced(None, Some(Arc::new(trace))).await;
+    (Wan::start_traced(None, Some(Arc::new(trace))).await, requests)
+}
+
+async fn check(goal: &str, idle: Option<Duration>) {
+    let (wan, requests) = start().await;
     wan.create_database(goal, &SCHEMA.split(';').chain(TRIGGER).collect::<Vec<_>>()).await;
     let (mut report, mut clients) = (String::new(), Vec::new());
     // Only the first of these finds the region's replicas and the sequences unused.
     for (node, role) in nodes_in("ap").into_iter().zip(["ann", "root", "ann"]) {
         let wire = WireClient::open_as(&wan.cluster, node, role, DATABASE).await.unwrap();
         let mut client = Client { wire, region: region_of(node) };
-        report += &too_slow(&wan, &requests, node, &mut client).await;
+        report += &too_slow(&wan, &requests, (node, &mut client), &STATEMENTS).await;
         clients.push((node, client));
     }
     assert!(report.is_empty(), "{report}");
@@ -109,7 +121,7 @@ async fn check(goal: &str, idle: Option<Duration>) {
     drop(clients);
     if let Some(idle) = idle {
         sleep(idle).await;
-        let report = too_slow(&wan, &requests, node, &mut client).await;
+        let report = too_slow(&wan, &requests, (node, &mut client), &STATEMENTS).await;
         assert!(report.is_empty(), "after {idle:?}: {report}");
     }
     // The node has skipped no value of its block, and reserves none for a role without the right.
@@ -128,4 +140,40 @@ async fn a_new_node_needs_five_round_trips_at_most() {
 #[tokio::test(start_paused = true)]
 async fn a_new_or_idle_node_needs_five_round_trips_at_most_when_surviving_a_region() {
     in_the_world(check("REGION", Some(Duration::from_secs(165)))).await;
+}
+
+/// The replicas of such a database are in all regions, so each commit is a round trip too. Each node
+/// uses its own tables, which are also new to their leaseholder.
+#[tokio::test(start_paused = true)]
+async fn a_new_node_needs_five_round_trips_at_most_in_a_database_without_regions() {
+    in_the_world(async {
+        let (wan, requests) = start().await;
+        let create = format!("CREATE DATABASE {DATABASE}");
+        wan.connect_to(NodeId(1), "defaultdb").await.run(&create).await;
+        let mut owner = wan.connect("us").await;
+        for region in REGIONS {
+            let schema = format!(
+                "CREATE TABLE users_{region} (id int PRIMARY KEY);
+                INSERT INTO users_{region} VALUES (1);
+                CREATE TABLE posts_{region} (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+                    uid uuid UNIQUE DEFAULT gen_random_uuid(), author int REFERENCES users_{region})"
+            );
+            for statement in schema.split(';') {
+                owner.run(statement).await;
+            }
+        }
+        drop(owner);
+        wan.settle().await;
+        let mut report = String::new();
+        for region in REGIONS {
+            let node = nodes_in(region)[2];
+            let mut client = wan.connect_to(node, DATABASE).await;
+            let insert = format!("INSERT INTO posts_{region} (author) VALUES (1)");
+            report += &too_slow(&wan, &requests, (node, &mut client), &[&insert]).await;
+            assert_eq!(client.run(&format!("SELECT id FROM posts_{region}")).await, ["1"]);
+        }
+        assert!(report.is_empty(), "{report}");
+        wan.stop().await;
+    })
+    .await;
 }
