@@ -98,6 +98,13 @@ impl Reserves {
         used.streak >= busy_after.filter(|_| !policy.is_single_node).unwrap_or(BUSY_STREAK)
     }
 
+    /// Returns the size of a sequence's stock at its last call, or zero unless this node has filled it.
+    pub(crate) fn filled_size(&self, request: &Request) -> u64 {
+        let uses = self.uses();
+        let used = uses.get(&(request.database, request.id)).filter(|used| used.refill.is_some());
+        used.and_then(|used| used.call).map_or(0, |call| call.ahead)
+    }
+
     /// Returns the last calls of the other sequences that are in use in a request's database.
     fn others_in_use(&self, request: &Request) -> Vec<Request> {
         let (uses, now, database) = (self.uses(), self.env.clock.monotonic(), request.database);

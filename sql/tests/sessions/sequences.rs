@@ -202,17 +202,28 @@ async fn statements_that_take_many_values_make_the_stock_grow() {
     db.detect_single_node(|| true);
     let mut client = session(&crate::support::engine_over(db, &cluster.env));
     ok(&mut client, "create table t (id serial primary key, n int)").await;
+    let insert = "insert into t (n) select g from generate_series(1, 20) g returning id";
+    let commits_since = |before: usize| {
+        let batches = cluster.sent().into_iter().skip(before).map(|batch| batch.requests);
+        let puts = batches.map(|all| {
+            all.iter().filter(|it| matches!(it.kind, Some(RequestKind::Put(_)))).count()
+        });
+        puts.filter(|count| *count == 1).count()
+    };
     let before = cluster.sent().len();
     for first in (1..2_000).step_by(20) {
-        let insert = "insert into t (n) select g from generate_series(1, 20) g returning id";
         assert_eq!(take(&mut client, insert).await, Vec::from_iter(first..first + 20));
     }
-    let batches = cluster.sent().into_iter().skip(before).map(|batch| batch.requests);
-    let puts = batches
-        .map(|all| all.iter().filter(|it| matches!(it.kind, Some(RequestKind::Put(_)))).count());
     // With a stock of 32 values, two of three statements would wait for the sequence's commit.
-    let commits = puts.filter(|count| *count == 1).count();
+    let commits = commits_since(before);
     assert!((8..40).contains(&commits), "{commits}");
+    // A statement that empties the stock of 256 values refills it with the same commit.
+    let before = cluster.sent().len();
+    for first in (2_001..4_000).step_by(20) {
+        assert_eq!(take(&mut client, insert).await, Vec::from_iter(first..first + 20));
+    }
+    let commits = commits_since(before);
+    assert!((6..=9).contains(&commits), "{commits}");
 }
 
 #[tokio::test(start_paused = true)]

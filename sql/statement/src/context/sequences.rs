@@ -603,10 +603,13 @@ impl<'a> StatementSequences<'a> {
     ) -> SqlResult<Option<i64>> {
         let reserves = &self.engine.sequence_reserves;
         let is_first = !self.taken().contains_key(&request.id);
+        request.may_draw = request.size <= needed;
         if is_first && reserves.note_call(request, &mut policy) {
             request.ahead = policy.size;
+        } else if !is_first && request.may_draw {
+            // The statement has emptied the stock, and the next one should not need a commit too.
+            request.ahead = reserves.filled_size(request);
         }
-        request.may_draw = request.size <= needed;
         let Some(mut drawn) = draw(txn, *request, needed).await.or_sql()? else { return Ok(None) };
         let is_low = (drawn.left..drawn.left + drawn.values.remaining()).contains(&LOW_STOCK);
         if is_low && !txn.is_on_single_node() {
