@@ -51,6 +51,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
@@ -98,6 +99,8 @@ struct State {
     held: Held,
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
+    /// The keys of the names for which that is so.
+    busy_names: BTreeSet<Bytes>,
     /// Tables whose lease awaits a shared renewal. No transaction waits for that.
     renewing: BTreeSet<TableId>,
     /// The unexpired ends of the leases that the node has begun to release (SCHEMA-LEASE-11).
@@ -183,7 +186,7 @@ impl Leases {
         let claims = Claims::new(db, env);
         let lock_notices = LockNotices::new(claims.db.reports().clone(), claims.env.clone());
         let renewals = Renewals::new(&claims);
-        Arc::new(Leases {
+        let leases = Arc::new(Leases {
             orders: LeaseholderCall::new(&claims.db, "sql.take-leases", lease_writer::serve),
             survey: Survey::new(claims.clone()),
             warm: WarmLeases::default(),
@@ -200,7 +203,9 @@ impl Leases {
             decoded,
             statistics,
             absent_overloads,
-        })
+        });
+        leases.serve_announcements();
+        leases
     }
 
     pub(crate) fn db(&self) -> &Db {
@@ -387,10 +392,14 @@ impl Leases {
 
     /// Waits briefly for the requests that are under way for these leases.
     pub(crate) async fn await_settled(&self, ids: &[TableId]) {
+        self.wait_while(|state| ids.iter().any(|id| state.busy.contains(id))).await;
+    }
+
+    async fn wait_while(&self, is_busy: impl Fn(&State) -> bool) {
         let wait = async {
             loop {
                 let settled = self.settled.notified();
-                if !ids.iter().any(|id| self.state().busy.contains(id)) {
+                if !is_busy(&self.state()) {
                     return;
                 }
                 settled.await;

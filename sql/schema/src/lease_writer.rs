@@ -130,6 +130,9 @@ pub(crate) struct Order {
     /// The node has leases on these, or is about to.
     #[prost(uint32, repeated, tag = "3")]
     pub(crate) held: Vec<u32>,
+    /// The keys of names whose descriptors are requested too.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub(crate) names: Vec<Bytes>,
 }
 
 /// The leases of a committed [`Order`].
@@ -170,12 +173,21 @@ fn related(object: &Descriptor, is_requested: bool) -> Vec<TableId> {
 async fn write_order(txn: &mut Txn, order: Arc<Order>) -> Result<Granted, TxnError> {
     txn.set_lock_timeout(Some(LOCK_TIMEOUT));
     let mut seen: BTreeSet<u32> = order.ids.iter().chain(&order.held).copied().collect();
-    let mut next: Vec<TableId> = order.ids.iter().copied().map(TableId).collect();
+    let mut requested: Vec<TableId> = order.ids.iter().copied().map(TableId).collect();
+    if !order.names.is_empty() {
+        for row in txn.get_many(&order.names).await?.into_iter().flatten() {
+            let object = codec::decode_object(&row).map_err(invalid)?;
+            if object.kind.has_descriptor() && seen.insert(object.table.0) {
+                requested.push(object.table);
+            }
+        }
+    }
+    let mut next = requested.clone();
     let (mut descriptors, mut room) = (Vec::new(), MAX_RELATED);
     while !next.is_empty() {
         let ids = std::mem::take(&mut next);
         for Written { table, stored, .. } in write(txn, order.terms, &ids, IfLocked::Skip).await? {
-            next.extend(related(&table, order.ids.contains(&table.id.0)));
+            next.extend(related(&table, requested.contains(&table.id)));
             descriptors.push(stored);
         }
         next.retain(|id| id.0 >= FIRST_USER_OID && seen.insert(id.0));

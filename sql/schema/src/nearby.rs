@@ -78,6 +78,17 @@ pub fn contact(db: &Db, env: &Env, span: Range<Bytes>, has_read_leases: bool) {
     env.tasks.spawn("range contact", Box::pin(read));
 }
 
+/// Returns whether a database has no regions, although its cluster has several. Each read of its
+/// catalog may then leave the region.
+pub(crate) fn lacks_regions(db: &Db, env: &Env, database: DatabaseId) -> bool {
+    env.regions.are_several() && regions::cached(db, database).is_none()
+}
+
+/// Returns the span of a database's tables.
+pub(crate) fn rows_of(database: DatabaseId) -> Range<Bytes> {
+    row::prefix_span(&row::database_prefix(database))
+}
+
 /// Makes the nearest replica hold the read leases of the catalogs of those databases that have regions.
 pub(crate) fn contact_catalogs(db: &Db, env: &Env, databases: &[DatabaseId]) {
     let regional = databases.iter().filter(|database| regions_of(db, env, **database).is_some());

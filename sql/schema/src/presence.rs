@@ -219,8 +219,12 @@ impl Presences {
             known.idle_ticks.store(0, Ordering::Relaxed);
             return Ok(known);
         }
-        // The read leases arrive while the row is written.
-        nearby::contact_catalogs(self.leases.db(), self.leases.env(), &[database.id]);
+        // The read leases, or else the leaseholder's name, arrive while the row is written.
+        let (db, env) = (self.leases.db(), self.leases.env());
+        nearby::contact_catalogs(db, env, &[database.id]);
+        if nearby::lacks_regions(db, env, database.id) {
+            nearby::contact(db, env, nearby::rows_of(database.id), false);
+        }
         let presence = self.unwritten(database);
         if !self.poll(&presence, TxnOptions::default()).await.or_sql()? {
             return Err(databases::unknown(&presence.database.name));

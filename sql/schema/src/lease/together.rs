@@ -1,19 +1,44 @@
 //! Takes the leases that a node lacks with one call to the catalog's leaseholder (`lease_writer`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use txn::Timestamp;
+use txn::db::Leaseholders;
 
-use super::{Leases, RENEW_BELOW, Taken};
+use super::{Leases, RENEW_BELOW, State, Taken};
 use crate::claim::Kind;
 use crate::lease_state::MAX_KEPT;
 use crate::lease_writer::{self, Granted, MAX_REQUESTED, Order};
 use crate::level::Level;
-use crate::{codec, keys};
+use crate::{codec, keys, nearby};
+
+const ANNOUNCE: &str = "sql.want-leases";
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The objects of a statement that another node may send here soon.
+#[derive(Clone, PartialEq, Message)]
+struct Announcement {
+    #[prost(uint32, tag = "1")]
+    database: u32,
+    #[prost(uint32, repeated, tag = "2")]
+    ids: Vec<u32>,
+    /// See [`Order::names`].
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    names: Vec<Bytes>,
+}
+
+/// Returns [`Order::held`].
+fn held(state: &State, database: DatabaseId, soon: Timestamp) -> Vec<u32> {
+    let cached = state.held.cached.values();
+    let usable = cached.filter(|it| it.table.database == database && soon < it.end);
+    let held = state.busy.iter().map(|id| id.0).chain(usable.map(|it| it.table.id.0));
+    held.take(MAX_KEPT).collect()
+}
 
 impl Leases {
     /// Returns the time that a lease must outlast for a transaction to begin using it.
@@ -39,28 +64,87 @@ impl Leases {
         if new.is_empty() {
             return;
         }
-        let cached = state.held.cached.values();
-        let usable = cached.filter(|it| it.table.database == database && soon < it.end);
-        let held = state.busy.iter().map(|id| id.0).chain(usable.map(|it| it.table.id.0));
-        let held: Vec<u32> = held.take(MAX_KEPT).collect();
+        let held = held(&state, database, soon);
         drop(state);
         for ids in new.chunks(MAX_REQUESTED) {
             ids.iter().for_each(|id| self.prefetch_statistics(database.place(TableId(*id))));
-            let order =
-                Order { terms: self.terms(database), ids: ids.to_vec(), held: held.clone() };
-            let leases = self.clone();
-            let task = async move {
-                // After a failure, statements take their leases one by one.
-                leases.acquisitions.clone().measure(Box::pin(leases.take_together(&order))).await;
-                leases.state().busy.retain(|id| !order.ids.contains(&id.0));
-                leases.settled.notify_waiters();
-            };
-            self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
+            let (terms, names) = (self.terms(database), Vec::new());
+            self.begin_order(Order { terms, ids: ids.to_vec(), held: held.clone(), names });
         }
     }
 
+    /// As [`Leases::want_together`], for the descriptors with these name keys.
+    fn want_named(self: &Arc<Self>, database: DatabaseId, names: &[Bytes]) {
+        let (soon, mut state) = (self.usable_end(), self.state());
+        let names = names.iter().take(MAX_REQUESTED);
+        let names: Vec<Bytes> =
+            names.filter(|name| state.busy_names.insert(Bytes::clone(name))).cloned().collect();
+        if names.is_empty() {
+            return;
+        }
+        let held = held(&state, database, soon);
+        drop(state);
+        self.begin_order(Order { terms: self.terms(database), ids: Vec::new(), held, names });
+    }
+
+    fn begin_order(self: &Arc<Self>, order: Order) {
+        let leases = self.clone();
+        let task = async move {
+            // After a failure, statements take their leases one by one.
+            leases.acquisitions.clone().measure(Box::pin(leases.take_together(&order))).await;
+            leases.state().busy.retain(|id| !order.ids.contains(&id.0));
+            leases.state().busy_names.retain(|name| !order.names.contains(name));
+            leases.settled.notify_waiters();
+        };
+        self.env().tasks.spawn(Kind::SCHEMA_LEASE.name, Box::pin(task));
+    }
+
+    /// Leases descriptors by ID and by name key, and waits briefly for that. The leaseholder of the
+    /// database's rows takes its leases meanwhile, and not after the statement has arrived there.
+    pub(crate) async fn take_and_announce(
+        self: &Arc<Self>,
+        database: DatabaseId,
+        ids: &[TableId],
+        names: &[Bytes],
+    ) {
+        if let Leaseholders::One(node) = self.db().leaseholders(&nearby::rows_of(database))
+            && node != self.env().node_id
+        {
+            let announcement = Announcement {
+                database: database.0,
+                ids: ids.iter().take(MAX_REQUESTED).map(|id| id.0).collect(),
+                names: names.iter().take(MAX_REQUESTED).cloned().collect(),
+            };
+            let (reports, encoded) = (self.db().reports().clone(), announcement.encode_to_vec());
+            let task = async move {
+                drop(reports.ask(node, ANNOUNCE, encoded.into(), ANNOUNCE_TIMEOUT).await);
+            };
+            self.env().tasks.spawn("lease announcement", Box::pin(task));
+        }
+        self.want_together(database, ids);
+        self.want_named(database, names);
+        self.wait_while(|state| {
+            ids.iter().any(|id| state.busy.contains(id))
+                || names.iter().any(|name| state.busy_names.contains(name))
+        })
+        .await;
+    }
+
+    pub(super) fn serve_announcements(self: &Arc<Self>) {
+        let weak = Arc::downgrade(self);
+        self.db().reports().register(ANNOUNCE, move |request| {
+            if let (Some(leases), Ok(wanted)) = (weak.upgrade(), Announcement::decode(request)) {
+                let database = DatabaseId(wanted.database);
+                let lacking = leases.lacking(&mut wanted.ids.into_iter().map(TableId));
+                leases.want_together(database, &lacking);
+                leases.want_named(database, &wanted.names);
+            }
+            Box::pin(std::future::ready(Ok(Bytes::new())))
+        });
+    }
+
     async fn take_together(self: &Arc<Self>, order: &Order) -> Option<()> {
-        let key = keys::lease(TableId(*order.ids.first()?), self.holder);
+        let key = keys::lease(TableId(order.ids.first().copied().unwrap_or(0)), self.holder);
         let encoded = Bytes::from(order.encode_to_vec());
         let granted = match self.orders.send(key, encoded.clone()).await {
             Some(granted) => granted,

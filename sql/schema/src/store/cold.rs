@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Leaseholders, Txn, TxnOptions};
 
 use super::{Missing, TxnCatalog};
-use crate::keys;
+use crate::{keys, nearby};
 
 /// A preview gives up on a change that is being committed.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
@@ -68,6 +69,36 @@ impl TxnCatalog {
         let leases = self.leases.clone();
         leases.want_together(self.database, &ids);
         Box::pin(async move { leases.await_settled(&ids).await })
+    }
+
+    /// Takes the leases that a statement lacks on `ids`. If the catalog may be in another region, it
+    /// takes those of `names` too, which saves the trip that would resolve them.
+    #[txn::boxed]
+    pub async fn lease_for_statement(
+        &self,
+        txn: &mut Txn,
+        ids: Vec<TableId>,
+        names: &[(String, String)],
+    ) -> SqlResult<()> {
+        if !nearby::lacks_regions(self.leases.db(), self.leases.env(), self.database) {
+            if !ids.is_empty() {
+                self.lease_together(ids).await;
+            }
+            return Ok(());
+        }
+        let mut named = Vec::new();
+        // A lease vouches for its name only from its start, so the snapshot must be free to move.
+        if self.may_begin_later(txn) && self.has_unleased_name(txn, names) {
+            let wanted = names.iter().filter(|(_, name)| !self.overloads_built_in(name));
+            named.extend(wanted.map(|(schema, name)| keys::name(self.database, schema, name)));
+        }
+        if !ids.is_empty() || !named.is_empty() {
+            self.leases.take_and_announce(self.database, &ids, &named).await;
+        }
+        if !named.is_empty() {
+            txn.try_catch_up().await.or_sql()?;
+        }
+        Ok(())
     }
 
     /// Returns whether the catalog's leaseholder is in this node's region.

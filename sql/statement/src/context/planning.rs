@@ -179,7 +179,7 @@ impl StatementContext<'_> {
         }
         let cold = warm_up::cold_tables(self, plan);
         if !cold.is_empty() {
-            pin_in_place(|| warm_up::for_plan(self, plan, cold)).await;
+            pin_in_place(|| warm_up::for_plan(self, plan, cold)).await?;
         }
         let (written, selection) = match (is_template, self.defers_leaves) {
             (true, _) => (Reached::targets(plan), Selection::Template),

@@ -69,8 +69,8 @@ pub(super) async fn for_lookups(
         if !cold.is_empty() {
             fetch(cx, &mut preview, plan.as_ref(), cold).await;
         }
-    } else if !cold.is_empty() {
-        cx.open.catalog.lease_together(cold).await;
+    } else {
+        cx.open.catalog.lease_for_statement(&mut cx.open.txn, cold, &names).await?;
     }
     cx.open.catalog.renew_overloads(&mut cx.open.txn, &names).await
 }
@@ -85,12 +85,17 @@ pub(super) fn cold_tables(cx: &StatementContext<'_>, plan: &Plan) -> Vec<TableId
 }
 
 /// Prepares for a plan that may be outdated.
-pub(super) async fn for_plan(cx: &mut StatementContext<'_>, plan: &Plan, cold: Vec<TableId>) {
+pub(super) async fn for_plan(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+    cold: Vec<TableId>,
+) -> SqlResult<()> {
     if reads_catalog_nearby(cx) {
         let mut preview = cx.open.catalog.preview(&cx.open.txn);
         fetch(cx, &mut preview, Some(plan), cold).await;
+        Ok(())
     } else {
-        cx.open.catalog.lease_together(cold).await;
+        cx.open.catalog.lease_for_statement(&mut cx.open.txn, cold, &[]).await
     }
 }
 
