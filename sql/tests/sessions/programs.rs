@@ -337,3 +337,43 @@ async fn a_triggers_first_insert_is_checked_before_it_is_queued() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn partitions_share_the_binding_of_the_rules_that_mean_the_same() {
+    let client = &mut session(&node().await.1);
+    let (mut costs, long) = (Vec::new(), ["abs(a - b) <> 77"; 20].join(" and "));
+    for (table, rule) in [("plain", "true"), ("ruled", long.as_str())] {
+        let schema = format!(
+            "create table {table} (k int primary key, a int, b int, check ({rule})) partition by list (k);
+            do $$ begin for i in 1..16 loop
+                execute format('create table {table}%s partition of {table} for values in (%s)', i, i);
+            end loop; end $$"
+        );
+        ok(client, &schema).await;
+        let before = allocated().count;
+        ok(client, &format!("explain insert into {table} select id, k, g from t")).await;
+        costs.push(allocated().count - before);
+    }
+    let alone = format!("create table alone (k int primary key, a int, b int, check ({long}))");
+    ok(client, &alone).await;
+    let before = allocated().count;
+    ok(client, "explain insert into alone select id, k, g from t").await;
+    let one = allocated().count - before;
+    assert!(costs[1] - costs[0] < 6 * one, "{costs:?} and {one}");
+
+    let schema = "create table p (k int primary key, a int, b int, check (a < b),
+            d int generated always as (b - a) stored) partition by list (k);
+        create table p1 partition of p for values in (1);
+        create table p2 (k int primary key, b int, a int, d int generated always as (b - a) stored,
+            constraint p_check check (a < b));
+        alter table p attach partition p2 for values in (2);
+        create table p3 partition of p for values in (3);
+        alter table p add check (tableoid <> 'p3'::regclass)";
+    ok(client, schema).await;
+    let insert = "insert into p select g, 1, 5 from generate_series(1, 2) g returning d";
+    assert_eq!(rows(client, insert).await, ["4", "4"]);
+    for (k, a) in [(1, 9), (2, 9), (3, 1)] {
+        let insert = format!("insert into p select {k}, {a}, 5 from kinds limit 1");
+        assert_eq!(code_of(client, &insert).await, "23514", "{insert}");
+    }
+}

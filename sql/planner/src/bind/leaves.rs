@@ -10,6 +10,7 @@ use sql_values::types::Datum;
 
 use super::family::Family;
 use super::trigger::WriteEvents;
+use super::write_rules::BoundRules;
 use super::{Binder, Resolver};
 
 impl Binder<'_> {
@@ -33,7 +34,7 @@ impl Binder<'_> {
         let root = family.table();
         let arbiter = arbiter.and_then(|id| root.index(id)).map(|index| index.oid);
         let global_keys = self.bind_global_keys(root, stated)?;
-        let mut all = Vec::with_capacity(tables.len());
+        let (mut all, mut known) = (Vec::with_capacity(tables.len()), BoundRules::default());
         for table in tables {
             let places = root.columns.iter().map(|column| table.counterpart(column)).collect();
             let mut row = Vec::with_capacity(table.columns.len());
@@ -55,7 +56,8 @@ impl Binder<'_> {
                 None => None,
             };
             self.check_replica_identity(&table, stated)?;
-            let mut rules = self.bind_table_rules(&table, root, &writes.below(root, &table))?;
+            let below = writes.below(root, &table);
+            let mut rules = self.bind_table_rules(&table, root, &below, &mut known)?;
             rules.global_keys.clone_from(&global_keys);
             let virtual_columns = family.virtual_columns.clone();
             all.push(Leaf { table, places, virtual_columns, row, rules, arbiter });

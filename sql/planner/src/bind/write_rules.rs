@@ -1,9 +1,10 @@
 //! Binds the generated columns, checks and triggers of a DML target.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_parse as parse;
 use sql_plan::{Expr, WriteRules};
 use sql_values::error::SqlResult;
@@ -31,7 +32,51 @@ fn keeps_inputs(table: &TableDescriptor, writes: &WriteEvents, at: usize, value:
         && value.slots().iter().chain([&at]).all(|slot| !writes.assigned.contains(slot))
 }
 
+/// The stored expressions of a target's leaves, most of which repeat those of their parent. Each has
+/// the table over which it was bound, and the type of its column unless it is a check.
+#[derive(Default)]
+pub(super) struct BoundRules(BTreeMap<String, (Arc<TableDescriptor>, Option<SqlType>, Expr)>);
+
+impl BoundRules {
+    /// Returns the expression of `text`, if it means the same over `table` as where it was bound.
+    fn find(&self, text: &str, table: &TableDescriptor, ty: Option<SqlType>) -> Option<Expr> {
+        let (first, first_ty, expr) = self.0.get(text)?;
+        let is_same = |a: SqlType, b: SqlType| a == b && !a.is_other_version_of(b);
+        let has_column = |at: &usize| {
+            let pair = first.columns.get(*at).zip(table.columns.get(*at));
+            pair.is_some_and(|(a, b)| a.name == b.name && is_same(a.ty, b.ty))
+        };
+        let has_type = first_ty.zip(ty).map_or(*first_ty == ty, |(a, b)| is_same(a, b));
+        // The table's oid and its whole row differ among leaves with the same columns.
+        let names_table = text.contains("tableoid") || text.contains(&first.name);
+        (has_type && !names_table && expr.slots().iter().all(has_column)).then(|| expr.clone())
+    }
+}
+
 impl Binder<'_> {
+    /// Binds the expression of a generated `column`, or else a check.
+    fn bind_rule(
+        &mut self,
+        text: &str,
+        table: &Arc<TableDescriptor>,
+        column: Option<&ColumnDescriptor>,
+        known: &mut BoundRules,
+    ) -> SqlResult<Expr> {
+        let ty = column.map(|column| column.ty);
+        if let Some(expr) = known.find(text, table, ty) {
+            return Ok(expr);
+        }
+        let expression = parse::parse_expression(text)?;
+        let expr = match column {
+            Some(column) => self.value_over(&expression, table, &column.name, column.ty)?,
+            None => self.stored_expression(&expression, Some(table), SqlType::Bool)?,
+        };
+        if table.family.is_partition {
+            known.0.insert(text.to_owned(), (table.clone(), ty, expr.clone()));
+        }
+        Ok(expr)
+    }
+
     /// Binds all write rules for a target.
     pub(super) fn bind_write_rules(
         &mut self,
@@ -44,7 +89,7 @@ impl Binder<'_> {
             Some(_) => WriteRules::default(),
             None => {
                 self.check_replica_identity(table, &writes.events)?;
-                self.bind_table_rules(table, table, writes)?
+                self.bind_table_rules(table, table, writes, &mut BoundRules::default())?
             }
         };
         own.fires.append(&mut self.bind_triggers(table, writes, false)?);
@@ -60,12 +105,12 @@ impl Binder<'_> {
         table: &Arc<TableDescriptor>,
         named: &TableDescriptor,
         writes: &WriteEvents,
+        known: &mut BoundRules,
     ) -> SqlResult<WriteRules> {
         let mut generated = Vec::new();
         for (at, column) in table.columns.iter().enumerate() {
             if let Some(text) = &table.generation(column) {
-                let expression = parse::parse_expression(text)?;
-                let mut value = self.value_over(&expression, table, &column.name, column.ty)?;
+                let mut value = self.bind_rule(text, table, Some(column), known)?;
                 if !column.hidden
                     && !value.is_immutable()
                     && keeps_inputs(table, writes, at, &value)
@@ -81,9 +126,7 @@ impl Binder<'_> {
         let next = next.map(|(name, text)| (name, text));
         for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next)
         {
-            let expression = parse::parse_expression(text)?;
-            let expr = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
-            checks.push((name.clone(), expr));
+            checks.push((name.clone(), self.bind_rule(text, table, None, known)?));
         }
         // As in PostgreSQL, the first violated check in name order is reported.
         checks.sort_by(|(a, _), (b, _)| a.cmp(b));
