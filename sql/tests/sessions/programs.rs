@@ -374,6 +374,6 @@ async fn partitions_share_the_binding_of_the_rules_that_mean_the_same() {
     assert_eq!(rows(client, insert).await, ["4", "4"]);
     for (k, a) in [(1, 9), (2, 9), (3, 1)] {
         let insert = format!("insert into p select {k}, {a}, 5 from kinds limit 1");
-        assert_eq!(code_of(client, &insert).await, "23514", "{insert}");
+        assert_eq!(super::state(client, &insert).await, "23514", "{insert}");
     }
 }
