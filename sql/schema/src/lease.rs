@@ -77,6 +77,7 @@ use crate::level::Level;
 use crate::lock_notices::{LockNotices, POLL_INTERVAL};
 use crate::renewals::Renewals;
 use crate::schema_lock_state::{HeldLock, held_schema_locks};
+use crate::schema_notices::{SchemaNotices, SchemaWatch};
 use crate::statistics::Statistics;
 use crate::survey::Survey;
 use crate::warm_leases::WarmLeases;
@@ -158,6 +159,7 @@ pub struct Leases {
     ids: Ids,
     sweep: Sweep,
     pub(crate) lock_notices: LockNotices,
+    pub(crate) schema_notices: SchemaNotices,
     pub(crate) renewals: Renewals,
     orders: Arc<LeaseholderCall>,
     survey: Survey,
@@ -190,6 +192,7 @@ impl Leases {
             orders: LeaseholderCall::new(&claims.db, "sql.take-leases", lease_writer::serve),
             survey: Survey::new(claims.clone()),
             warm: WarmLeases::default(),
+            schema_notices: SchemaNotices::new(claims.db.reports().clone(), claims.env.clone()),
             claims,
             lock_notices,
             renewals,
@@ -206,6 +209,11 @@ impl Leases {
         });
         leases.serve_announcements();
         leases
+    }
+
+    /// Begins to watch for the creation or removal of a schema.
+    pub fn watch_schema(&self, database: DatabaseId, name: &str) -> SchemaWatch {
+        self.schema_notices.watch(database, name)
     }
 
     pub(crate) fn db(&self) -> &Db {

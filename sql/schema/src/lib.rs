@@ -61,6 +61,7 @@ pub mod survey;
 
 mod lock_notices;
 mod renewals;
+pub mod schema_notices;
 
 pub mod division;
 

@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
@@ -61,6 +62,7 @@ use crate::lease_state::{Lease, Period};
 use crate::level::{Level, is_object, reads_alike};
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
+use crate::schema_notices::SchemaNames;
 use crate::statistics::TxnStatistics;
 use crate::{ALL_ROWS, codec, databases, keys, links, pending_drops, staging};
 use acquire::{FoundTable, decoded};
@@ -257,6 +259,8 @@ pub struct TxnCatalog {
     has_nested_change: bool,
     /// The transaction may have intents on the keys of names.
     has_written_names: bool,
+    /// The schemas that the transaction may have created or dropped.
+    changed_schemas: SchemaNames,
     /// User-defined schemas and their OIDs, if loaded.
     schemas: Option<BTreeMap<String, u32>>,
     /// The session's temporary schema, which may be younger than the transaction.
@@ -305,6 +309,7 @@ impl TxnCatalog {
             copied_types: BTreeSet::new(),
             has_nested_change: false,
             has_written_names: false,
+            changed_schemas: SchemaNames::default(),
             schemas: None,
             temporary: None,
             comments: None,
@@ -487,6 +492,7 @@ impl TxnCatalog {
     fn put_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
         let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
         self.has_written_names = true;
+        self.changed_schemas.insert(self.database, name);
         txn.put(keys::schema(self.database, name), codec::encode_object(object)).or_sql()?;
         if let Some(schemas) = &mut self.schemas {
             schemas.insert(name.to_owned(), oid);
@@ -504,11 +510,22 @@ impl TxnCatalog {
 
     fn forget_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
         self.has_written_names = true;
+        self.changed_schemas.insert(self.database, name);
         txn.delete(keys::schema(self.database, name)).or_sql()?;
         if let Some(schemas) = &mut self.schemas {
             schemas.remove(name);
         }
         Ok(())
+    }
+
+    /// Returns whether the transaction may have created or dropped this schema.
+    pub fn may_have_changed_schema(&self, name: &str) -> bool {
+        self.changed_schemas.may_contain(self.database, name)
+    }
+
+    /// Returns the call to all nodes that must follow the commit, if any (`schema_notices`).
+    pub fn schema_notice(&self) -> Option<BoxFuture<'static, ()>> {
+        self.leases.schema_notices.send(self.changed_schemas)
     }
 
     /// All databases, if they have been read.

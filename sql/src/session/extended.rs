@@ -73,7 +73,7 @@ impl Session {
     ) -> Option<SqlResult<()>> {
         self.follow_cluster_defaults();
         let prepared = self.statements.get(statement)?;
-        if !prepared.binds_at_once(self.settings.present()) {
+        if !prepared.binds_at_once(self.settings.present()) || self.lacks_schema_of_user() {
             return None;
         }
         let result = self.try_bind_at_once(statement, prepared, values, is_last);
@@ -139,6 +139,9 @@ impl Session {
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
         self.begin_bind((portal, name), &prepared, values, true)?;
+        if let Some(parsed) = prepared.parsed.as_ref().filter(|_| self.lacks_schema_of_user()) {
+            Box::pin(self.find_schema_for(parsed)).await?;
+        }
         let mut prepared = parameters::refreshed(self, name, prepared).await?;
         if let Some(fixed) = prepared.with_fixed_clock(&self.state) {
             prepared = self.statements.keep(name, fixed)?;

@@ -56,6 +56,7 @@ pub mod spans;
 mod statement;
 mod timeout;
 mod transaction_timeout;
+mod user_schema;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -189,6 +190,8 @@ pub struct Session {
     schema_locks: SchemaLocks,
     /// The transaction has made or dropped schemas.
     has_changed_schemas: bool,
+    /// Watches the schema `$user` since its last lookup.
+    user_schema: Option<sql_schema::schema_notices::SchemaWatch>,
     transaction_timer: transaction_timeout::TransactionTimer,
     statements: Statements,
     portals: Portals,
@@ -257,6 +260,7 @@ impl Session {
             blank: BlankState::default(),
             schema_locks: SchemaLocks::default(),
             has_changed_schemas: false,
+            user_schema: None,
             transaction_timer: transaction_timeout::TransactionTimer::default(),
             portals: Portals::default(),
             query: SimpleQuery::none(),

@@ -526,10 +526,8 @@ impl Session {
             return Ok(Prepared::new(None, Vec::new(), None));
         };
         self.check_not_failed(statement)?;
-        if !matches!(statement, Statement::Control(_)) {
-            self.find_schema_of_user().await?;
-        }
         if let Some(parsed) = &parsed {
+            self.find_schema_for(parsed).await?;
             self.running.started = self.engine.now();
             if !self.recorder.is_running() {
                 // Planning for a Parse message may wait for a schema change.

@@ -4,7 +4,7 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_rows::OrSql;
-use sql_schema::store::{self, schema_exists};
+use sql_schema::store;
 use sql_statement::context::footprint::needs_values;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{StatementContext, loads, nested, paused, prepared};
@@ -73,9 +73,7 @@ impl Session {
         mode: Mode<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
-        if !matches!(parsed.statement, Statement::Control(_)) {
-            self.find_schema_of_user().await?;
-        }
+        self.find_schema_for(parsed).await?;
         self.configure(sink);
         self.record_start(parsed);
         self.audit.begin_statement(&self.client, &self.settings, parsed)?;
@@ -184,18 +182,6 @@ impl Session {
             SqlState::IN_FAILED_SQL_TRANSACTION,
             "current transaction is aborted, commands ignored until end of transaction block",
         ))
-    }
-
-    /// Checks whether the `$user` schema exists, once per session and after its schema changes.
-    /// Uses a separate transaction to avoid fixing the snapshot.
-    pub(super) async fn find_schema_of_user(&mut self) -> SqlResult<()> {
-        self.load_defaults().await?;
-        if self.settings.lacks_schema_of_user() {
-            let exists =
-                schema_exists(&self.engine.db, self.engine.database, self.settings.user()).await?;
-            self.settings.set_schema_of_user(Some(exists));
-        }
-        Ok(())
     }
 
     /// Opens an implicit transaction if none is open.

@@ -85,6 +85,7 @@ mod transitions;
 mod unblocked;
 mod unqueued;
 mod upgrade;
+mod user_schema;
 mod wait_cycles;
 mod waits;
 mod work;

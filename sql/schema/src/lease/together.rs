@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use prost::Message;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -128,6 +129,24 @@ impl Leases {
                 || names.iter().any(|name| state.busy_names.contains(name))
         })
         .await;
+    }
+
+    /// Leases the relations that a statement is about to look up, if the catalog may be in another region.
+    /// `names` lists each relation under every schema that may have it.
+    pub fn anticipate(
+        self: &Arc<Self>,
+        database: DatabaseId,
+        names: &dyn Fn() -> Vec<(String, String)>,
+    ) -> Option<BoxFuture<'static, ()>> {
+        nearby::lacks_regions(self.db(), self.env(), database).then_some(())?;
+        let (names, now) = (names(), self.env().clock.now());
+        let leased = names.iter().filter(|it| self.id_of(database, &it.0, &it.1, now).is_some());
+        let leased: Vec<&String> = leased.map(|(_, name)| name).collect();
+        let wanted = names.iter().filter(|(_, name)| !leased.contains(&name));
+        let keys: Vec<Bytes> = wanted.map(|it| keys::name(database, &it.0, &it.1)).collect();
+        keys.first()?;
+        let leases = self.clone();
+        Some(Box::pin(async move { leases.take_and_announce(database, &[], &keys).await }))
     }
 
     pub(super) fn serve_announcements(self: &Arc<Self>) {

@@ -41,6 +41,7 @@ impl TxnCatalog {
             copied_types: self.copied_types.clone(),
             has_nested_change: false,
             has_written_names: self.has_written_names,
+            changed_schemas: self.changed_schemas,
             schemas: self.schemas.clone(),
             temporary: self.temporary.clone(),
             comments: None,

@@ -531,6 +531,9 @@ impl OpenTxn {
             // The commit still counts as in flight, so a cancellation cannot report a failure.
             wait.await;
         }
+        if let (Ok(_), Some(notice)) = (&result, self.catalog.schema_notice()) {
+            notice.await;
+        }
         self.committing = false;
         if result != Err(TxnError::Ambiguous) {
             self.catalog.commit_settled(result.as_ref().ok().copied());

@@ -65,14 +65,13 @@ async fn total(observer: &mut Client) -> u64 {
     observer.run(query).await[0].parse().unwrap()
 }
 
-/// Runs the statements, and describes those that take over `most` round trips by the node's count or
+/// Runs the statements, and describes those that take over five round trips by the node's count or
 /// by the time.
 async fn too_slow(
     wan: &Wan,
     requests: &Requests,
     (node, client): (NodeId, &mut Client),
     statements: &[&str],
-    most: u64,
 ) -> String {
     let (mut observer, mut report) = (wan.connect("us").await, String::new());
     for statement in statements {
@@ -84,7 +83,7 @@ async fn too_slow(
         let summary = format!("{node} counted {counted} and waited for {waited}: {statement}");
         eprintln!("{summary}");
         // Even a warm node pays for one.
-        if !(2..=most).contains(&counted) || waited > most {
+        if !(2..=5).contains(&counted) || waited > 5 {
             sent.retain(|line| line.contains(&format!(" {node}>")));
             report += &format!("{summary}\n{}\n", sent.join("\n"));
         }
@@ -111,7 +110,7 @@ async fn check(goal: &str, idle: Option<Duration>) {
     for (node, role) in nodes_in("ap").into_iter().zip(["ann", "root", "ann"]) {
         let wire = WireClient::open_as(&wan.cluster, node, role, DATABASE).await.unwrap();
         let mut client = Client { wire, region: region_of(node) };
-        report += &too_slow(&wan, &requests, (node, &mut client), &STATEMENTS, 5).await;
+        report += &too_slow(&wan, &requests, (node, &mut client), &STATEMENTS).await;
         clients.push((node, client));
     }
     assert!(report.is_empty(), "{report}");
@@ -119,7 +118,7 @@ async fn check(goal: &str, idle: Option<Duration>) {
     drop(clients);
     if let Some(idle) = idle {
         sleep(idle).await;
-        let report = too_slow(&wan, &requests, (node, &mut client), &STATEMENTS, 5).await;
+        let report = too_slow(&wan, &requests, (node, &mut client), &STATEMENTS).await;
         assert!(report.is_empty(), "after {idle:?}: {report}");
     }
     // The node has skipped no value of its block, and reserves none for a role without the right.
@@ -141,10 +140,10 @@ async fn a_new_or_idle_node_needs_five_round_trips_at_most_when_surviving_a_regi
 }
 
 /// The replicas of such a database are in all regions, so each commit is a round trip too. Each node
-/// uses its own tables, which are also new to their leaseholder. A session's first statement pays a
-/// sixth trip, to learn whether the schema `$user` exists.
+/// uses its own tables, which are also new to their leaseholder. A session's first statement must also
+/// learn whether the schema `$user` exists.
 #[tokio::test(start_paused = true)]
-async fn a_new_node_needs_five_round_trips_and_a_new_session_one_more_without_regions() {
+async fn a_new_node_and_a_new_session_need_five_round_trips_at_most_without_regions() {
     in_the_world(async {
         let cases =
             [(nodes_in("eu")[2], false), (nodes_in("ap")[2], false), (nodes_in("eu")[1], true)];
@@ -171,12 +170,25 @@ async fn a_new_node_needs_five_round_trips_and_a_new_session_one_more_without_re
             if !is_first {
                 client.run("SELECT 1").await;
             }
-            let most = 5 + u64::from(is_first);
             let insert = format!("INSERT INTO posts_{node} (author) VALUES (1)");
-            report += &too_slow(&wan, &requests, (node, &mut client), &[&insert], most).await;
+            report += &too_slow(&wan, &requests, (node, &mut client), &[&insert]).await;
             assert_eq!(client.run(&format!("SELECT id FROM posts_{node}")).await, ["1"]);
         }
         assert!(report.is_empty(), "{report}");
+        wan.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_on_another_node_finds_its_new_schema() {
+    in_the_world(async {
+        let wan = Wan::start_traced(None, None).await;
+        let mut changer = wan.connect_to(NodeId(1), "defaultdb").await;
+        let mut user = wan.connect_to(nodes_in("ap")[2], "defaultdb").await;
+        assert_eq!(user.run("SELECT current_schema()").await, ["public"]);
+        changer.run("CREATE SCHEMA root").await;
+        assert_eq!(user.run("SELECT current_schema()").await, ["root"]);
         wan.stop().await;
     })
     .await;

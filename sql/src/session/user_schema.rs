@@ -1,0 +1,90 @@
+//! Finds out whether the schema `$user` of the search path exists.
+
+use std::ops::ControlFlow;
+
+use futures::future::join;
+use sql_parse::{Parsed, Query, Statement, name, walk};
+use sql_schema::schema_notices::SchemaWatch;
+use sql_schema::store::schema_exists;
+use sql_statement::context::transaction::State;
+use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
+
+use super::Session;
+
+/// The most names whose leases a statement requests during the lookup.
+const MAX_NAMES: usize = 64;
+
+impl Session {
+    /// True for a new session or role, and after any session has created or dropped the schema.
+    pub(super) fn lacks_schema_of_user(&self) -> bool {
+        self.settings.lacks_schema_of_user()
+            || self.user_schema.as_ref().is_some_and(SchemaWatch::has_changed)
+            || self.has_changed_schema_of_user()
+    }
+
+    fn has_changed_schema_of_user(&self) -> bool {
+        matches!(&self.state, State::Open(open)
+            if open.catalog.may_have_changed_schema(self.settings.user()))
+    }
+
+    /// Looks the schema up if that is due. Uses a separate transaction to avoid fixing the snapshot.
+    pub(super) async fn find_schema_of_user(&mut self) -> SqlResult<()> {
+        self.load_defaults().await?;
+        if self.has_changed_schema_of_user()
+            && let State::Open(open) = &mut self.state
+        {
+            // Only the transaction sees its change, and a rollback to a savepoint may have undone it.
+            let oid = open.catalog.schema(&mut open.txn, self.settings.user()).await?;
+            self.settings.set_schema_of_user(Some(oid.is_some()));
+            self.has_changed_schemas = true;
+        } else if self.lacks_schema_of_user() {
+            let (engine, user) = (&self.engine, self.settings.user());
+            // The watch begins first, so that a change during the lookup causes another one.
+            let watch = engine.leases.watch_schema(engine.database, user);
+            let exists = schema_exists(&engine.db, engine.database, user).await?;
+            self.settings.set_schema_of_user(Some(exists));
+            self.user_schema = Some(watch);
+        }
+        Ok(())
+    }
+
+    /// As [`Session::find_schema_of_user`], if the statement resolves names. The lookup and the leases of
+    /// a query's tables share their round trip.
+    pub(super) async fn find_schema_for(&mut self, parsed: &Parsed) -> SqlResult<()> {
+        let leases = match &parsed.statement {
+            // ROLLBACK and SET must work while the catalog is unavailable.
+            Statement::Control(_) => return Ok(()),
+            Statement::Query(query) if self.lacks_schema_of_user() && parsed.as_of.is_none() => {
+                self.engine.leases.anticipate(self.engine.database, &|| self.names_in(query))
+            }
+            _ => None,
+        };
+        match leases {
+            Some(leases) => Box::pin(join(leases, self.find_schema_of_user())).await.1,
+            None => self.find_schema_of_user().await,
+        }
+    }
+
+    /// Returns the qualified names that the query's relations may have.
+    fn names_in(&self, query: &Query) -> Vec<(String, String)> {
+        let (path, mut names) = (&self.settings.present().search_path, Vec::new());
+        let _: ControlFlow<()> = grow_stack(|| {
+            walk::relations(&*query.ast, |relation| {
+                if let Ok(found) = name::object(relation, &query.source_map) {
+                    let in_path = || path.iter().map(String::as_str).chain([self.settings.user()]);
+                    let schemas = match &found.schema {
+                        Some(schema) => vec![schema.as_str()],
+                        None => in_path().collect(),
+                    };
+                    names.extend(schemas.iter().map(|it| (it.to_string(), found.name.clone())));
+                }
+                match names.len() < MAX_NAMES {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
+            })
+        });
+        names
+    }
+}
