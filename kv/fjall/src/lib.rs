@@ -29,6 +29,8 @@ mod scan;
 mod spans;
 mod view;
 
+mod snapshot;
+
 mod engine;
 
 pub use engine::{FjallEngine, FjallOptions};

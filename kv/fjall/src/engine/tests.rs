@@ -2,10 +2,14 @@
 
 #![expect(clippy::disallowed_methods, reason = "fjall's worker is a real thread")]
 
+use std::ops::Range;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use kv::keys::Space;
+
 use super::*;
+use crate::snapshot::NEIGHBOURS;
 
 fn put(engine: &FjallEngine, key: u64, bytes: usize) -> Result<(), EngineError> {
     let mut batch = EngineBatch::default();
