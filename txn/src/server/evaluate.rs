@@ -87,6 +87,7 @@ impl ServerState {
                 times,
             ));
             let evaluation = &mut evaluations[at];
+            evaluation.arrived = attempt.arrived;
             evaluation.takes_handoff = attempt.takes_handoff;
             evaluation.predecessors = &predecessors;
             let result = evaluation.run().await;

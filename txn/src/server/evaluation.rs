@@ -216,6 +216,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) server: &'a ServerState,
     pub(super) eval: &'a Leased,
     pub(super) request: &'a BatchRequest,
+    /// The node's clock when it took the batch.
+    pub(super) arrived: Timestamp,
     /// The request's place in the queue of a lock, if it has been waiting.
     pub(super) place: Option<&'a QueueGuard>,
     /// Transactions that are not finished, as far as is known.
@@ -283,6 +285,7 @@ impl<'a> Evaluation<'a> {
             server,
             eval,
             request,
+            arrived: now,
             place,
             alive,
             owners,

@@ -209,6 +209,8 @@ struct ServerState {
 
 /// State that a batch keeps between evaluations.
 struct Attempt {
+    /// The node's clock when it took the batch.
+    arrived: Timestamp,
     read_ts: Timestamp,
     write_ts: Timestamp,
     place: Option<QueueGuard>,
@@ -567,6 +569,7 @@ impl ServerState {
         let max_wait = request.max_wait_ms.map(|ms| Duration::from_millis(ms.into()));
         let tickets = request.tickets.iter().filter(|ticket| ticket.number != 0);
         let mut attempt = Attempt {
+            arrived: now,
             read_ts: Timestamp::from_raw(txn.read_ts),
             write_ts: Timestamp::from_raw(txn.write_ts).max(Timestamp::from_raw(txn.read_ts)),
             place: None,

@@ -67,7 +67,10 @@ impl ServerState {
 
 impl Evaluation<'_> {
     pub(super) fn reader<'b>(&'b self, txn: &'b TxnMeta, lock: Option<LockStrength>) -> Reader<'b> {
-        let view = View::Leased(self.eval, self.server.observed(self.request));
+        // The arrival is an observed timestamp too (STATE-3). Without it, each write that the batch
+        // waits for would be uncertain, and a read of a busy key would follow them for the maximum offset.
+        let observed = self.server.observed(self.request).unwrap_or(self.arrived);
+        let view = View::Leased(self.eval, Some(observed));
         let plain = self.server.reader(view, txn);
         Reader { overlay: &self.intents, owners: self.owners, read_ts: self.read_ts, lock, ..plain }
     }

@@ -144,6 +144,41 @@ async fn longest_stall(cluster: Rc<Cluster>, id: NodeId, writes: bool, end: Inst
     longest
 }
 
+/// A gateway has no reading of the leaseholder's clock before its first request there.
+#[tokio::test(start_paused = true)]
+async fn a_remote_read_of_a_busy_key_waits_for_few_writes() {
+    const WRITERS: u64 = 3;
+    in_the_world(async {
+        let cluster = Cluster::start(1, None, None).await;
+        let leaseholder = holder(&cluster).await;
+        let gateway = NODES.into_iter().find(|id| *id != leaseholder).unwrap();
+        let (node, _) = cluster.node(gateway).unwrap();
+        let (end, written) = (Instant::now() + Duration::from_secs(3), std::cell::Cell::new(0));
+        let write = |_| async {
+            while Instant::now() < end {
+                let mut txn = node.db().begin(TxnOptions::default());
+                txn.put(KEY.into(), "v".into()).unwrap();
+                let has_committed = txn.commit().await.is_ok();
+                written.set(written.get() + u64::from(has_committed));
+            }
+        };
+        let read = async {
+            let mut most = 0;
+            while Instant::now() < end {
+                let before = written.get();
+                node.db().begin(TxnOptions::default()).get(KEY.into()).await.unwrap();
+                most = most.max(written.get() - before);
+            }
+            most
+        };
+        let (_, most) = tokio::join!(futures::future::join_all((0..WRITERS).map(write)), read);
+        assert!(written.get() > 100 && most <= 4 * WRITERS, "{most} of {written:?}");
+        drop(node);
+        cluster.stop().await;
+    })
+    .await;
+}
+
 /// A drain transfers the leases first, so other nodes' clients stall for at most 500 ms.
 #[tokio::test(start_paused = true)]
 async fn graceful_leaseholder_shutdown_barely_stalls_clients() {
