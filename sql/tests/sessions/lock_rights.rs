@@ -106,3 +106,61 @@ async fn changes_of_one_publication_or_name_take_turns() {
         assert_eq!(tokio::join!(state(&mut root, other), commit).0, expected, "{change}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_publications_of_a_database_are_merged() {
+    for (level, change, names) in [
+        ("serializable", "create publication b", "b p"),
+        ("read committed", "create publication b", "b p"),
+        ("serializable", "drop publication if exists b; create publication b", "b p"),
+        ("repeatable read", "create publication a; alter publication a rename to b", "b p"),
+        ("serializable", "savepoint s; create publication b; rollback to s", "p"),
+    ] {
+        // A later statement finds the other list. Without one, only the commit does.
+        for reads_again in [false, true] {
+            let (mut root, mut bob) = sessions_on_two_nodes();
+            let setup = "create role bob; grant create on database postgres to bob; \
+                create table t (a int)";
+            ok(&mut root, setup).await;
+            ok(&mut bob, "set role bob").await;
+            ok(&mut bob, &format!("begin isolation level {level}; {change}")).await;
+            let other = outcome(&mut root, "create publication p for table t", 5_000).await;
+            assert_eq!(other, "00000", "{change}");
+            if reads_again {
+                ok(&mut bob, "savepoint again").await;
+                assert_eq!(state(&mut bob, "create publication p").await, "42710", "{change}");
+                ok(&mut bob, "rollback to again").await;
+            }
+            ok(&mut bob, "commit").await;
+            assert_eq!(first(&mut root, NAMES).await, names, "{change}");
+            assert_eq!(state(&mut root, "delete from t").await, "55000");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_publications_apply_at_once_and_can_commit_together() {
+    let (mut one, mut two) = sessions_on_two_nodes();
+    ok(&mut one, "create table t (a int); create table u (a int)").await;
+    ok(&mut one, "delete from t").await;
+    ok(&mut one, "begin; create publication a for table t; savepoint s").await;
+    assert_eq!(state(&mut one, "delete from t").await, "55000");
+    ok(&mut one, "rollback to s").await;
+    assert_eq!(first(&mut one, NAMES).await, "a");
+    assert_eq!(outcome(&mut two, "begin; create publication b for table u", 5_000).await, "00000");
+    tokio::join!(ok(&mut one, "commit"), ok(&mut two, "commit"));
+    assert_eq!(first(&mut one, NAMES).await, "a b");
+    assert_eq!(state(&mut one, "delete from u").await, "55000");
+    assert_eq!(state(&mut two, "delete from t").await, "55000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_publications_of_one_name_take_turns() {
+    let (mut one, mut two) = sessions_on_two_nodes();
+    ok(&mut one, "begin; create publication p").await;
+    let commit = async {
+        pause(1_000).await;
+        ok(&mut one, "commit").await;
+    };
+    assert_eq!(tokio::join!(state(&mut two, "create publication p"), commit).0, "42710");
+}

@@ -11,6 +11,7 @@ use sql_parse::{AlterPublication, AlterPublicationAction, CreatePublication, Dro
 use sql_schema::store::{MAX_PUBLICATIONS, PublicationLock};
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::version::Gate;
 
 use super::unscoped;
 use crate::catalog::Catalog;
@@ -31,7 +32,10 @@ impl Run for CreatePublication {
         if !self.objects.schemas.is_empty() {
             cx.current_role.check_superuser("create FOR TABLES IN SCHEMA publication")?;
         }
-        if !Catalog::of(cx).is_named(NO_SCHEMA, DESCRIPTOR_NAME).await? {
+        // With the gate, the commit creates the list, so that no other creator has to wait.
+        if !cx.open.txn.version().is_active(Gate::NameOrder)
+            && !Catalog::of(cx).is_named(NO_SCHEMA, DESCRIPTOR_NAME).await?
+        {
             unscoped::create(cx, DESCRIPTOR_NAME, ObjectDefinition::Publications(Vec::new()))
                 .await?;
         }

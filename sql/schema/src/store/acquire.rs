@@ -15,7 +15,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    Descriptor, Object, TableDescriptor, TableId, publication, unscoped,
+};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
@@ -37,6 +39,11 @@ const LEASE_ATTEMPTS: u32 = 5;
 
 pub(super) type Found = SqlResult<Option<Descriptor>>;
 pub(super) type FoundTable = SqlResult<Option<Arc<TableDescriptor>>>;
+
+/// Returns whether a name is that of the list of publications.
+fn is_list(schema: &str, name: &str) -> bool {
+    schema == unscoped::NO_SCHEMA && name == publication::DESCRIPTOR_NAME
+}
 
 /// Decodes the result of reading a descriptor's key.
 pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
@@ -67,6 +74,7 @@ impl TxnCatalog {
     pub async fn descriptor(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
         self.complete_names();
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
+        known = self.role_changes.publication_list.filter(|_| is_list(schema, name)).or(known);
         if known.is_none() && !self.is_past {
             known = self.leases.id_of(self.database, schema, name, txn.read_ts());
         }
@@ -100,6 +108,9 @@ impl TxnCatalog {
         attempt: usize,
     ) -> SqlResult<Option<Object>> {
         if self.statement.changes_schema {
+            if is_list(schema, name) && txn.version().is_active(Gate::NameOrder) {
+                return self.find_list(txn).await;
+            }
             return self.object(txn, schema, name).await;
         }
         // A rename that waits for no transaction also applies to older snapshots, and another
@@ -146,7 +157,7 @@ impl TxnCatalog {
         Ok(self.object(txn, schema, name).await?.is_some())
     }
 
-    async fn peek_name(
+    pub(super) async fn peek_name(
         &self,
         txn: &mut Txn,
         schema: &str,

@@ -87,6 +87,8 @@ impl TxnCatalog {
             self.overloads_built_in(&table.name)
                 && (table.name != publication::DESCRIPTOR_NAME || self.created.contains(&table.id))
         });
+        // Another transaction may have created the list just now, and still be waiting.
+        let must_wait = must_wait || self.role_changes.draft_list.is_some();
         must_wait.then(|| self.leases.env().clock.sleep(LIFETIME))
     }
 }

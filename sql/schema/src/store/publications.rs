@@ -3,22 +3,26 @@
 //! A transaction locks only the publications and names that it changes, and keeps its changes in
 //! memory. The commit merges them into the latest version under a brief schema lock.
 //!
+//! If the database has no such descriptor yet, the transaction works on an empty draft. The commit
+//! stores the draft, or merges into the descriptor that another transaction has created meanwhile.
+//!
 //! Earlier releases take only the schema lock. Until `Gate::NameOrder` opens, every change
-//! therefore also takes that at once.
+//! therefore also takes that at once, and CREATE PUBLICATION itself writes the first descriptor.
 
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::publication::{DESCRIPTOR_NAME, Publication};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
-use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableId};
+use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{LockStrength, Txn};
+use txn::db::{LockStrength, Txn, TxnOptions};
 use txn::version::Gate;
 
 use super::acquire::Found;
 use super::role_scope::Scope;
-use super::{SchemaLocks, TxnCatalog, Used, concurrent_change};
+use super::{SchemaLocks, TxnCatalog, Used, concurrent_change, find_name};
 use crate::level::Level;
 use crate::{codec, keys};
 
@@ -89,8 +93,10 @@ impl TxnCatalog {
         oid: u32,
         new: Option<Publication>,
     ) -> SqlResult<()> {
-        let list = self.descriptor(txn, NO_SCHEMA, DESCRIPTOR_NAME).await?;
-        let list = list.ok_or_else(concurrent_change)?;
+        let list = match self.descriptor(txn, NO_SCHEMA, DESCRIPTOR_NAME).await? {
+            Some(list) => list,
+            None => self.begin_draft(txn).await?,
+        };
         if self.created.contains(&list.id) {
             return self.update(txn, &list, merged(&list, &BTreeMap::from([(oid, new)])));
         }
@@ -103,22 +109,77 @@ impl TxnCatalog {
         self.enter_publications(txn, list.id).await.map(drop)
     }
 
+    async fn begin_draft(&mut self, txn: &mut Txn) -> SqlResult<Descriptor> {
+        if !txn.version().is_active(Gate::NameOrder) {
+            return Err(concurrent_change());
+        }
+        let id = TableId(self.allocate_in(txn, self.database, 1).await?);
+        let empty = ObjectDefinition::Publications(Vec::new());
+        let mut draft = Descriptor::object(id, NO_SCHEMA, DESCRIPTOR_NAME, empty);
+        (draft.database, draft.rights.own.owner) = (self.database, BOOTSTRAP_ROLE);
+        // The node's memory of absent names does not apply to this transaction any more.
+        self.has_written_names = true;
+        self.role_changes.draft_list = Some(draft.clone());
+        Ok(draft)
+    }
+
+    /// Finds the list for a schema change. As with its contents, the commit does not depend on the
+    /// answer, so another role's first publication fails no transaction.
+    pub(super) async fn find_list(&self, txn: &mut Txn) -> SqlResult<Option<Object>> {
+        match self.peek_name(txn, NO_SCHEMA, DESCRIPTOR_NAME).await? {
+            None if !self.is_past => self.committed_list(txn).await,
+            found => Ok(found),
+        }
+    }
+
+    async fn committed_list(&self, txn: &Txn) -> SqlResult<Option<Object>> {
+        let mut beside = self.begin_beside(txn, TxnOptions::default());
+        find_name(&mut beside, self.database, NO_SCHEMA, DESCRIPTOR_NAME).await
+    }
+
+    fn draft(&self, id: TableId) -> Option<Descriptor> {
+        self.role_changes.draft_list.clone().filter(|draft| draft.id == id)
+    }
+
+    /// If `id` is the draft's, the result may have the ID of another transaction's list.
     async fn latest_publications(&self, txn: &Txn, id: TableId) -> Found {
-        let committed = self.committed_descriptor(txn, id).await?;
+        let committed = match self.draft(id) {
+            None => self.committed_descriptor(txn, id).await?,
+            draft => match Box::pin(self.committed_list(txn)).await? {
+                Some(list) => self.committed_descriptor(txn, list.table).await?,
+                None => draft,
+            },
+        };
         Ok(committed.map(|list| merged(&list, &self.role_changes.publications)))
     }
 
     /// Makes the statement see the latest publications with the transaction's own changes.
     pub(super) async fn enter_publications(&mut self, txn: &Txn, id: TableId) -> Found {
         let list = self.latest_publications(txn, id).await?.ok_or_else(concurrent_change)?;
-        self.holder.holdings().leases.remove(&id.0);
+        if list.id != id {
+            self.forget(id);
+            self.role_changes.publication_list = Some(list.id);
+            self.changing.insert(list.id);
+        }
+        self.holder.holdings().leases.remove(&list.id.0);
         self.enter(Used::of(list.clone()));
         Ok(Some(list))
     }
 
     /// Before the commit: merges the changes into the latest version and writes it.
     pub(super) async fn write_publications(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        let Some(id) = self.role_changes.publication_list.take() else { return Ok(()) };
+        let Some(mut id) = self.role_changes.publication_list.take() else { return Ok(()) };
+        if let Some(draft) = self.draft(id) {
+            // No publication has the empty name. Only commits take this lock, and they have stored
+            // their other writes, so they wait for no client while they hold it.
+            txn.write_through([]).await.or_sql()?;
+            let scope = Scope::Publication(self.database, String::new());
+            self.lock_scopes(txn, vec![(scope, LockStrength::Update)]).await?;
+            match self.committed_list(txn).await? {
+                Some(list) => id = list.table,
+                None => return self.store_draft(txn, &draft).await,
+            }
+        }
         self.lock_for_commit(txn, id).await?;
         let old = self.read_committed_descriptor(txn, id).await?.ok_or_else(concurrent_change)?;
         let new = merged(&old, &std::mem::take(&mut self.role_changes.publications));
@@ -127,5 +188,16 @@ impl TxnCatalog {
             return Err(concurrent_change());
         }
         txn.put(keys::descriptor(self.database, id), codec::encode_table(&new)).or_sql()
+    }
+
+    async fn store_draft(&mut self, txn: &mut Txn, draft: &Descriptor) -> SqlResult<()> {
+        // A node that has not learned of the gate creates the list without the lock.
+        if find_name(txn, self.database, NO_SCHEMA, DESCRIPTOR_NAME).await?.is_some() {
+            return Err(concurrent_change());
+        }
+        txn.rely_on(&keys::name(self.database, NO_SCHEMA, DESCRIPTOR_NAME));
+        let list = merged(draft, &std::mem::take(&mut self.role_changes.publications));
+        self.created.insert(list.id);
+        self.write(txn, None, list)
     }
 }

@@ -53,6 +53,8 @@ pub struct RoleChanges {
     pub(super) publications: BTreeMap<u32, Option<Publication>>,
     /// Their descriptor, if there are any.
     pub(super) publication_list: Option<TableId>,
+    /// The empty list that has stood in for that descriptor, if the database had none.
+    pub(super) draft_list: Option<Descriptor>,
 }
 
 /// The changes, as the difference between two versions of the descriptor.
