@@ -20,7 +20,7 @@ use txn::rows::Rows;
 use txn::version::{Gate, NodeVersion};
 use txn::{Env, Mutant};
 
-use crate::large_objects::{CATALOGS, mark};
+use crate::large_objects::{CATALOGS, ingests, mark, restored};
 use crate::rewrite::Rewriter;
 use crate::source::Source;
 use crate::spans;
@@ -99,7 +99,7 @@ impl<'t> Rekeyer<'t> {
         tables: Vec<(&'t TableDescriptor, &'t TableDescriptor)>,
     ) -> Self {
         let mut mappings = Vec::new();
-        for database in plan.databases.iter().filter(|it| !it.large_object_roles.is_empty()) {
+        for database in plan.databases.iter().filter(|it| ingests(plan, it)) {
             for catalog in CATALOGS {
                 let [source, target] = [database.source, database.target]
                     .map(|id| large_object::span(DatabaseId(id), catalog, None));
@@ -179,17 +179,6 @@ impl<'t> Rekeyer<'t> {
         Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
     }
 
-    fn restored_header(&self, header: &[u8]) -> SqlResult<Bytes> {
-        let mut header = Header::decode(header)?;
-        let grants = header.rights.grants.iter_mut().flatten();
-        let roles = grants.flat_map(|grant| [&mut grant.grantee, &mut grant.grantor]);
-        for role in roles.chain([&mut header.rights.owner]) {
-            *role = self.rewriter.mapped(*role);
-        }
-        header.writer = self.mark.unwrap_or(header.writer);
-        Ok(header.encode())
-    }
-
     /// Converts the source's next page. Drops the keys of dropped and unfinished indexes.
     pub(crate) fn convert(
         &mut self,
@@ -208,7 +197,9 @@ impl<'t> Rekeyer<'t> {
                 new_key.clone_from(target);
                 new_key.extend_from_slice(suffix);
                 match has_headers {
-                    true => emit(&new_key, &self.restored_header(value)?)?,
+                    true => {
+                        emit(&new_key, &restored(Header::decode(value)?, self.rewriter, self.mark))?
+                    }
                     false => emit(&new_key, value)?,
                 }
                 continue;

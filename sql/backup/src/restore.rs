@@ -124,6 +124,5 @@ pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResul
             }
         }
     }
-    Box::pin(large_objects::remove_headers(state, plan)).await?;
-    Box::pin(large_objects::remove_chunks(state, plan)).await
+    Box::pin(large_objects::remove(state, plan)).await
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::system::LARGE_OBJECT_HEADERS;
+use sql_exec::large_object;
 use sql_rows::{OrSql, row};
 use sql_schema::division::{self, Cut, Helper, Part, Team, Totals, Work, Worker};
 use sql_schema::store::roles_now;
@@ -17,6 +19,7 @@ use txn::db::TxnOptions;
 use txn::ingest::{Existing, IngestError, IngestOptions};
 use txn::rows::Rows;
 
+use crate::large_objects;
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
 use crate::repository::{JOB_RETRIES, STATEMENT_RETRIES, tuning};
@@ -64,11 +67,16 @@ impl Loader<'_> {
         for (table, _) in self.placement.tables() {
             // One scan of a database is faster than a scan of each small table.
             ranges.push(match self.plan.tables.is_empty() {
-                true => row::prefix_span(&row::database_prefix(table.database)),
+                true => {
+                    let objects = large_object::span(table.database, LARGE_OBJECT_HEADERS, None);
+                    objects.end..row::prefix_span(&row::database_prefix(table.database)).end
+                }
                 false => row::table_span(table.place()),
             });
         }
-        for database in self.plan.databases.iter().filter(|it| !it.large_object_roles.is_empty()) {
+        for database in
+            self.plan.databases.iter().filter(|it| large_objects::ingests(self.plan, it))
+        {
             ranges.push(row::prefix_span(&row::database_prefix(DatabaseId(database.source))));
         }
         spans::merged(ranges)
@@ -212,6 +220,7 @@ pub(crate) async fn transfer(
     if let Some(helper) = helper {
         return helper.run(&mut loader).await;
     }
+    Box::pin(large_objects::write(state, plan, &source, &placement.rewriter)).await?;
     let all = loader.spans();
     while !state.job.progress.is_through {
         let remaining = spans::resumed(&all, state.job.progress.next.as_ref());

@@ -331,11 +331,16 @@ impl<'e> JobState<'e> {
     /// Begins a checkpoint. Fails if an earlier one with an unknown outcome has committed since.
     pub(crate) async fn begin_checkpoint(&self) -> SqlResult<Txn> {
         let mut txn = self.engine.db.begin(TxnOptions::default());
-        let stored = jobs::lock(&mut txn, self.job.key()).await.or_sql()?;
+        self.lock_job(&mut txn).await?;
+        Ok(txn)
+    }
+
+    /// Makes a transaction that has already begun a checkpoint.
+    pub(crate) async fn lock_job(&self, txn: &mut Txn) -> SqlResult<()> {
+        let stored = jobs::lock(txn, self.job.key()).await.or_sql()?;
         let is_current =
             |job: &Job| job.progress == self.job.progress && job.status == self.job.status;
-        self.check_runner(stored.filter(is_current).as_ref())?;
-        Ok(txn)
+        self.check_runner(stored.filter(is_current).as_ref())
     }
 
     /// Records that `rows` more are done, and where to resume. `None` means that nothing is left.

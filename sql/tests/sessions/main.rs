@@ -64,6 +64,7 @@ mod pushdown;
 mod renames;
 mod replication;
 mod reported_version;
+mod restored_objects;
 mod roles;
 mod row_addresses;
 mod schedules;
