@@ -34,6 +34,7 @@ mod sequences;
 mod large_objects;
 mod past_copy;
 mod plain_oids;
+mod recomputation;
 
 mod rekey;
 mod roles;

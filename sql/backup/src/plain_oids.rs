@@ -10,7 +10,6 @@ use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::large_object::{last_number, span};
 use sql_parse::mentions_column;
-use sql_statement::generation::Generation;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 
@@ -29,12 +28,7 @@ fn is_pinned(table: &TableDescriptor, column: &ColumnDescriptor) -> bool {
         })
     });
     let is_key = table.primary().is_some_and(|it| it.key.iter().any(|(id, _)| *id == column.id));
-    chooses_partition
-        || is_key && table.indexes.iter().any(|index| index.method.is_vector())
-        || table.columns.iter().enumerate().any(|(at, other)| {
-            table.generation(other).is_some_and(|text| mentions_column(&text, &column.name))
-                && Generation::of(table, at).is_none()
-        })
+    chooses_partition || is_key && table.indexes.iter().any(|index| index.method.is_vector())
 }
 
 /// Records the decision in a plan that has its IDs. Returns the message that reports it.
@@ -55,7 +49,7 @@ pub(crate) async fn prepare(
         if let Some(column) = plain.find(|column| is_pinned(table, column)) {
             let text = "columns of type oid keep the OIDs of the template's objects";
             return Ok(Some(warning(text).detail(format!(
-                "A partition key, index or generated column depends on column \"{}\" of table \"{}\".",
+                "A partition key or vector index depends on column \"{}\" of table \"{}\".",
                 column.name, table.name
             ))));
         }

@@ -15,6 +15,7 @@ use txn::version::Gate;
 
 use crate::errors::{listed, notice, refused};
 use crate::placement::{Placement, read_image};
+use crate::recomputation::{self, Recomputations};
 use crate::repository::JOB_RETRIES;
 use crate::restore_rows::source;
 use crate::source::Source;
@@ -26,6 +27,7 @@ pub(crate) struct Preview {
     /// The number of tables, partitions and materialized views.
     pub(crate) tables: usize,
     pub(crate) notices: Vec<SqlError>,
+    pub(crate) later: Recomputations,
 }
 
 /// Checks that the plan can be published, and allocates its IDs.
@@ -54,7 +56,8 @@ pub(crate) async fn prepare(
         }
     }
     let notices = Box::pin(placement.check_regions(db, &mut txn, plan)).await?;
-    let mut preview = Preview { tables: placement.tables().len(), notices };
+    let mut preview =
+        Preview { tables: placement.tables().len(), notices, later: Recomputations::default() };
     for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
         preview
             .notices
@@ -74,6 +77,8 @@ pub(crate) async fn prepare(
         None => cx.open.catalog.allocate(count).await?,
     };
     preview.notices.extend(Box::pin(plain_oids::prepare(source, &placement.tables(), plan)).await?);
+    preview.notices.extend(recomputation::partition_warnings(&placement.tables()));
+    preview.later = Recomputations::of(plan, &placement.tables());
     Ok(preview)
 }
 
@@ -102,6 +107,7 @@ pub(crate) async fn complete(
         .await?;
     }
     Box::pin(placement.publish(&mut cx.open.txn, state.engine.now())).await?;
+    recomputation::create_jobs(cx, &state.job, plan, &placement.tables())?;
     Box::pin(placement.publish_regions(&state.engine.db, &mut cx.open.txn, plan)).await
 }
 

@@ -96,6 +96,9 @@ pub enum Task {
     /// Migrates the rows to the table's new schema.
     #[prost(message, tag = "24")]
     Transition(Alteration),
+    /// Computes columns again after a restore. It exists from cluster version 4 on.
+    #[prost(message, tag = "25")]
+    Recompute(Recomputation),
     /// Backs up, restores or copies data (`sql_backup`). Holds the statement's name. The job's table
     /// ID is zero.
     #[prost(string, tag = "30")]
@@ -103,6 +106,14 @@ pub enum Task {
     /// Runs a schedule once. The job's table ID is zero.
     #[prost(message, tag = "40")]
     Scheduled(ScheduledRun),
+}
+
+/// The generated columns and index expressions whose inputs a restore has changed.
+#[derive(Clone, PartialEq, Message)]
+pub struct Recomputation {
+    /// The IDs of their columns.
+    #[prost(uint32, repeated, tag = "1")]
+    pub columns: Vec<u32>,
 }
 
 /// The state of one run of a schedule.
@@ -177,7 +188,7 @@ pub struct Job {
     #[prost(uint32, tag = "3")]
     pub table: u32,
     /// `None` for a task unknown to this build, which leaves it to other nodes.
-    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 30, 40")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 25, 30, 40")]
     pub task: Option<Task>,
     /// The job added the constraint and drops it on failure.
     #[prost(bool, tag = "4")]

@@ -61,6 +61,7 @@ mod procedural;
 mod programs;
 mod publications;
 mod pushdown;
+mod recomputation;
 mod renames;
 mod replication;
 mod reported_version;

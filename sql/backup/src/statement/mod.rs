@@ -21,6 +21,7 @@ use txn::version::Gate;
 use crate::errors::{invalid, refused, warning};
 use crate::maintenance;
 use crate::manifest::{Header, Manifest, manifest_path};
+pub use crate::recomputation::Recomputations;
 use crate::repository::{Repository, STATEMENT_RETRIES};
 use crate::state::{Access, JobState, Plan};
 pub use restore::start_copy;
@@ -68,6 +69,7 @@ enum Work {
         at: Timestamp,
         targets: String,
         tables: usize,
+        later: Recomputations,
     },
 }
 
@@ -120,7 +122,8 @@ impl<'c> Execution<'c> {
             (_, Some((id, ..))) if command.option("detached").is_some() => {
                 return Ok(vec![vec![Datum::Int8((*id).into())]]);
             }
-            (_, Some((id, Work::Restore { backup, at, targets, tables }))) => {
+            (_, Some((id, Work::Restore { backup, at, targets, tables, later }))) => {
+                notices.extend(later.wait(engine).await);
                 // The restore has succeeded, so a failure to read its count must not be an error.
                 let ended = jobs::read(&engine.db, JobKey { table: TableId(0), id: *id }).await;
                 let entries = ended.ok().flatten().map(|job| job.progress.rows.cast_signed());

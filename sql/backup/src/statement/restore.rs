@@ -17,19 +17,21 @@ use super::choice::choose;
 use super::{Execution, Work, check_gate, create_job, database_of};
 use crate::errors::{invalid, refused};
 use crate::manifest::{Scope, TableName};
+use crate::recomputation::Recomputations;
 use crate::restore::{Preview, prepare};
 use crate::selection::{self, MAX_NAME_BYTES};
 use crate::source::{Source, snapshot_time};
 use crate::state::{Access, CopyOptions, DatabasePlan, Plan, RestorePlan};
 
 /// Creates the job that copies `template` to the database `new`, which the caller has checked.
+/// Returns the notices, and the further jobs to await after the commit.
 #[txn::boxed]
 pub async fn start_copy(
     cx: &mut StatementContext<'_>,
     new: Database,
     template: &Database,
     as_of: Option<Timestamp>,
-) -> SqlResult<Vec<SqlError>> {
+) -> SqlResult<(Vec<SqlError>, Recomputations)> {
     let engine = cx.session.engine;
     cx.current_role = cx.current_role().await?;
 
@@ -54,10 +56,10 @@ pub async fn start_copy(
         resumes_schedules: as_of.is_none(),
         ..RestorePlan::default()
     };
-    let notices = Box::pin(prepare(cx, &source, &mut plan)).await?.notices;
+    let Preview { notices, later, .. } = Box::pin(prepare(cx, &source, &mut plan)).await?;
     let plan = Plan { restore: Some(plan), ..Plan::default() };
     create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
-    Ok(notices)
+    Ok((notices, later))
 }
 
 pub(super) async fn start(
@@ -79,7 +81,7 @@ pub(super) async fn start(
     repository.check_chain(&header.id).await?;
     let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
     let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
-    let Preview { tables, notices } = Box::pin(prepare(cx, &source, &mut plan)).await?;
+    let Preview { tables, notices, later } = Box::pin(prepare(cx, &source, &mut plan)).await?;
     execution.notices.extend(notices);
     let subject =
         format!("{} FROM {} IN {}", scope.describe(), header.id, execution.repository.name);
@@ -88,7 +90,7 @@ pub(super) async fn start(
     let is_detached = command.option("detached").is_some();
     let job = create_job(cx, ("RESTORE", subject), plan, access, is_detached).await?;
     let targets = scope.describe();
-    execution.job = Some((job, Work::Restore { backup: header.id, at, targets, tables }));
+    execution.job = Some((job, Work::Restore { backup: header.id, at, targets, tables, later }));
     Ok(())
 }
 

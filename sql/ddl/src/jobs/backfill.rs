@@ -50,13 +50,14 @@ use crate::change::Table;
 use crate::columns::column;
 use crate::computed::computed;
 use crate::rows::{self, contains_null, duplicated, violated};
-use crate::table::{foreign_key, index};
+use crate::table::{foreign_key, index, recompute};
 use crate::{index_values, ingestion};
 
 /// Returns the error for a job whose target was dropped.
 fn gone(job: &Job) -> SqlError {
     let text = match job.task {
         Some(Task::Index(_)) => "the index was dropped while it was being built",
+        Some(Task::Recompute(_)) => "the table was dropped",
         Some(Task::Column(_)) => "the job was begun by an earlier build: run its statement again",
         Some(Task::Transition(_)) => "the table was dropped while it was being altered",
         _ => "the constraint was dropped while it was being validated",
@@ -382,6 +383,9 @@ async fn publish_result(cx: &mut DataEditor<'_>, job: &Job) -> SqlResult<()> {
     let old = change_for(cx, job).await?.ok_or_else(|| gone(job))?;
     if let Some(Task::Transition(left)) = &job.task {
         return Box::pin(transition::complete_transition(cx, &old, &left.text)).await;
+    }
+    if let Some(Task::Recompute(work)) = &job.task {
+        return Box::pin(recompute::recompute(cx, &old, &work.columns)).await;
     }
     let mut table = (*old).clone();
     match (building_of(job, &old), constraint_of(job, &old)) {

@@ -161,6 +161,25 @@ pub(super) async fn set_expression(
     foreign_key::check_keys_with(cx, old.id, name).await
 }
 
+/// Computes generated columns again, from the expressions that they have.
+pub(super) async fn regenerate(
+    cx: &mut DataEditor<'_>,
+    old: &Table,
+    columns: &[&ColumnDescriptor],
+) -> SqlResult<()> {
+    let mut conversions = Vec::new();
+    for ColumnDescriptor { name, ty, generated, .. } in columns.iter().copied() {
+        let using = generated.clone();
+        conversions.push(Conversion { name, ty: *ty, using, is_generation: true });
+    }
+    conversions.retain(|conversion| conversion.using.is_some());
+    convert_table(cx, old, &conversions).await?;
+    for conversion in &conversions {
+        foreign_key::check_keys_with(cx, old.id, conversion.name).await?;
+    }
+    Ok(())
+}
+
 /// Checks a type change. Returns the new value over the old row, and its relation to the old.
 async fn converted_value(
     cx: &mut CatalogEditor<'_>,

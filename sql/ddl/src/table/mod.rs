@@ -27,6 +27,7 @@ mod only;
 mod partition;
 pub(crate) mod policy;
 pub(crate) mod propagate;
+pub(crate) mod recompute;
 mod reindex;
 mod sequence;
 mod split_at;

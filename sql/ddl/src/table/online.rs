@@ -97,7 +97,9 @@ pub(super) async fn check_no_validation(
         return Ok(());
     }
     let all = jobs::of_table(&mut cx.open.txn, table).await?;
-    let Some(job) = all.iter().find(|job| !matches!(job.task, Some(Task::Index(_)))) else {
+    let Some(job) =
+        all.iter().find(|it| !matches!(it.task, Some(Task::Index(_) | Task::Recompute(_))))
+    else {
         return Ok(());
     };
     let text = match job.task {

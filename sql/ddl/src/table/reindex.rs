@@ -200,7 +200,7 @@ async fn with_partitions(
     Ok(found)
 }
 
-async fn reindex(
+pub(super) async fn reindex(
     cx: &mut DataEditor<'_>,
     table: &Table,
     indexes: &[u32],

@@ -69,8 +69,11 @@ pub(in crate::session) async fn copy_database(
     let mut cx = session.statement_context()?;
     let (new, template, mut notices) =
         sql_ddl::prepare_copy(&mut cx.editor(), create, as_of.is_some()).await?;
-    notices.extend(start_copy(&mut cx, new, &template, as_of).await?);
+    let (more, later) = start_copy(&mut cx, new, &template, as_of).await?;
+    notices.extend(more);
     notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
     Box::pin(session.commit(sink)).await?;
+    let warnings = later.wait(&session.engine).await;
+    warnings.into_iter().try_for_each(|warning| session.notify(warning, sink))?;
     Ok(NAME.to_owned())
 }

@@ -83,6 +83,7 @@ pub(super) fn doing(job: &Job) -> Option<&'static str> {
         Some(Task::Transfer(_)) if job.progress.is_through => "publishing",
         Some(Task::Transfer(_)) => "copying data",
         Some(Task::Scheduled(_)) => "executing",
+        Some(Task::Recompute(_)) => "rewriting rows",
         _ if job.progress.is_through => "waiting for transactions that use the table",
         Some(Task::Index(_)) => "populating index",
         _ if job.writes() => "rewriting rows",
