@@ -27,6 +27,10 @@ WITH RECURSIVE expression (relation, owner, tree, is_planned) AS (
 SELECT relation, bool_or(is_planned)
 FROM code, regexp_matches(tree, 'funcid (\d+)', 'g') found, pg_proc p JOIN pg_language l ON l.oid = prolang
 WHERE p.oid = found[1]::oid
-    AND (provolatile = 'v' OR p.oid >= 16384 AND lanname NOT IN ('c', 'internal'))
-    AND NOT (pg_has_role(owner, current_user, 'MEMBER') AND pg_has_role(proowner, current_user, 'MEMBER'))
+    AND (provolatile = 'v' OR p.oid >= 16384 AND lanname NOT IN ('c', 'internal')
+        -- These stable functions read a view, check a domain or call a cast that their arguments name.
+        OR provolatile = 's' AND (proname ~ '_to_xml|^(domain|record|array|range|multirange)_(in|recv)$|_(populate|to)_record'
+            OR proname ~ 'json' AND tree ~ 'type(id)? \d{5}' AND EXISTS (SELECT FROM pg_cast
+                WHERE oid >= 16384 AND castfunc <> 0 AND casttarget IN ('json'::regtype, 'jsonb'::regtype))))
+    AND NOT (pg_has_role(owner, session_user, 'MEMBER') AND pg_has_role(proowner, session_user, 'MEMBER'))
 GROUP BY relation

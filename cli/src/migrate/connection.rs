@@ -117,6 +117,11 @@ impl Endpoint {
         client.enable_keepalive()?;
         let mut connection = Connection { name: self.name, client, warnings: Vec::new() };
         connection.run(SETTINGS).await?;
+        if connection.is_source() {
+            // An owner's restricted code can leave temporary types behind. Unless the path names
+            // `pg_temp`, they hide the built-in ones, and their checks run with the session's rights.
+            connection.run("SET search_path = pg_catalog, pg_temp").await?;
+        }
         connection.run(OPTIONAL_SETTINGS).await?;
         Ok(connection)
     }

@@ -145,7 +145,13 @@ async fn while_paused(
     migration: &mut Migration<'_>,
     follower: &mut Follower,
 ) -> anyhow::Result<()> {
-    read_only::impose(&mut migration.source, &migration.state.attempt()).await?;
+    let Migration { source, state, .. } = migration;
+    let freezes =
+        state.has_fallback && fallback::writes_as_superuser(source, &state.name()).await?;
+    read_only::impose(source, &state.attempt(), freezes).await?;
+    if freezes {
+        fallback::check_frozen(source).await?;
+    }
     drain(migration, follower).await?;
     copy_unlogged(migration).await?;
     let Migration { source, target, tables, .. } = migration;

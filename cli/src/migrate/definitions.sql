@@ -34,7 +34,7 @@ WITH spaces AS (
     UNION ALL SELECT tableoid, oid, x::text FROM pg_ts_dict x WHERE oid >= 16384
     UNION ALL SELECT 'pg_ts_config'::regclass, mapcfg, x::text FROM pg_ts_config_map x WHERE mapcfg >= 16384
     UNION ALL SELECT tableoid, oid, x::text FROM pg_extension x
-    UNION ALL SELECT tableoid, oid, x::text FROM pg_event_trigger x
+    UNION ALL SELECT tableoid, oid, x::text FROM pg_event_trigger x WHERE evtname <> 'meridian_read_only'
     UNION ALL SELECT tableoid, oid, x::text FROM pg_default_acl x
     -- A table that leaves the publication for a moment loses changes.
     UNION ALL SELECT tableoid, oid, (x, x.xmin)::text FROM pg_publication x WHERE pubname = '$PUBLICATION'

@@ -109,7 +109,7 @@ pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
 
 async fn copy_back(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
-    read_only::impose(target, &state.attempt()).await?;
+    read_only::impose(target, &state.attempt(), false).await?;
     ensure_same_columns(source, target).await?;
     if state.has_fallback {
         fallback::drain(target, &state.name()).await?;

@@ -6,13 +6,16 @@ use anyhow::{Context, anyhow, ensure};
 
 use super::connection::{Connection, sqlstate};
 use super::findings::Findings;
-use super::slot;
-use super::tables::{Table, names};
+use super::tables::{self, Table, names};
 use super::text::{literal, quote};
+use super::{read_only, slot};
 use crate::client::Config;
 
 /// How long the subscription may stand still before switching back fails.
 const STALL: Duration = Duration::from_secs(30);
+
+/// Ends each remedy.
+const WITHOUT: &str = "or migrate without --fallback";
 
 /// Lists what would keep the subscription from starting or from applying a change.
 pub(super) async fn check(
@@ -21,14 +24,13 @@ pub(super) async fn check(
     tables: &[Table],
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
-    let without = "or migrate without --fallback";
     target.run("BEGIN").await?;
     let probe = "CREATE PUBLICATION meridian_migrate_probe; \
         SELECT pg_current_wal_lsn(), 'pg_create_logical_replication_slot'::regproc";
     if let Some(error) = target.attempt(probe).await? {
         findings.refuse(
             format!("--fallback needs publications and slots in the target: {}.", error.message),
-            format!("Upgrade Meridian and finalize the upgrade, {without}."),
+            format!("Upgrade Meridian and finalize the upgrade, {WITHOUT}."),
         );
     }
     target.run("ROLLBACK").await?;
@@ -37,28 +39,11 @@ pub(super) async fn check(
     if !source.holds(is_able).await? {
         findings.refuse(
             "--fallback needs a superuser of the source, and a logical replication worker.",
-            format!("Change --from or raise max_logical_replication_workers, {without}."),
+            format!("Change --from or raise max_logical_replication_workers, {WITHOUT}."),
         );
     }
-    let sql = "SELECT quote_ident(tgname), tgrelid::regclass FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
-    for [trigger, table] in source.rows(sql).await? {
-        findings.refuse(
-            format!("Trigger {trigger} on {table} would fire again for changes from Meridian."),
-            format!("Run ALTER TABLE {table} ENABLE TRIGGER {trigger}, {without}."),
-        );
-    }
-    if !applies_as_owners(source).await? {
-        for table in tables.iter().filter(|table| table.is_logged && table.has_code) {
-            findings.refuse(
-                format!(
-                    "The source would write {} as a superuser, and so run another role's code in \
-                     its constraints, indexes, domains or generated columns.",
-                    table.name
-                ),
-                format!("Review that code and give it and the table to a superuser, {without}."),
-            );
-        }
-    }
+    let as_superuser = !applies_as_owners(source).await?;
+    check_code(source, tables, as_superuser, findings).await?;
     for table in tables.iter().filter(|table| table.is_logged && table.key.is_empty()) {
         // A subscriber finds such rows by comparing all their columns.
         let columns = names(table.all_columns());
@@ -78,10 +63,63 @@ pub(super) async fn check(
                      usable key, and a column that is generated or has no equality.",
                     table.name
                 ),
-                format!("Give it a primary key of ordinary columns, {without}."),
+                format!("Give it a primary key of ordinary columns, {WITHOUT}."),
             );
         }
     }
+    Ok(())
+}
+
+/// Lists the code that the subscription must not run.
+async fn check_code(
+    source: &mut Connection,
+    tables: &[Table],
+    as_superuser: bool,
+    findings: &mut Findings,
+) -> anyhow::Result<()> {
+    let sql = "SELECT quote_ident(tgname), tgrelid::regclass FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
+    for [trigger, table] in source.rows(sql).await? {
+        findings.refuse(
+            format!("Trigger {trigger} on {table} would fire again for changes from Meridian."),
+            format!("Run ALTER TABLE {table} ENABLE TRIGGER {trigger}, {WITHOUT}."),
+        );
+    }
+    for table in tables.iter().filter(|table| as_superuser && table.is_logged && table.has_code) {
+        findings.refuse(
+            format!(
+                "The source would write {} as a superuser, and so run another role's code in \
+                 its constraints, indexes, domains or generated columns.",
+                table.name
+            ),
+            format!("Review that code and give it and the table to a superuser, {WITHOUT}."),
+        );
+    }
+    Ok(())
+}
+
+/// Returns whether the subscription that [`prepare`] has created writes with a superuser's rights.
+pub(super) async fn writes_as_superuser(
+    source: &mut Connection,
+    name: &str,
+) -> anyhow::Result<bool> {
+    let option = format!("subrunasowner FROM pg_subscription WHERE subname = '{name}'");
+    Ok(slot::version(source).await? < 160_000 || source.holds(&option).await?)
+}
+
+/// Repeats the check for code once the schema is frozen, so that it holds until the fallback ends.
+pub(super) async fn check_frozen(source: &mut Connection) -> anyhow::Result<()> {
+    let mut findings = Findings::default();
+    let sql =
+        "SELECT quote_literal(gid) FROM pg_prepared_xacts WHERE database = current_database()";
+    for gid in source.column(sql).await? {
+        findings.refuse(
+            format!("The prepared transaction {gid} could still add code to the source."),
+            "Run COMMIT PREPARED or ROLLBACK PREPARED, and repeat the command.",
+        );
+    }
+    let tables = tables::read(source).await?;
+    check_code(source, &tables, true, &mut findings).await?;
+    ensure!(!findings.has_refusals(), "--fallback is not possible:\n{}", findings.report());
     Ok(())
 }
 
@@ -141,7 +179,7 @@ pub(super) async fn prepare(
     let quiet = "SET log_statement = none; SET log_min_error_statement = panic; \
         SET log_min_duration_statement = -1; SET log_min_duration_sample = -1";
     source.run(quiet).await?;
-    // This option means the subscription's owner. `check` has found no other role's code.
+    // This option means the subscription's owner. `check_frozen` excludes other roles' code.
     let needs_option =
         slot::version(source).await? >= 160_000 && !applies_as_owners(source).await?;
     let as_owner = if needs_option { ", run_as_owner = true" } else { "" };
@@ -202,6 +240,9 @@ pub(super) async fn remove(
         source.run(&format!("ALTER SUBSCRIPTION {name} DISABLE")).await?;
         source.run(&format!("ALTER SUBSCRIPTION {name} SET (slot_name = NONE)")).await?;
         source.run(&format!("DROP SUBSCRIPTION {name}")).await?;
+    }
+    if read_only::marker(source).await?.is_some_and(|marker| marker.starts_with(name)) {
+        read_only::thaw(source).await?;
     }
     slot::remove(target, name).await?;
     if target.holds(&format!("EXISTS (SELECT FROM pg_roles WHERE rolname = '{name}')")).await? {

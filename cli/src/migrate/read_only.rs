@@ -2,6 +2,8 @@
 //!
 //! New sessions are read-only by default, and existing ones are ended. Since a session can override
 //! that default, each table also gets a trigger that rejects writes. Replicated changes do not fire it.
+//!
+//! PostgreSQL's schema can also be *frozen*: an event trigger then rejects the DDL of plain roles.
 
 use std::time::{Duration, Instant};
 
@@ -23,8 +25,37 @@ const SETTING: &str = "default_transaction_read_only";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Returns once no transaction can commit a write to a table any more.
-pub(super) async fn impose(server: &mut Connection, attempt: &str) -> anyhow::Result<()> {
+/// Returns the statements that freeze the schema. The trigger fires when a command starts, because
+/// CREATE INDEX CONCURRENTLY commits before it ends.
+fn freezing() -> String {
+    format!(
+        "CREATE FUNCTION {SCHEMA}.reject_ddl() RETURNS event_trigger LANGUAGE plpgsql \
+         SET search_path = pg_catalog, pg_temp AS $$ BEGIN \
+         IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = current_user AND rolsuper) THEN \
+         RAISE 'only a superuser can change the schema while this database follows Meridian' \
+         USING ERRCODE = '42501', HINT = 'meridian migrate --switch-back or --finish ends that.'; \
+         END IF; END $$; \
+         CREATE EVENT TRIGGER {SCHEMA} ON ddl_command_start EXECUTE FUNCTION {SCHEMA}.reject_ddl(); \
+         ALTER EVENT TRIGGER {SCHEMA} ENABLE ALWAYS"
+    )
+}
+
+pub(super) async fn is_frozen(source: &mut Connection) -> anyhow::Result<bool> {
+    source.holds(&format!("EXISTS (SELECT FROM pg_event_trigger WHERE evtname = '{SCHEMA}')")).await
+}
+
+/// Lets plain roles change the schema again. Writes stay stopped.
+pub(super) async fn thaw(source: &mut Connection) -> anyhow::Result<()> {
+    source.run(&format!("DROP EVENT TRIGGER IF EXISTS {SCHEMA}")).await
+}
+
+/// Returns once no transaction can commit a write to a table any more. If it `freezes`, no session
+/// can commit a plain role's DDL either.
+pub(super) async fn impose(
+    server: &mut Connection,
+    attempt: &str,
+    freezes: bool,
+) -> anyhow::Result<()> {
     let sql = format!(
         "SELECT split_part(assignment, '=', 2) \
          FROM (SELECT unnest(setconfig) FROM pg_db_role_setting WHERE setrole = 0 AND setdatabase = \
@@ -36,9 +67,10 @@ pub(super) async fn impose(server: &mut Connection, attempt: &str) -> anyhow::Re
         "{LOCK}; CREATE SCHEMA {SCHEMA}; COMMENT ON SCHEMA {SCHEMA} IS {}; \
          CREATE FUNCTION {SCHEMA}.reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
          RAISE 'meridian migrate has stopped the writes of this database' USING ERRCODE = '25006'; \
-         END $$; ALTER DATABASE {} SET {SETTING} = on",
+         END $$; ALTER DATABASE {} SET {SETTING} = on; {}",
         literal(&format!("{attempt} {earlier}")),
-        quote(server.database())
+        quote(server.database()),
+        if freezes { freezing() } else { String::new() }
     );
     server.run(&sql).await?;
     let sql = format!(
@@ -97,12 +129,14 @@ async fn run_alone(server: &mut Connection, sql: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Only a superuser can end a superuser's session. The triggers stop those that remain.
+/// Only a superuser can end a superuser's session. The triggers stop those that remain. Any session
+/// can take the command's name, so that spares only the roles that could run a migration.
 async fn end_sessions(server: &mut Connection) -> anyhow::Result<()> {
     let sql = format!(
         "SELECT pid, pg_terminate_backend(pid) FROM pg_stat_activity \
          JOIN pg_roles ON rolname = usename \
-         WHERE datname = current_database() AND application_name <> '{APPLICATION}' \
+         WHERE datname = current_database() \
+         AND NOT (application_name = '{APPLICATION}' AND (rolsuper OR rolreplication OR usename = session_user)) \
          AND coalesce(backend_type, '') IN ('client backend', '') \
          AND (NOT rolsuper OR current_setting('is_superuser') = 'on') \
          AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL)"

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Context, ensure};
 
-use super::as_owner::{self, STAGE};
+use super::as_owner::{self, STAGE, VIEW};
 use super::batch::{CHUNK_BYTES, KEYS_AT_ONCE};
 use super::connection::Connection;
 use super::progress::Progress;
@@ -44,7 +44,7 @@ pub(super) async fn copy_back(
          INSERT INTO {0} {columns} OVERRIDING SYSTEM VALUE SELECT {values} FROM {STAGE}",
         table.name
     );
-    let outcome = as_owner::run(source, table, &sql).await;
+    let outcome = as_owner::write(source, table, &sql).await;
     outcome.with_context(|| format!("cannot write {} as its owner", table.shown()))?;
     as_owner::end(source).await
 }
@@ -128,9 +128,9 @@ async fn checksum(
     conditions: Option<&[String]>,
     mut progress: Option<Progress>,
 ) -> anyhow::Result<Checksum> {
-    // Only a query can read generated columns. Giving its owner access would lock the table throughout.
-    let cannot_scan =
-        table.is_hidden_from_owner || table.has_planned_code && table.plain_owner.is_none();
+    // Only a query can read generated columns. Planning it must not lend an owner's rights to another
+    // role's function if that owner has all of the migration's.
+    let cannot_scan = table.has_planned_code && !table.has_plain_owner;
     let is_plain = conditions.is_none() && (cannot_scan || table.generated.is_empty());
     let columns: Vec<&Column> =
         if is_plain { table.columns.iter().collect() } else { table.all_columns().collect() };
@@ -139,30 +139,28 @@ async fn checksum(
         numbers.clear();
     }
     let all = format!("SELECT {} FROM ONLY {}", names(columns.iter().copied()), table.name);
-    let queries: Vec<_> = match conditions {
+    let queries = |all: &str| match conditions {
         Some(conditions) => conditions.iter().map(|it| format!("{all} WHERE {it}")).collect(),
-        None => vec![all],
+        None => vec![all.to_owned()],
     };
     let is_staged = server.is_source() && !is_plain && table.may_plan_code();
     let mut checksum = Checksum::default();
     if is_staged && conditions.is_none() {
-        as_owner::scan(server, table, &queries[0], |line| checksum.add(line, &numbers)).await?;
+        as_owner::scan(server, table, &all, |line| checksum.add(line, &numbers)).await?;
         return Ok(checksum);
     }
     let statements = if is_staged {
         server.run("BEGIN").await?;
-        if let (Some(owner), true) = (&table.plain_owner, table.is_hidden_from_owner) {
-            server.run(&format!("GRANT SELECT ON {} TO {owner}", table.name)).await?;
-        }
         let typed = list(columns.iter().map(|it| format!("{} {}", quote(&it.name), it.type_name)));
         as_owner::begin(server, &typed).await?;
-        let fill: Vec<_> = queries.iter().map(|it| format!("INSERT INTO {STAGE} {it}")).collect();
+        as_owner::bind(server, &all, &[table.oid]).await?;
+        let fill = queries(&format!("INSERT INTO {STAGE} SELECT * FROM {VIEW}"));
         as_owner::run(server, table, &fill.join("; ")).await?;
         vec![format!("COPY {STAGE} TO STDOUT")]
     } else if server.is_source() && is_plain {
         vec![table.copy_to_client()]
     } else {
-        queries.iter().map(|query| format!("COPY ({query}) TO STDOUT")).collect()
+        queries(&all).iter().map(|query| format!("COPY ({query}) TO STDOUT")).collect()
     };
     for statement in &statements {
         server.open_stream(statement).await?;

@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use super::connection::{Connection, Endpoint, Interruption};
 use super::tables::Table;
 use super::text::{list, literal, shown};
+use super::{as_owner, read_only};
 use crate::client::pgoutput::Lsn;
 
 pub(super) async fn version(server: &mut Connection) -> anyhow::Result<u32> {
@@ -75,17 +76,22 @@ pub(super) async fn restore_identities(
     for (oid, identity) in identities {
         let oid: u32 = oid.parse()?;
         let sql = format!(
-            "SELECT c.oid::regclass, EXISTS (SELECT FROM pg_publication JOIN pg_publication_tables \
+            "SELECT c.oid::regclass, relowner::regrole, EXISTS (SELECT FROM pg_publication JOIN pg_publication_tables \
              USING (pubname) WHERE (pubupdate OR pubdelete) AND format('%I.%I', schemaname, tablename)::regclass \
              IN (SELECT c.oid UNION SELECT pg_partition_ancestors(c.oid))) \
              FROM pg_class c WHERE c.oid = {oid} AND relreplident = 'f'"
         );
-        for [table, is_published] in source.rows(&sql).await? {
+        for [table, owner, is_published] in source.rows(&sql).await? {
             if is_published == "t" {
                 eprintln!("{} keeps REPLICA IDENTITY FULL, since it is published.", shown(&table));
                 continue;
             }
-            let sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
+            let mut sql = format!("ALTER TABLE ONLY {table} REPLICA IDENTITY {identity}");
+            // PostgreSQL evaluates the predicate of an index that the owner has given that name.
+            // While the schema is frozen, the owner can neither do that nor run the statement.
+            if identity.starts_with("USING INDEX") && !read_only::is_frozen(source).await? {
+                sql = as_owner::utility(&owner, &sql);
+            }
             source.run_politely(&sql).await?;
         }
     }

@@ -57,11 +57,10 @@ pub(super) struct Table {
     pub has_code: bool,
     /// So does planning a query of it in PostgreSQL, which folds the constants of index expressions.
     pub has_planned_code: bool,
-    /// Its owner, if that is a plain role and the migration's is a superuser. The owner can add such
-    /// code at any time.
-    pub plain_owner: Option<String>,
-    /// That owner cannot read all its rows by name.
-    pub is_hidden_from_owner: bool,
+    /// Its owner lacks some of the migration's rights, and can add such code at any time.
+    pub has_plain_owner: bool,
+    /// So does the owner of its schema, which can give its name to another table.
+    pub is_replaceable: bool,
     /// Its replica identity, if that does not identify rows.
     pub weak_identity: Option<String>,
     /// The columns that can be written.
@@ -97,7 +96,7 @@ impl Table {
 
     /// True if the source must not plan a query of it with the migration's rights.
     pub(super) fn may_plan_code(&self) -> bool {
-        self.has_planned_code || self.plain_owner.is_some()
+        self.has_planned_code || self.has_plain_owner || self.is_replaceable
     }
 
     /// Returns a condition that selects the rows with these keys.
@@ -157,15 +156,16 @@ pub(super) async fn read(source: &mut Connection) -> anyhow::Result<Vec<Table>> 
             (table.has_code, table.has_planned_code) = (true, is_planned == "t");
         }
     }
-    let sql = "SELECT oid, relowner::regrole, relrowsecurity AND relforcerowsecurity \
-        OR NOT has_table_privilege(relowner, oid, 'SELECT') \
-        OR NOT has_schema_privilege(relowner, relnamespace, 'USAGE') \
-        FROM pg_class WHERE relkind = 'r' AND current_setting('is_superuser') = 'on' \
-        AND NOT pg_has_role(relowner, current_user, 'MEMBER')";
-    for [oid, owner, is_hidden] in source.rows(sql).await? {
+    // The database's owner can set `role` for all its sessions, so `current_user` proves nothing.
+    let sql = "SELECT c.oid, NOT pg_has_role(relowner, session_user, 'MEMBER'), NOT pg_has_role( \
+        CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END, session_user, 'MEMBER') \
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, pg_database \
+        WHERE relkind = 'r' AND datname = current_database()";
+    for [oid, has_plain_owner, is_replaceable] in source.rows(sql).await? {
         let oid: u32 = oid.parse()?;
         if let Some(table) = tables.iter_mut().find(|table| table.oid == oid) {
-            (table.plain_owner, table.is_hidden_from_owner) = (Some(owner), is_hidden == "t");
+            table.has_plain_owner = has_plain_owner == "t";
+            table.is_replaceable = is_replaceable == "t";
         }
     }
     Ok(tables)

@@ -3,12 +3,13 @@
 
 use anyhow::{Context, ensure};
 
+use super::as_owner::{self, VIEW};
 use super::batch::clear;
 use super::connection::Connection;
 use super::rows;
 use super::state::State;
 use super::tables::Table;
-use super::text::{literal, shown};
+use super::text::{list, literal, shown};
 
 /// Gives each sequence of `to` the value that it has in `from`.
 pub(super) async fn copy_sequences(
@@ -17,9 +18,7 @@ pub(super) async fn copy_sequences(
 ) -> anyhow::Result<()> {
     let sql = "SELECT oid::regclass FROM pg_class WHERE relkind = 'S' AND relpersistence <> 't'";
     for names in from.column(sql).await?.chunks(200) {
-        let read = |name| format!("SELECT last_value, is_called FROM {name};");
-        let read: String = names.iter().map(read).collect();
-        let (wanted, found) = tokio::try_join!(from.rows::<2>(&read), to.rows::<2>(&read))?;
+        let (wanted, found) = tokio::try_join!(positions(from, names), positions(to, names))?;
         let mut statements = String::new();
         for ((name, wanted), found) in names.iter().zip(&wanted).zip(&found) {
             if wanted != found {
@@ -30,13 +29,33 @@ pub(super) async fn copy_sequences(
         if !statements.is_empty() {
             to.run(&statements).await?;
             ensure!(
-                to.rows::<2>(&read).await? == wanted,
+                positions(to, names).await? == wanted,
                 "a sequence of the {} is in use",
                 to.name
             );
         }
     }
     Ok(())
+}
+
+/// Returns `last_value` and `is_called` of each sequence.
+async fn positions(server: &mut Connection, names: &[String]) -> anyhow::Result<Vec<[String; 2]>> {
+    if !server.is_source() {
+        let read = |name| format!("SELECT last_value, is_called FROM {name};");
+        return server.rows(&names.iter().map(read).collect::<String>()).await;
+    }
+    // An owner can replace a sequence with a table, and planning that query would run its code.
+    let known = list(names.iter().map(|name| format!("{}::regclass", literal(name))));
+    let sql = format!("SELECT oid FROM pg_class WHERE relkind = 'S' AND oid IN ({known})");
+    let oids: Result<Vec<u32>, _> =
+        server.column(&sql).await?.iter().map(|it| it.parse()).collect();
+    let read = |(at, name)| format!("SELECT {at} AS place, last_value, is_called FROM {name}");
+    let query = Vec::from_iter(names.iter().enumerate().map(read)).join(" UNION ALL ");
+    server.run("BEGIN").await?;
+    as_owner::begin(server, "").await?;
+    as_owner::bind(server, &query, &oids?).await?;
+    let sql = format!("SELECT last_value, is_called FROM {VIEW} ORDER BY place; ROLLBACK");
+    server.rows(&sql).await
 }
 
 /// Replaces the rows of each unlogged table that differs. With a state, `to` is the target.

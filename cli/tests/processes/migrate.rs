@@ -1,5 +1,6 @@
 //! `meridian migrate` from a real PostgreSQL.
 
+mod late_code;
 pub(crate) mod postgres;
 mod proxy;
 
@@ -66,8 +67,12 @@ impl Servers {
     }
 
     fn migrate(&self, flags: &[&str]) -> Run {
+        self.migrate_from(&self.source.url, flags)
+    }
+
+    fn migrate_from(&self, from: &str, flags: &[&str]) -> Run {
         let to = format!("postgresql://root@{}/copy?sslmode=disable", self.proxy.address);
-        let mut command = meridian(&["migrate", "--from", &self.source.url, "--to", &to]);
+        let mut command = meridian(&["migrate", "--from", from, "--to", &to]);
         let (host, port) = self.node.sql.split_once(':').unwrap();
         command.args(flags).arg(format!("--fallback-connection=host={host} port={port}"));
         let log = tempfile::NamedTempFile::new().unwrap();
@@ -130,6 +135,7 @@ fn the_code_of_a_plain_role_gains_no_rights_in_either_server() {
         "in the source: membership in \"pg_read_all_data\"",
         "would write public.keyed as a superuser",
         "would write public.bare as a superuser",
+        "would write public.converted as a superuser",
     ] {
         assert!(output.contains(expected), "{output}");
     }

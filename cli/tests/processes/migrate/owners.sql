@@ -6,6 +6,14 @@ ALTER DATABASE shop SET search_path = public, pg_catalog;
 ALTER DATABASE shop SET constraint_exclusion = on;
 SET ROLE bob;
 CREATE FUNCTION probe() RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN true; END';
+-- A temporary type would hide the built-in one for the rest of the session.
+CREATE FUNCTION plant() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    IF version() NOT LIKE '%Meridian%' AND current_setting('application_name') = 'meridian migrate' THEN
+        EXECUTE 'CREATE DOMAIN pg_temp.regclass AS pg_catalog.regclass CHECK (public.probe())';
+    END IF;
+    RETURN true;
+END $$;
 CREATE FUNCTION is_positive(n int) RETURNS boolean IMMUTABLE RETURN n > 0;
 CREATE DOMAIN checked AS int CHECK (is_positive(VALUE));
 CREATE TYPE mood AS ENUM ('calm');
@@ -23,6 +31,12 @@ CREATE TABLE bare (n checked, mood mood, story text);
 CREATE TABLE parted (n checked PRIMARY KEY CHECK (probe())) PARTITION BY LIST (n);
 CREATE TABLE part PARTITION OF parted FOR VALUES IN (1);
 CREATE UNLOGGED TABLE cache (n int GENERATED ALWAYS AS IDENTITY CHECK (probe()), m checked);
+ALTER TABLE cache ADD CHECK (m = 1 OR plant());
+-- A built-in function calls this cast.
+CREATE FUNCTION as_json(mood) RETURNS json LANGUAGE sql AS 'SELECT to_json(public.probe())';
+CREATE CAST (mood AS json) WITH FUNCTION as_json;
+CREATE TABLE converted (mood mood CHECK (to_json(mood) IS NOT NULL));
+CREATE MATERIALIZED VIEW summary AS SELECT 1 AS n;
 
 CREATE TABLE derived (id int PRIMARY KEY, a text, b text GENERATED ALWAYS AS (a) STORED);
 INSERT INTO derived VALUES (1, E'\\\b\t\n\013\f\r'), (2, NULL);
