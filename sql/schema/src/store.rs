@@ -18,6 +18,7 @@ mod children;
 mod cold;
 pub mod commit_mark;
 mod dependents;
+mod drafts;
 mod epoch;
 mod fork;
 mod glance;
@@ -824,6 +825,7 @@ impl TxnCatalog {
         if self.is_changing() || !self.role_changes.named.is_empty() {
             Box::pin(self.finish_commit_marks(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
+            Box::pin(self.write_markers(txn)).await?;
             Box::pin(self.write_publications(txn)).await?;
             Box::pin(self.write_homes(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;

@@ -164,3 +164,31 @@ async fn first_publications_of_one_name_take_turns() {
     };
     assert_eq!(tokio::join!(state(&mut two, "create publication p"), commit).0, "42710");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_first_cast_or_text_search_configuration_delays_no_other() {
+    for (create, query, expected) in [
+        ("create cast (NAME as int) with inout", "select '1'::NAME::int", "1"),
+        (
+            "create text search configuration NAME (copy = simple)",
+            "select to_tsvector(c::regconfig, 'Cats') from (values ('NAME')) v (c)",
+            "'cats':1",
+        ),
+    ] {
+        for level in ["serializable", "read committed"] {
+            let (mut root, mut bob) = root_and_bob().await;
+            ok(&mut root, "create type other.x as enum ('1')").await;
+            ok(&mut bob, "create type own.x as enum ('1')").await;
+            let begin =
+                |name| format!("begin isolation level {level}; {}", create.replace("NAME", name));
+            ok(&mut bob, &format!("{}; savepoint s; rollback to s", begin("own.x"))).await;
+            assert_eq!(first(&mut bob, &query.replace("NAME", "own.x")).await, expected);
+            let other = format!("{}; commit", begin("other.x"));
+            assert_eq!(outcome(&mut root, &other, 5_000).await, "00000", "{level}: {create}");
+            ok(&mut bob, "commit").await;
+            for name in ["own.x", "other.x"] {
+                assert_eq!(first(&mut root, &query.replace("NAME", name)).await, expected);
+            }
+        }
+    }
+}

@@ -72,6 +72,9 @@ impl TxnCatalog {
     /// Returns the descriptor of this name, leased or read.
     #[txn::boxed]
     pub async fn descriptor(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
+        if let Some(marker) = self.enter_marker(schema, name) {
+            return Ok(Some(marker));
+        }
         self.complete_names();
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
         known = self.role_changes.publication_list.filter(|_| is_list(schema, name)).or(known);

@@ -8,7 +8,7 @@ use sql_rows::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
 
-use super::{TxnCatalog, find_name};
+use super::{RoleChanges, TxnCatalog, find_name};
 use crate::absent_overloads::LIFETIME;
 use crate::keys;
 
@@ -87,8 +87,9 @@ impl TxnCatalog {
             self.overloads_built_in(&table.name)
                 && (table.name != publication::DESCRIPTOR_NAME || self.created.contains(&table.id))
         });
-        // Another transaction may have created the list just now, and still be waiting.
-        let must_wait = must_wait || self.role_changes.draft_list.is_some();
+        // Another transaction may have stored its draft just now, and still be waiting.
+        let RoleChanges { draft_list, draft_markers, .. } = &self.role_changes;
+        let must_wait = must_wait || draft_list.is_some() || !draft_markers.is_empty();
         must_wait.then(|| self.leases.env().clock.sleep(LIFETIME))
     }
 }

@@ -3,8 +3,8 @@
 //! A transaction locks only the publications and names that it changes, and keeps its changes in
 //! memory. The commit merges them into the latest version under a brief schema lock.
 //!
-//! If the database has no such descriptor yet, the transaction works on an empty draft. The commit
-//! stores the draft, or merges into the descriptor that another transaction has created meanwhile.
+//! If the database has no such descriptor yet, the transaction works on an empty one (`drafts`). The
+//! commit stores that, or merges into the descriptor that another transaction has created meanwhile.
 //!
 //! Earlier releases take only the schema lock. Until `Gate::NameOrder` opens, every change
 //! therefore also takes that at once, and CREATE PUBLICATION itself writes the first descriptor.
@@ -12,17 +12,16 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::publication::{DESCRIPTOR_NAME, Publication};
-use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, Object, ObjectDefinition, TableId};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{LockStrength, Txn, TxnOptions};
+use txn::db::{LockStrength, Txn};
 use txn::version::Gate;
 
 use super::acquire::Found;
 use super::role_scope::Scope;
-use super::{SchemaLocks, TxnCatalog, Used, concurrent_change, find_name};
+use super::{SchemaLocks, TxnCatalog, Used, concurrent_change};
 use crate::level::Level;
 use crate::{codec, keys};
 
@@ -113,12 +112,8 @@ impl TxnCatalog {
         if !txn.version().is_active(Gate::NameOrder) {
             return Err(concurrent_change());
         }
-        let id = TableId(self.allocate_in(txn, self.database, 1).await?);
         let empty = ObjectDefinition::Publications(Vec::new());
-        let mut draft = Descriptor::object(id, NO_SCHEMA, DESCRIPTOR_NAME, empty);
-        (draft.database, draft.rights.own.owner) = (self.database, BOOTSTRAP_ROLE);
-        // The node's memory of absent names does not apply to this transaction any more.
-        self.has_written_names = true;
+        let draft = self.new_draft(txn, DESCRIPTOR_NAME, empty).await?;
         self.role_changes.draft_list = Some(draft.clone());
         Ok(draft)
     }
@@ -127,14 +122,9 @@ impl TxnCatalog {
     /// answer, so another role's first publication fails no transaction.
     pub(super) async fn find_list(&self, txn: &mut Txn) -> SqlResult<Option<Object>> {
         match self.peek_name(txn, NO_SCHEMA, DESCRIPTOR_NAME).await? {
-            None if !self.is_past => self.committed_list(txn).await,
+            None if !self.is_past => self.committed_unscoped(txn, DESCRIPTOR_NAME).await,
             found => Ok(found),
         }
-    }
-
-    async fn committed_list(&self, txn: &Txn) -> SqlResult<Option<Object>> {
-        let mut beside = self.begin_beside(txn, TxnOptions::default());
-        find_name(&mut beside, self.database, NO_SCHEMA, DESCRIPTOR_NAME).await
     }
 
     fn draft(&self, id: TableId) -> Option<Descriptor> {
@@ -145,7 +135,7 @@ impl TxnCatalog {
     async fn latest_publications(&self, txn: &Txn, id: TableId) -> Found {
         let committed = match self.draft(id) {
             None => self.committed_descriptor(txn, id).await?,
-            draft => match Box::pin(self.committed_list(txn)).await? {
+            draft => match Box::pin(self.committed_unscoped(txn, DESCRIPTOR_NAME)).await? {
                 Some(list) => self.committed_descriptor(txn, list.table).await?,
                 None => draft,
             },
@@ -170,15 +160,11 @@ impl TxnCatalog {
     pub(super) async fn write_publications(&mut self, txn: &mut Txn) -> SqlResult<()> {
         let Some(mut id) = self.role_changes.publication_list.take() else { return Ok(()) };
         if let Some(draft) = self.draft(id) {
-            // No publication has the empty name. Only commits take this lock, and they have stored
-            // their other writes, so they wait for no client while they hold it.
-            txn.write_through([]).await.or_sql()?;
-            let scope = Scope::Publication(self.database, String::new());
-            self.lock_scopes(txn, vec![(scope, LockStrength::Update)]).await?;
-            match self.committed_list(txn).await? {
-                Some(list) => id = list.table,
-                None => return self.store_draft(txn, &draft).await,
-            }
+            let Some(list) = self.lock_draft(txn, &draft).await? else {
+                let list = merged(&draft, &std::mem::take(&mut self.role_changes.publications));
+                return self.store_draft(txn, list).await;
+            };
+            id = list.table;
         }
         self.lock_for_commit(txn, id).await?;
         let old = self.read_committed_descriptor(txn, id).await?.ok_or_else(concurrent_change)?;
@@ -188,16 +174,5 @@ impl TxnCatalog {
             return Err(concurrent_change());
         }
         txn.put(keys::descriptor(self.database, id), codec::encode_table(&new)).or_sql()
-    }
-
-    async fn store_draft(&mut self, txn: &mut Txn, draft: &Descriptor) -> SqlResult<()> {
-        // A node that has not learned of the gate creates the list without the lock.
-        if find_name(txn, self.database, NO_SCHEMA, DESCRIPTOR_NAME).await?.is_some() {
-            return Err(concurrent_change());
-        }
-        txn.rely_on(&keys::name(self.database, NO_SCHEMA, DESCRIPTOR_NAME));
-        let list = merged(draft, &std::mem::take(&mut self.role_changes.publications));
-        self.created.insert(list.id);
-        self.write(txn, None, list)
     }
 }

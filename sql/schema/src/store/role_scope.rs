@@ -33,6 +33,8 @@ pub(super) enum Scope {
     Rules,
     /// The publication of this name, which is not part of the roles (`publications`).
     Publication(DatabaseId, String),
+    /// The right to store a database's `drafts`, which only a commit takes.
+    Drafts(DatabaseId),
 }
 
 impl Scope {
@@ -52,6 +54,7 @@ impl Scope {
             }
             Scope::Rules => (8, [0, 0], ""),
             Scope::Publication(database, name) => (9, [database.0, 0], name.as_str()),
+            Scope::Drafts(database) => (10, [database.0, 0], ""),
         };
         keys::role_lock(kind, ids, name)
     }

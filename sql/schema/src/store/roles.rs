@@ -55,6 +55,8 @@ pub struct RoleChanges {
     pub(super) publication_list: Option<TableId>,
     /// The empty list that has stood in for that descriptor, if the database had none.
     pub(super) draft_list: Option<Descriptor>,
+    /// The markers that the commit creates.
+    pub(super) draft_markers: Vec<Descriptor>,
 }
 
 /// The changes, as the difference between two versions of the descriptor.
