@@ -30,6 +30,8 @@ pub struct Shared {
     pub sequences: OwnSequences,
     /// A snapshot's timestamp, and the tables whose descriptors were found to be valid at it.
     checked: (Timestamp, Vec<TableId>),
+    /// The transaction has used a SECURITY DEFINER function that it could not call at its snapshot.
+    pub(crate) has_later_definer: bool,
     /// The row types of the tables whose triggers have fired last.
     row_types: Vec<(TableId, Loaded<CompositeType>)>,
     /// By role name, whether a schema of that name exists.

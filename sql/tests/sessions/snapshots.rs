@@ -74,12 +74,20 @@ async fn invalid_imports_are_refused() {
 async fn an_old_snapshot_shows_nothing_that_the_role_may_not_read() {
     let (grant, join) = ("grant select on secret to bob", "grant readers to bob");
     let view = "create view shown as table secret; grant select on shown to bob";
+    let function = "create function f() returns int language sql stable security definer \
+        as 'select a from secret'";
+    let closed = &*format!("{function}; revoke all on function f from public");
+    let execute = "grant execute on function f to bob";
     for (before, changes, query, expected) in [
         (grant, ["revoke select on secret from bob", "drop table secret"], "table secret", "42P01"),
         ("", ["truncate secret", grant], "table secret", "40001"),
         ("", ["truncate secret", join], "table secret", "40001"),
         ("", ["truncate secret", view], "table shown", "40001"),
         ("", ["alter table secret drop b", join], "table secret", "40001"),
+        ("", ["truncate secret", function], "select f()", "40001"),
+        (closed, ["truncate secret", execute], "select f()", "40001"),
+        (closed, ["", execute], "select f()", "00000"),
+        (function, ["truncate secret", execute], "select f()", "00000"),
         ("", ["", grant], "table secret", "00000"),
         (grant, ["truncate secret", join], "table secret", "00000"),
     ] {

@@ -9,7 +9,8 @@
 //!   40001 if the policies differ, or if it calls a function that CONTEXT-HISTORY-2 counts as
 //!   dropped.
 //! - CONTEXT-HISTORY-4. A privilege that is newer than the snapshot reaches no relation that has
-//!   been truncated or restructured since. The statement fails with 40001.
+//!   been truncated or restructured since, even through a SECURITY DEFINER function. The statement
+//!   fails with 40001.
 
 use std::collections::BTreeMap;
 
@@ -103,7 +104,7 @@ pub(super) async fn check_later_grants(
     role: u32,
     is_met: fn(&RequiredPrivilege, &Descriptor, &Authority) -> bool,
 ) -> SqlResult<()> {
-    let OpenTxn { txn, catalog, .. } = open;
+    let OpenTxn { txn, catalog, call_state, .. } = open;
     let roles = catalog.descriptor_at_snapshot(txn, ROLES).await?;
     let roles = catalog.roles_of(roles.as_ref());
     let mut was_allowed = true;
@@ -120,17 +121,32 @@ pub(super) async fn check_later_grants(
                     .privileges(&roles.schema(&old.schema), Securable::Schema)
                     .has(Privileges::USAGE)
         };
-        was_allowed &= match catalog.descriptor_at_snapshot(txn, need.table).await? {
+        let old = catalog.descriptor_at_snapshot(txn, need.table).await?;
+        if let Some(oid) = need.routine
+            && catalog
+                .known_by_id(need.table)
+                .and_then(|it| it.routine(oid))
+                .is_some_and(|it| it.is_definer())
+            && !old.as_ref().is_some_and(|old| {
+                old.routine(oid).is_some() && may_name(old) && is_met(need, old, &then)
+            })
+        {
+            // Its statements need only its owner's privileges, which may be older.
+            call_state.lock().has_later_definer = true;
+        }
+        was_allowed &= match old {
             Some(old) => may_name(&old) && is_met(need, &old, &then),
             // A newer table has no rows in the snapshot, but a newer view may show some.
             None => catalog.known_by_id(need.table).is_none_or(|it| it.view().is_none()),
         };
     }
-    if was_allowed {
-        return Ok(());
-    }
+    if was_allowed { Ok(()) } else { check_not_replaced(open, plan).await }
+}
+
+/// Fails with 40001 if a relation of the plan has been truncated or restructured since the snapshot.
+pub(super) async fn check_not_replaced(open: &mut OpenTxn, plan: &Plan) -> SqlResult<()> {
     for (id, _) in &plan.tables {
-        if catalog.is_replaced_since_snapshot(txn, *id).await? {
+        if open.catalog.is_replaced_since_snapshot(&mut open.txn, *id).await? {
             return Err(concurrent_change());
         }
     }

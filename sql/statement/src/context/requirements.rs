@@ -35,6 +35,9 @@ pub(super) async fn authorize<'p>(
     {
         Box::pin(history::check_later_grants(cx.open, plan, bound.role, is_met)).await?;
     }
+    if cx.session.identity.definer.is_some() && cx.open.call_state.lock().has_later_definer {
+        Box::pin(history::check_not_replaced(cx.open, plan)).await?;
+    }
     if let Some(bound) = &bound
         && !((plan.writes || cx.calls.is_nested()) && cx.open.catalog.is_changing())
         && cx.exemption == Exemption::None
