@@ -815,10 +815,6 @@ pub trait Routing<P: Protocol>: Send + Sync {
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         Box::pin(std::future::ready(None))
     }
-    /// True if [`Routing::commit_horizon`] should take one short round trip to a few nodes.
-    fn is_horizon_cheap(&self) -> bool {
-        false
-    }
     /// Polls the nodes of this node's region after the call. Returns, for each that answers in time,
     /// a timestamp at or above both its clock and every write that it has proposed.
     fn regional_horizon(&self) -> BoxFuture<'static, Vec<(NodeId, Timestamp)>> {

@@ -799,10 +799,6 @@ impl<P: Protocol> Routing<P> for Router<P> {
         Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, meta).await })
     }
 
-    fn is_horizon_cheap(&self) -> bool {
-        self.0.horizon.is_cheap(&self.0.env, &self.0.shared)
-    }
-
     fn leaseholders(&self, span: &std::ops::Range<Bytes>) -> Leaseholders {
         let (mut found, mut from) = (Leaseholders::Unknown, span.start.clone());
         for _ in 0..LOCATED_RANGES_MAX {

@@ -52,6 +52,8 @@ pub enum Operation {
     PointRead,
     /// An update of one row.
     Update,
+    /// A block that reads a row and then updates it. Its read polls all nodes.
+    ReadAndUpdate,
     /// A transaction like TPC-B's. Its history has random row IDs.
     Tpcb,
     /// An insert with a hash-sharded serial key, from each node's block of values.
@@ -63,7 +65,7 @@ pub enum Operation {
 impl Operation {
     fn tables(self) -> &'static [&'static str] {
         match self {
-            Operation::PointRead | Operation::Update => &["accounts"],
+            Operation::PointRead | Operation::Update | Operation::ReadAndUpdate => &["accounts"],
             Operation::Tpcb => &["accounts", "tellers", "branches", "history"],
             Operation::SerialInsert => &["events"],
             Operation::Pairs => &["accounts", "tellers"],
@@ -252,6 +254,9 @@ impl Bench {
         match operation {
             Operation::PointRead => read,
             Operation::Update => add("accounts", account),
+            Operation::ReadAndUpdate => {
+                format!("BEGIN; {read}; {}; COMMIT", add("accounts", account))
+            }
             Operation::SerialInsert => "INSERT INTO events (value) VALUES (1)".to_owned(),
             // The tables are in opposite orders, so spreading both alike does not join the pairs.
             Operation::Pairs => format!(

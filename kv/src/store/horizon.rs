@@ -24,8 +24,8 @@
 mod runs;
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -53,22 +53,6 @@ const SPACING: Duration = Duration::from_millis(10);
 const REGION_TIMEOUT: Duration = Duration::from_millis(50);
 /// The fan-out of a poll that asks every node itself.
 const DIRECT: usize = usize::MAX;
-/// The largest cluster in which a poll is cheap.
-const FEW_NODES: usize = 8;
-/// A poll that takes this long has probably met a silent node.
-const SLOW: Duration = Duration::from_millis(250);
-/// After a slow or failed poll, polls count as costly for this long, and while a node is silent.
-const COSTLY_FOR: Duration = Duration::from_secs(10);
-
-/// How the latest direct poll went. Both times are those of its start.
-#[derive(Clone, Copy, Default)]
-enum Pace {
-    #[default]
-    Quick,
-    /// It follows a quick one, and is still running or was given up.
-    Open(Duration),
-    Slow(Duration),
-}
 
 /// Polls the nodes for one gateway. Concurrent callers share a poll.
 #[derive(Default)]
@@ -80,7 +64,6 @@ pub(crate) struct HorizonPoller {
     meter: Meter,
     /// When a gateway of a large cluster may poll directly again.
     direct_from: Mutex<Duration>,
-    pace: Mutex<Pace>,
     through_tree: Rounds<(), Timestamp>,
     of_region: Rounds<(), Vec<(NodeId, Timestamp)>>,
 }
@@ -103,38 +86,9 @@ impl HorizonPoller {
         if last.0 <= outdated {
             let _lead = self.meter.lead();
             let number = self.polls_started.fetch_add(1, Ordering::SeqCst) + 1;
-            let (began, before) = (env.clock.monotonic(), *self.pace());
-            *self.pace() = match before {
-                Pace::Quick => Pace::Open(began),
-                Pace::Open(_) | Pace::Slow(_) => Pace::Slow(began),
-            };
             *last = (number, poll(env, shared, &meta, DIRECT).await);
-            let is_quick = last.1.is_some() && env.clock.monotonic() < began + SLOW;
-            *self.pace() = if is_quick { Pace::Quick } else { Pace::Slow(began) };
         }
         last.1
-    }
-
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().expect("lock poisoned")
-    }
-
-    /// See [`crate::api::Routing::is_horizon_cheap`].
-    pub(crate) fn is_cheap(&self, env: &Env, shared: &Shared) -> bool {
-        let (mut members, mut has_silent) = (0, false);
-        for node in shared.nodes().iter() {
-            if node.membership_status() != MembershipStatus::Removed {
-                members += 1;
-                has_silent |= node.silent_since_ms != 0;
-            }
-        }
-        let (now, pace) = (env.clock.monotonic(), *self.pace());
-        let is_quick = match pace {
-            Pace::Quick => true,
-            Pace::Open(began) if now < began + SLOW => true,
-            Pace::Open(began) | Pace::Slow(began) => began + COSTLY_FOR <= now && !has_silent,
-        };
-        is_quick && members <= FEW_NODES && !env.regions.are_several()
     }
 
     /// See [`crate::api::Routing::regional_horizon`].

@@ -122,7 +122,6 @@ impl Session {
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     pub(super) fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.retry.end_transaction(committed);
-        self.horizon.end_transaction(&self.state);
         if let Some(faults) = &mut self.faults {
             faults.has_run_ddl = false;
         }

@@ -312,7 +312,6 @@ impl Session {
         if let Some(refusal) = &parsed.tolerated {
             tolerate(&self.settings, &self.resources, SqlError::clone(refusal));
         }
-        self.horizon.note_statement(&self.state, parsed);
         let present = self.settings.present();
         let query_id =
             self.recorder.begin(parsed, present.tracks_statements, present.log_min_duration);

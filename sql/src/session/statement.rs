@@ -231,7 +231,7 @@ impl Session {
         {
             entry.set_locks(locks);
         }
-        self.horizon.apply(&self.engine, open);
+        self.horizon.apply(&self.engine, open, self.settings.present().stable_reads);
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }

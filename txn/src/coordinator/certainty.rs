@@ -14,7 +14,8 @@
 //! Short statements do not pay for the round trip unless their first attempt fails.
 //!
 //! With several regions, that round trip leads to the farthest one. A transaction may therefore poll
-//! only the gateway's region, and move above the clocks and writes of its nodes.
+//! only the gateway's region, and move above the clocks and writes of its nodes. A block does so
+//! only if its first read stays in that region ([`Txn::note_first_read`]).
 //!
 //! - CERTAINTY-3. Such a poll never shrinks the interval. It only supplies observed timestamps
 //!   (STATE-3), which rule out what those nodes write later. A version is still uncertain on any
@@ -68,6 +69,8 @@ pub(super) struct Certainty {
     has_failed_to_move: bool,
     /// See [`Txn::prefer_region`].
     prefers_region: bool,
+    /// See [`Txn::note_first_read`].
+    has_read_in_region: bool,
     /// Whether all of the statement's plans read within the region, once one has begun.
     reads_locally: Option<bool>,
     /// Rows that the current statement has scanned.
@@ -76,13 +79,14 @@ pub(super) struct Certainty {
 
 impl Certainty {
     /// Returns the flags in the order of their bits in a loan.
-    fn flags(&mut self) -> [&mut bool; 5] {
+    fn flags(&mut self) -> [&mut bool; 6] {
         [
             &mut self.is_required,
             &mut self.is_read_only,
             &mut self.is_restartable,
             &mut self.has_failed_to_move,
             &mut self.prefers_region,
+            &mut self.has_read_in_region,
         ]
     }
 
@@ -159,11 +163,6 @@ impl Txn {
         Ok(())
     }
 
-    /// True if that move should take one short round trip to a few nodes.
-    pub fn is_move_cheap(&self) -> bool {
-        self.sender.routing().is_horizon_cheap()
-    }
-
     /// True if the transaction has only read, and can still meet uncertain versions.
     pub fn is_uncertain_reader(&self) -> bool {
         self.state.is_uncertain() && self.has_only_read()
@@ -173,6 +172,25 @@ impl Txn {
     /// as current as otherwise, but those of a stable snapshot can then ask for a retry.
     pub fn prefer_region(&mut self, is_preferred: bool) {
         self.certainty.prefers_region = is_preferred;
+    }
+
+    /// True if the caller should call [`Txn::note_first_read`] before a plan that only reads.
+    pub fn awaits_first_read(&self) -> bool {
+        let Certainty { prefers_region, has_read_in_region, is_read_only, early_move, .. } =
+            self.certainty;
+        let polls_before_reading = is_read_only && self.is_stable()
+            || matches!(early_move, EarlyMove::BeforePlainRead | EarlyMove::BeforeAnyPlan);
+        prefers_region && !has_read_in_region && polls_before_reading && self.is_uncertain_reader()
+    }
+
+    /// Declares whether a block's first read of a regional table stays in the gateway's region. If
+    /// it leaves the region, the running statement polls the cluster.
+    ///
+    /// A later read never does. The earlier rows could change during the longer poll, which would
+    /// fail blocks that otherwise succeed.
+    pub fn note_first_read(&mut self, is_local: bool) {
+        self.certainty.has_read_in_region = is_local;
+        self.certainty.prefers_region &= is_local;
     }
 
     /// Declares whether a plan of the running statement expects its data in the gateway's region.

@@ -697,15 +697,6 @@ impl Txn {
         !self.buffer.is_empty() || self.flushed || !self.erased.is_empty()
     }
 
-    /// Returns whether the transaction has no read, write or lock so far.
-    pub fn is_unused(&self) -> bool {
-        !self.has_read()
-            && self.has_only_read()
-            && self.erased.is_empty()
-            && self.heartbeater.is_none()
-            && self.state.may_advance()
-    }
-
     fn report_failure(&self, error: &TxnError) {
         if self.is_borrowed() {
             return;

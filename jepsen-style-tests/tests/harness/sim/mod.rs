@@ -15,6 +15,7 @@ mod moves;
 mod quick_restarts;
 mod read_committed;
 mod read_only;
+mod reading_blocks;
 mod regions;
 mod restore;
 mod round_trips;

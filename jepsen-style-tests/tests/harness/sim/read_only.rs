@@ -212,7 +212,7 @@ async fn a_block_that_begins_like_the_writers_and_only_reads_does_not_fail() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn blocks_that_always_write_stop_asking_only_beside_a_failed_node() {
+async fn a_block_polls_unless_it_begins_with_a_lock_or_the_setting_is_off() {
     const READ: &str = "BEGIN; SELECT v FROM t WHERE k = 1";
     const WRITE: &str = "UPDATE t SET v = v + 1 WHERE k = 1; COMMIT";
     const DELAY: Duration = Duration::from_millis(20);
@@ -235,16 +235,9 @@ async fn blocks_that_always_write_stop_asking_only_beside_a_failed_node() {
         for block in 0..20 {
             assert!(polls(READ, WRITE).await, "block {block}");
         }
-        cluster.crash(NODES.into_iter().find(|id| *id != gateway).unwrap()).await;
-        for block in 0..4 {
-            assert_eq!(polls(READ, WRITE).await, block == 0, "block {block} after the failure");
-        }
         assert!(!polls(&format!("{READ} FOR UPDATE"), WRITE).await);
-        assert!(polls("BEGIN; SELECT k, v FROM t WHERE k = 1", "COMMIT").await);
-        polls(READ, "ROLLBACK").await;
-        for _ in 0..20 {
-            assert!(polls(READ, WRITE).await, "one such block has only read");
-        }
+        assert!(!polls(&format!("SET stable_reads = off; {READ}"), WRITE).await);
+        assert!(polls("BEGIN READ ONLY; SELECT v FROM t WHERE k = 1", "COMMIT").await);
         cluster.stop().await;
     })
     .await;

@@ -176,7 +176,7 @@ async fn assert_scales(operation: Operation, sizes: [u64; 2]) {
     // The load must outlast its cleanup, during which only the system ranges get requests.
     let each = match operation {
         PointRead => 75,
-        Update => 60,
+        Update | Operation::ReadAndUpdate => 60,
         SerialInsert => 30,
         Tpcb | Pairs => 8,
     };

@@ -43,6 +43,9 @@ impl StatementContext<'_> {
         mut mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
         let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
+        if snapshots::is_first_read(&self.open.txn, plan) {
+            self.open.note_first_read(self.session.engine, plan, params);
+        }
         if snapshots::needs_early_move(&self.open.txn, plan) {
             self.open.txn.try_early_move().await.or_sql()?;
         }

@@ -1,15 +1,17 @@
 //! Chooses the snapshot at which a statement reads its tables (`coordinator::snapshot` and
 //! `coordinator::certainty` of `txn`).
 
-use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::locality::TableLocality;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_exec::Execution;
 use sql_plan::{Node, Plan};
 use sql_rows::OrSql;
 use sql_values::error::SqlResult;
+use sql_values::types::Datum;
 use txn::Timestamp;
 use txn::db::{EarlyMove, StatementSnapshot, Txn};
 
+use super::pruned::{Selection, scanned_by};
 use super::transaction::OpenTxn;
 use crate::engine::SqlEngine;
 
@@ -85,17 +87,24 @@ pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> Sq
 
 /// Returns whether the transaction should try to end its uncertainty before `plan` runs.
 pub(super) fn needs_early_move(txn: &Txn, plan: &Plan) -> bool {
-    let has = |test: fn(&Node) -> bool| {
-        plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&test))
-    };
     match txn.early_move() {
         EarlyMove::Never => false,
-        EarlyMove::BeforeFullScan => has(is_full_scan),
+        EarlyMove::BeforeFullScan => has(plan, is_full_scan),
         EarlyMove::BeforePlainRead => {
-            txn.has_only_read() && !plan.tables.is_empty() && !has(locks_rows) || has(is_full_scan)
+            txn.has_only_read() && !plan.tables.is_empty() && !has(plan, locks_rows)
+                || has(plan, is_full_scan)
         }
         EarlyMove::BeforeAnyPlan => true,
     }
+}
+
+/// Returns whether `plan` may decide between a poll of the region and one of the cluster.
+pub(super) fn is_first_read(txn: &Txn, plan: &Plan) -> bool {
+    txn.awaits_first_read() && !has(plan, locks_rows)
+}
+
+fn has(plan: &Plan, test: fn(&Node) -> bool) -> bool {
+    plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&test))
 }
 
 fn locks_rows(node: &Node) -> bool {
@@ -106,12 +115,40 @@ fn locks_rows(node: &Node) -> bool {
 fn is_full_scan(node: &Node) -> bool {
     let Node::Scan(scan) = node else { return false };
     let is_narrowed = !scan.spans.is_empty() || scan.limit.is_some() || scan.search.is_some();
-    let is_quiet =
-        || scan.table.is_temporary() || matches!(scan.table.locality(), TableLocality::Global);
-    !(is_narrowed || scan.is_locking() || is_quiet())
+    !(is_narrowed || scan.is_locking() || is_quiet(&scan.table))
+}
+
+/// True if other sessions seldom or never write the table.
+fn is_quiet(table: &TableDescriptor) -> bool {
+    table.is_temporary() || matches!(table.locality(), TableLocality::Global)
+}
+
+/// True if a run may skip partitions that the parameters do not rule out. It reads the local ones
+/// first.
+fn may_skip_partitions(node: &Node) -> bool {
+    let Node::Append(append) = node else { return matches!(node, Node::Limit(_)) };
+    append.global_key().is_some() || append.choice.as_ref().is_some_and(|it| !it.spans.is_empty())
 }
 
 impl OpenTxn {
+    /// Calls [`Txn::note_first_read`] if the plan reads a regional table.
+    pub(super) fn note_first_read(&mut self, engine: &SqlEngine, plan: &Plan, params: &[Datum]) {
+        let Some(regions) = engine.regions() else { return };
+        let (own, catalog) = (engine.env.regions.own(), &self.catalog);
+        let scanned = scanned_by(plan, Selection::By(params)).into_iter();
+        let tables = scanned.filter_map(|id| catalog.known_by_id(id)?.relation());
+        let (mut has_local, mut has_remote) = (false, false);
+        for table in tables.filter(|table| !is_quiet(table)) {
+            let is_local = own.as_deref() == Some(regions.home(table.locality().region()));
+            has_local |= is_local;
+            has_remote |= !is_local;
+        }
+        if has_local || has_remote {
+            // A lookup that finds its row in the region must not pay for a poll of the cluster.
+            self.txn.note_first_read(!has_remote || has_local && has(plan, may_skip_partitions));
+        }
+    }
+
     /// Tells the transaction whether a plan's rows live in the gateway's region. That only decides which
     /// nodes it polls before it sends rows (CERTAINTY-3).
     pub(super) fn note_locality(&mut self, engine: &SqlEngine, tables: &[(TableId, u64)]) {

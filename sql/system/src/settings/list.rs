@@ -311,6 +311,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("server_version_num", "150000", Kind::Internal),
     reported("session_authorization", "", Kind::Internal),
     known("session_replication_role", "origin", Kind::OneOf(&["origin", "replica", "local"])),
+    // Meridian's own: which blocks ask other nodes before their first read, to rule out 40001.
+    known("stable_reads", "on", Kind::OneOf(&["on", "off", "always"])),
     reported("standard_conforming_strings", "on", Kind::Only(true)),
     known("statement_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("stats_fetch_consistency", "cache", Kind::OneOf(&["none", "cache", "snapshot"])),

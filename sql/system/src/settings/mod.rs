@@ -105,6 +105,18 @@ pub struct Settings {
     present: ParsedSettings,
 }
 
+/// Which blocks poll other nodes before their first plain read, so that later ones cannot fail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StableReads {
+    /// A SERIALIZABLE block does so only if it is declared READ ONLY.
+    Off,
+    /// All do, but one that begins with a read in its region polls only that region.
+    #[default]
+    On,
+    /// All poll the whole cluster.
+    Always,
+}
+
 /// Parsed values that every statement needs, recomputed when a setting changes.
 #[derive(Clone, Debug, Default)]
 pub struct ParsedSettings {
@@ -163,6 +175,8 @@ pub struct ParsedSettings {
     pub commit_wait: bool,
     /// A commit fails if it cannot move up to the time of its last write.
     pub strict_commit_time: bool,
+    /// `stable_reads`.
+    pub stable_reads: StableReads,
     /// `compatible_release` is `0.1`.
     pub acts_as_first_release: bool,
     is_replica: bool,
@@ -503,6 +517,11 @@ impl Settings {
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
             strict_commit_time: self.is_on("strict_commit_time"),
+            stable_reads: match self.get("stable_reads").as_deref() {
+                Some("off") => StableReads::Off,
+                Some("always") => StableReads::Always,
+                _ => StableReads::On,
+            },
             acts_as_first_release: self.get("compatible_release").as_deref() == Some("0.1"),
             is_replica: self.has_replica_role(),
             synchronous_locks: self.is_on("synchronous_locks"),

@@ -265,11 +265,14 @@ async fn a_regional_snapshot_sees_a_remote_commit_by_a_fast_clock() {
     in_the_world(async {
         for mutant in [None, Some(Mutant::RegionalHorizonTrusted)] {
             let wan = Wan::start(mutant).await;
-            let table =
-                ["CREATE TABLE t (k int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 0)"];
+            let table = [
+                "CREATE TABLE t (k int PRIMARY KEY, v int)",
+                "INSERT INTO t VALUES (1, 0)",
+                "CREATE TABLE near (k int PRIMARY KEY) LOCALITY REGIONAL IN ap",
+            ];
             wan.create_database("ZONE", &table).await;
             let (mut writer, mut reader) = (wan.connect("us").await, wan.connect("ap").await);
-            reader.run("SELECT v FROM t").await;
+            reader.run("TABLE near; SELECT v FROM t").await;
             wan.cluster.set_clock_error(NodeId(1), 200);
             let mut missed = 0;
             for round in 0..10 {
@@ -277,7 +280,10 @@ async fn a_regional_snapshot_sees_a_remote_commit_by_a_fast_clock() {
                 let setting = ["SET remote_execution = off", "RESET remote_execution"][round / 5];
                 reader.run(setting).await;
                 let written = writer.run("UPDATE t SET v = v + 1 RETURNING v").await;
-                let seen = reader.run("BEGIN READ ONLY; SELECT v FROM t; COMMIT").await;
+                // Only a block that begins with a local read polls its region.
+                let first = ["TABLE near;", ""][round % 2];
+                let block = format!("BEGIN READ ONLY; {first} SELECT v FROM t; COMMIT");
+                let seen = reader.run(&block).await;
                 missed += u32::from(seen != written);
             }
             assert_eq!(missed > 0, mutant.is_some(), "{missed} missed commits");

@@ -6,6 +6,7 @@ mod counters;
 mod everyday;
 mod partitions;
 mod placement;
+mod reading_blocks;
 mod reference_tables;
 mod survival;
 

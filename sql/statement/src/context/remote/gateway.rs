@@ -31,7 +31,7 @@ use super::wire::{self, Call, Identity, Output, SequenceValue, Written};
 use crate::clock_literals::FirstRuns;
 use crate::context::sequences::StatementSequences;
 use crate::context::transaction::OpenTxn;
-use crate::context::{SessionContext, StatementContext, variants};
+use crate::context::{SessionContext, StatementContext, snapshots, variants};
 
 /// The time that a host gives a statement before its commit. No message cancels it there.
 const TIME_LIMIT: Duration = Duration::from_millis(500);
@@ -370,6 +370,12 @@ pub async fn send(
     let Ok(mut call) = describe(cx, request, history.identity(&session)) else {
         return Ok(Err(history.note(request, Decline::TooLarge)));
     };
+    // The host would take its own region for the gateway's.
+    if snapshots::is_first_read(&cx.open.txn, request.plan)
+        && session.engine.env.regions.is_remote(site.node)
+    {
+        cx.open.txn.note_first_read(false);
+    }
     // Only a declined call gives the values back, so that none is used twice.
     let mut ahead = session.resources.sequences.replace_ahead(Default::default());
     call.drawn = ahead.iter().map(SequenceValue::of).collect();
