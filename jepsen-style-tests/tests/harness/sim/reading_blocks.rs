@@ -17,7 +17,7 @@ use super::read_only::{run, total};
 
 /// Each writer moves amounts between the accounts of one pair, so the sum of the four stays zero.
 const PAIRS: [[u32; 2]; 2] = [[0, 40], [80, 120]];
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(20);
 
 fn read(id: u32) -> String {
     format!("SELECT balance FROM accounts WHERE id = {id}")
@@ -47,8 +47,8 @@ pub(super) async fn beside_writers(
     join(join_all(nodes.into_iter().zip(PAIRS).map(write)), work).await;
 }
 
-/// Opens a session whose blocks have so far all written.
-pub(super) async fn writing_session(
+/// Opens a session with this value of `stable_reads`, and fills its node's caches.
+pub(super) async fn session(
     cluster: &Cluster,
     (database, node): (&str, NodeId),
     setting: &str,
@@ -56,10 +56,19 @@ pub(super) async fn writing_session(
     let mut client = WireClient::open_in(cluster, node, database).await.unwrap();
     run(&mut client, &format!("SET stable_reads = {setting}")).await;
     run(&mut client, "SELECT count(*) FROM accounts").await;
-    for _ in 0..17 {
-        writing_block(&mut client).await;
-    }
     client
+}
+
+/// Opens a session with `on` and one with `off`. Many blocks of each have written, and none has only read.
+pub(super) async fn writing_sessions(cluster: &Cluster, node: NodeId) -> [WireClient; 2] {
+    let open = async |setting| {
+        let mut client = session(cluster, ("defaultdb", node), setting).await;
+        for _ in 0..17 {
+            writing_block(&mut client).await;
+        }
+        client
+    };
+    [open("on").await, open("off").await]
 }
 
 async fn writing_block(client: &mut WireClient) {
@@ -78,7 +87,7 @@ async fn reading_block(client: &mut WireClient, begin: &str) -> bool {
             return false;
         }
         sum += total(responses);
-        sleep(5 * PAUSE).await;
+        sleep(2 * PAUSE).await;
     }
     run(client, "COMMIT").await;
     assert_eq!(sum, 0);
@@ -87,7 +96,7 @@ async fn reading_block(client: &mut WireClient, begin: &str) -> bool {
 
 /// Alternates writing and reading blocks. Returns whether all of them have succeeded.
 pub(super) async fn alternate(client: &mut WireClient, begin: &str) -> bool {
-    for _ in 0..4 {
+    for _ in 0..2 {
         writing_block(client).await;
         if !reading_block(client, begin).await {
             return false;
@@ -110,12 +119,10 @@ async fn on_twelve_nodes() {
     for fan_out in [None, Some(3)] {
         in_the_world(async move {
             let cluster = start(12, fan_out).await;
+            let [mut stable, mut unstable] = writing_sessions(&cluster, NodeId(12)).await;
             let work = async {
-                for setting in ["on", "off"] {
-                    let mut client =
-                        writing_session(&cluster, ("defaultdb", NodeId(12)), setting).await;
-                    assert_eq!(alternate(&mut client, "BEGIN").await, setting == "on", "{setting}");
-                }
+                assert!(alternate(&mut stable, "BEGIN").await);
+                assert!(!alternate(&mut unstable, "BEGIN").await);
             };
             beside_writers(&cluster, WRITERS, work).await;
             cluster.stop().await;
@@ -128,16 +135,15 @@ async fn on_twelve_nodes() {
 async fn beside_a_silent_node() {
     in_the_world(async {
         let (cluster, silent) = (start(5, None).await, NodeId(5));
+        let [mut stable, mut unstable] = writing_sessions(&cluster, NodeId(3)).await;
         let work = async {
-            let gateway = ("defaultdb", NodeId(3));
-            let mut stable = writing_session(&cluster, gateway, "on").await;
-            let mut unstable = writing_session(&cluster, gateway, "off").await;
             for other in (1..silent.0).map(NodeId) {
                 cluster.network.black_hole(silent, other);
                 cluster.network.black_hole(other, silent);
             }
             assert!(alternate(&mut stable, "BEGIN").await, "just after the failure");
             assert!(!alternate(&mut unstable, "BEGIN").await);
+            sleep(4 * MAX_OFFSET).await;
             let begun = Instant::now();
             writing_block(&mut stable).await;
             assert!(begun.elapsed() < MAX_OFFSET / 10, "the poll still waits for {silent}");

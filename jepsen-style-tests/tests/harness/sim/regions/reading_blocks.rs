@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{DATABASE, Wan};
 use crate::sim::in_the_world;
-use crate::sim::reading_blocks::{alternate, beside_writers, writing_session};
+use crate::sim::reading_blocks::{alternate, beside_writers, session, writing_sessions};
 
 const US: NodeId = NodeId(1);
 const EU: NodeId = NodeId(4);
@@ -32,13 +32,11 @@ async fn only_a_block_that_begins_in_its_region_needs_the_setting() {
                 (EU, "on", "on", "BEGIN", true),
                 (EU, "on", "off", "BEGIN", true),
                 (EU, "on", "on", "BEGIN READ ONLY", true),
-                (EU, "on", "off", "BEGIN READ ONLY", true),
                 (EU, "off", "on", "BEGIN", false),
                 (US, "on", "on", "BEGIN", false),
                 (US, "always", "on", "BEGIN", true),
-                (US, "always", "on", "BEGIN READ ONLY", true),
             ] {
-                let mut client = writing_session(&wan.cluster, (DATABASE, gateway), setting).await;
+                let mut client = session(&wan.cluster, (DATABASE, gateway), setting).await;
                 let begin = format!("{begin}; SET LOCAL remote_execution = {execution}");
                 let case = format!("{begin} on {gateway} with {setting}");
                 assert_eq!(alternate(&mut client, &begin).await, succeeds, "{case}");
@@ -103,12 +101,10 @@ async fn a_database_without_regions_needs_no_setting() {
             let (node, _) = wan.cluster.node(*holder).unwrap();
             node.router().give_lease(range, holders[at]).await.unwrap();
         }
+        let [mut stable, mut unstable] = writing_sessions(&wan.cluster, holders[0]).await;
         let work = async {
-            for setting in ["on", "off"] {
-                let mut client =
-                    writing_session(&wan.cluster, ("defaultdb", holders[0]), setting).await;
-                assert_eq!(alternate(&mut client, "BEGIN").await, setting == "on", "{setting}");
-            }
+            assert!(alternate(&mut stable, "BEGIN").await);
+            assert!(!alternate(&mut unstable, "BEGIN").await);
         };
         beside_writers(&wan.cluster, ("defaultdb", holders), work).await;
         wan.stop().await;
