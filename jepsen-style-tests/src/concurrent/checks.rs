@@ -68,8 +68,8 @@ pub(super) fn rule(
 
 /// Finds a hang, or an error that no interleaving justifies.
 pub(super) fn errors(outcomes: &[Outcome], has_faults: bool) -> Option<Problem> {
-    /// A failed block, a savepoint that such a block never set, and NOWAIT.
-    const ORDINARY: [&str; 3] = ["25P02", "3B001", "55P03"];
+    /// A failed block, a savepoint that such a block never set, a removed DECLARE, and NOWAIT.
+    const ORDINARY: [&str; 4] = ["25P02", "3B001", "34000", "55P03"];
     /// Connections, unknown outcomes, resources, shutdowns and unavailable ranges.
     const FAULT_CLASSES: [&str; 5] = ["08", "40", "53", "57", "58"];
     outcomes.iter().enumerate().find_map(|(at, outcome)| {
@@ -88,7 +88,7 @@ pub(super) fn errors(outcomes: &[Outcome], has_faults: bool) -> Option<Problem> 
 fn strength(step: &Step) -> Option<usize> {
     let clauses = ["FOR KEY SHARE", "FOR SHARE", "FOR NO KEY UPDATE", "FOR UPDATE"];
     match step.verb() {
-        "SELECT" => clauses.iter().position(|clause| step.sql.contains(clause)),
+        "SELECT" | "FETCH" => clauses.iter().position(|clause| step.sql.contains(clause)),
         _ if step.sql.contains("DELETE FROM") => Some(3),
         _ => step.sql.contains("RETURNING").then_some(2),
     }

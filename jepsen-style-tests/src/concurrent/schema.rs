@@ -241,6 +241,11 @@ fn timing(rng: &SeedRng) -> &'static str {
 }
 
 impl Table {
+    /// True if a referential action can change a row's primary key or partition.
+    pub(super) fn may_move_by_action(&self) -> bool {
+        self.has_parent && (self.is_partitioned || self.primary == Some("ref, id"))
+    }
+
     /// An entry has the index's columns and the primary key.
     fn index_rule(&self, key: &str, suffix: &str) -> Rule {
         let mut columns = Columns::new(self.name, key);

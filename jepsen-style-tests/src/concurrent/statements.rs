@@ -2,7 +2,8 @@
 //!
 //! A statement's result must not depend on its plan. LIMIT therefore follows a total order, a
 //! joined write takes values only from a unique partner, and an UPDATE never gives a row the key
-//! that it takes from another.
+//! that it takes from another. A FETCH fails if its row has moved, so no statement of a schedule with
+//! cursors assigns to a primary or partition key.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -33,6 +34,7 @@ pub(super) fn generate(rng: &SeedRng, schema: &Schema, mode: Mode) -> Schedule {
         },
         is_tight: rng.percent(60),
         is_plain: rng.percent(30),
+        has_cursors: rng.percent(15),
         hot_table: rng.pick(&schema.tables),
         hot_id: rng.between(1, ROWS),
         inserts: Cell::new(0),
@@ -80,6 +82,8 @@ struct Generator<'a> {
     is_tight: bool,
     /// Only plain UPDATE, DELETE and INSERT statements, which race for constraints most often.
     is_plain: bool,
+    /// Blocks may fetch from a locking cursor.
+    has_cursors: bool,
     /// Statements favour this table and this key, so that they conflict.
     hot_table: &'a Table,
     hot_id: u64,
@@ -107,6 +111,15 @@ impl Generator<'_> {
             }
             let length = rng.between(1, if sessions == 2 { 3 } else { 2 });
             let mut block: Vec<String> = (0..length).map(|_| self.statement()).collect();
+            if rng.percent(if self.has_cursors { 40 } else { 10 }) {
+                let at = rng.between(0, length - 1) as usize;
+                block.splice(at..=at, self.replacement());
+            }
+            let cursor = (self.has_cursors && rng.percent(50)).then(|| self.cursor());
+            if let Some((_, fetch)) = &cursor {
+                block.insert(rng.between(0, block.len() as u64) as usize, fetch.clone());
+            }
+            let length = block.len() as u64;
             if rng.percent(20) {
                 let from = rng.between(0, length - 1);
                 let end = if rng.percent(80) { "ROLLBACK TO s" } else { "RELEASE s" };
@@ -114,6 +127,7 @@ impl Generator<'_> {
                 block.insert(from as usize, "SAVEPOINT s".into());
             }
             all.push("BEGIN".into());
+            all.extend(cursor.map(|(declare, _)| declare));
             all.extend(block);
             all.push(if rng.percent(88) { "COMMIT" } else { "ROLLBACK" }.into());
         }
@@ -134,10 +148,35 @@ impl Generator<'_> {
             60..66 => self.merge(table),
             66..75 => self.joined_write(table),
             75..81 => self.with(table),
-            81..96 => self.locking_read(table),
+            81..93 => self.locking_read(table, true),
+            93..96 => format!(
+                "DO $$ DECLARE r record; BEGIN FOR r IN {} LOOP \
+                 INSERT INTO log VALUES (r.id, 0); END LOOP; END $$",
+                self.locking_read(table, true)
+            ),
             96..98 => format!("SELECT * FROM {target} t{}", self.filter()),
             _ => format!("SELECT count(*), sum(n) FROM {target}"),
         }
+    }
+
+    /// Returns statements that delete a row and give its keys to a new one.
+    fn replacement(&self) -> [String; 2] {
+        let table = if self.rng.percent(70) { self.hot_table } else { self.any_table() };
+        let (name, key) = (table.name, self.key());
+        [
+            format!("DELETE FROM {name} t WHERE t.id = {key}"),
+            format!("INSERT INTO {name} VALUES {}", self.row(key, key)),
+        ]
+    }
+
+    /// Returns the statements that declare a locking cursor and fetch its rows.
+    fn cursor(&self) -> (String, String) {
+        let first = &self.schema.tables[0];
+        let table = if self.hot_table.may_move_by_action() { first } else { self.hot_table };
+        let query = self.locking_read(table, false);
+        // The checks and the judge look for the locking clause in the step that locks.
+        let clause = &query[query.rfind(" FOR ").unwrap_or_default()..];
+        (format!("DECLARE c CURSOR FOR {query}"), format!("FETCH ALL c /*{clause} */"))
     }
 
     fn any_table(&self) -> &Table {
@@ -200,6 +239,7 @@ impl Generator<'_> {
         match self.rng.between(if self.is_tight { 3 } else { 0 }, 15) {
             0..4 => "n = t.n + 1".into(),
             4 => "n = t.n - 1".into(),
+            5..8 | 10..14 if self.has_cursors => "n = 1 - t.n".into(),
             5 | 6 => format!("id = {}", self.new_key(80)),
             7 => {
                 // No two keys differ by this much yet.
@@ -339,7 +379,13 @@ impl Generator<'_> {
 
     fn with(&self, table: &Table) -> String {
         let (name, last) = (table.name, self.schema.tables[self.schema.tables.len() - 1].name);
-        match self.rng.between(0, 4) {
+        match self.rng.between(0, 5) {
+            5 => format!(
+                "WITH w AS (DELETE FROM {name} t WHERE t.id = {} RETURNING *) \
+                 INSERT INTO {name} SELECT rid + {}, id, grp, u, ref, n FROM w",
+                self.key(),
+                1_000 * self.rid()
+            ),
             0 => format!(
                 "WITH w AS (DELETE FROM {name} t{} RETURNING *) \
                  INSERT INTO log SELECT rid, n FROM w",
@@ -367,7 +413,8 @@ impl Generator<'_> {
         }
     }
 
-    fn locking_read(&self, table: &Table) -> String {
+    /// Unless `is_free`, the query waits for its locks and takes them only in `table`.
+    fn locking_read(&self, table: &Table, is_free: bool) -> String {
         let (rng, target) = (self.rng, self.target(table));
         let strength = rng.pick(&["UPDATE", "UPDATE", "NO KEY UPDATE", "SHARE", "KEY SHARE"]);
         let policy = rng.pick(&["", "", "", "", " SKIP LOCKED", " SKIP LOCKED", " NOWAIT"]);
@@ -383,6 +430,7 @@ impl Generator<'_> {
             5 => (format!("t.id FROM {target} t{filter}"), ""),
             _ => (format!("* FROM {target} t{filter}"), ""),
         };
+        let (of, policy) = if is_free { (of, *policy) } else { (" OF t", "") };
         format!("SELECT {query} FOR {strength}{of}{policy}")
     }
 }
