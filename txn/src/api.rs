@@ -28,7 +28,7 @@ pub use self::provisional::{CheckVersion, Provisional};
 pub use self::put_run::{PutRun, RunWrite};
 pub(crate) use self::read_lease::spans_covering;
 pub use self::read_lease::{ReadLease, ReadLeaseCall};
-pub use self::response::{BatchError, BatchResponse, ErrorKind, FailedLease, Response};
+pub use self::response::{BatchError, BatchResponse, ErrorKind, FailedLease, KeyChange, Response};
 pub use self::series::ReadSeries;
 pub use self::staging::{InFlight, QueryWrites, Recover, Stage};
 pub use self::stock::{Draw, Drawn, Restock};
@@ -734,9 +734,13 @@ pub struct Refresh {
     /// The fence is new. The response is `skipped` if the key has no row, and so needs none.
     #[prost(bool, tag = "813")]
     pub sets_fence: bool,
-    /// The span is a locked row, and only its deletion counts as a change. Requires `Gate::MovedRows`.
+    /// The span is a locked key. The response's `change` says what has happened to it since
+    /// `from_ts`. The request never waits or fails, and records no read. Requires `Gate::MovedRows`.
     #[prost(bool, tag = "814")]
-    pub only_deletions: bool,
+    pub inspects_versions: bool,
+    /// A change sets the response's `change` instead of failing the batch. Requires `Gate::MovedRows`.
+    #[prost(bool, tag = "815")]
+    pub reports_change: bool,
 }
 
 /// Reads a span's committed changes. No further commit can occur there at or below the response's
@@ -860,6 +864,10 @@ pub struct Resolve {
     /// numbers, and removes the `ignored` writes. Those and `spans` then require `Gate::StoredLocks`.
     #[prost(message, optional, tag = "8")]
     pub rolled_back: Option<LockNumbers>,
+    /// The transaction keeps its other locks with the numbers in `rolled_back`, and may request
+    /// them again. Requires `Gate::MovedRows`.
+    #[prost(bool, tag = "815")]
+    pub keeps_numbers: bool,
     /// Resolves the ascending `keys` as a sorted run. Only the leaseholder itself sets this.
     #[prost(bool, tag = "900")]
     pub is_run: bool,

@@ -16,7 +16,7 @@ use kv::rpc::RangeStatus;
 use kv::version::NodeVersion;
 
 use crate::api::{BatchProtocol, LocalServer, Span, TxnRecord};
-pub use crate::api::{ContendedLock, LockInfo, LockStrength, TxnMeta, WaitPolicy};
+pub use crate::api::{ContendedLock, KeyChange, LockInfo, LockStrength, TxnMeta, WaitPolicy};
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
@@ -27,7 +27,7 @@ pub use crate::coordinator::{
     RetryCause, RowLock, Savepoint, ScanStream, SessionLocks, SnapshotScope, SpanPage,
     StatementSnapshot, Suspended, Txn, TxnError, WriteView,
 };
-pub use crate::coordinator::{CallOutcome, LoanTerms, TakenKey, TentativeLocks};
+pub use crate::coordinator::{CallOutcome, LoanTerms, LockBatch, TakenKey, TentativeLocks};
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 use crate::ingest::{self, IngestOptions, Ingester};

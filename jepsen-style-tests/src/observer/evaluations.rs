@@ -192,8 +192,8 @@ fn answered(
             }
             note_read(model, id, ts, (key, end));
         }
-        // A search for deletions admits updates, and records no read.
-        RequestKind::Refresh(refresh) if !refresh.only_deletions => {
+        // Neither an inspection of versions nor a reported change records a read.
+        RequestKind::Refresh(refresh) if !refresh.inspects_versions && response.change == 0 => {
             let span = (&refresh.span.start[..], &refresh.span.end[..]);
             let mut follows_proposal = false;
             // A former leaseholder may answer a duplicate after its transaction has committed at

@@ -403,7 +403,8 @@ pub(crate) struct Shared {
     /// A locking read has waited (RECHECK-5).
     pub(crate) has_waited: bool,
     pub(crate) superseded: crate::superseded::Superseded,
-    pub(crate) examined: crate::examined::Examined,
+    /// It has skipped a row whose key another row has taken (MOVES-5).
+    pub(crate) has_skipped_replaced: bool,
     /// The statement has returned rows that it may be unable to take back.
     pub(crate) has_output: bool,
     /// Row security policies apply to the statement.
@@ -473,7 +474,7 @@ impl Shared {
             watched_since: None,
             has_waited: false,
             superseded: Default::default(),
-            examined: Default::default(),
+            has_skipped_replaced: false,
             has_output: false,
             hides_rows: false,
             rereads_ctid: false,
@@ -530,6 +531,12 @@ pub(crate) struct Run<'a> {
 const STEP: u32 = 16;
 
 impl Run<'_> {
+    /// True if a restart would stay hidden from the client.
+    pub(crate) fn can_restart(&self) -> bool {
+        self.ctx.may_restart && !self.shared.is_streaming()
+            || self.ctx.may_restart_caller && !self.shared.is_paused
+    }
+
     /// Prepares for rechecks of the rows that the scans of a plan lock.
     pub(crate) fn trace_locks(&mut self, plan: &Node) {
         if self.txn.has_snapshot() && !self.shared.is_single_read {

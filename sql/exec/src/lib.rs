@@ -43,7 +43,6 @@ mod accumulators;
 
 mod pending;
 
-mod examined;
 pub mod exclusion;
 mod lineage;
 mod lookup_cache;
@@ -269,16 +268,29 @@ pub fn has_fetch_effects(plan: &Plan) -> bool {
     !has_modification(plan) && plan.ctes.iter().chain([&plan.root]).any(acts)
 }
 
+/// True if a plan's scans lock rows and add pages to its snapshot's read set (RECHECK-6).
+pub fn tracks_locked_rows(plan: &Plan) -> bool {
+    let waits = |lock: sql_plan::RowLock| lock.policy != sql_plan::WaitPolicy::Skip;
+    let locks = |node: &Node| matches!(node, Node::Scan(scan) if scan.lock.is_some_and(waits));
+    !Program::of(plan).is_single_read
+        && plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&locks))
+}
+
 /// Restarts a statement whose duplicate key is newer than its snapshot. It may have looked for that
-/// key, as MERGE does, and then finds it.
-async fn restart_for_new_key(plan: &Plan, key: bytes::Bytes, txn: &mut Txn) -> SqlResult<()> {
+/// key, as MERGE does, and then finds it. After MOVES-5, a key that the snapshot has may be newer too.
+async fn restart_for_new_key(
+    plan: &Plan,
+    key: bytes::Bytes,
+    has_skipped: bool,
+    txn: &mut Txn,
+) -> SqlResult<()> {
     /// Under steady inserts, every attempt could meet another new key.
     const MAX_ATTEMPTS: u32 = 10;
     let scans = |node: &Node| node.contains(&|node| matches!(node, Node::Scan(_)));
     if !txn.is_snapshot_behind()
         || txn.failed_attempts() >= MAX_ATTEMPTS
         || !plan.ctes.iter().chain([&plan.root]).any(scans)
-        || txn.peek(key).await.or_sql()?.is_some()
+        || !has_skipped && txn.peek(key).await.or_sql()?.is_some()
     {
         return Ok(());
     }
@@ -444,9 +456,14 @@ impl Execution {
         self.written.unwrap_or(self.given)
     }
 
+    /// True once the statement has computed all its rows.
+    pub fn has_ended(&self) -> bool {
+        matches!(self.state, State::Ended)
+    }
+
     /// True if no rows remain. May stay false after the last row until another fetch finds the end.
     pub fn is_done(&self) -> bool {
-        matches!(self.state, State::Ended) && self.ready.is_empty()
+        self.has_ended() && self.ready.is_empty()
     }
 
     /// Returns the next `max` rows, or fewer at the end. A statement that writes first runs to
@@ -534,19 +551,12 @@ impl Execution {
         ctx: &ExecContext<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<()> {
-        // The first flush may advance the snapshot, and is the last chance to enforce RECHECK-7. A
-        // write has selected all its rows by then.
-        if self.shared.examined.oldest().is_some()
-            && sink.is_full()
-            && sink.can_discard()
-            && !(plan.root.is_modification() || self.is_done())
-        {
-            Box::pin(txn.resolve_uncertainty()).await.or_sql()?;
-            self.shared.has_output = false;
-            let mut run = Run { txn, ctx, shared: &mut self.shared, outer: Vec::new() };
-            Box::pin(read::recheck::check_examined(&mut run)).await?;
-        }
-        flush_if_full(txn, sink).await?;
+        // After the last read, an advance of the snapshot would only restart the statement.
+        let reads_on = !(self.has_ended() || plan.root.is_modification() && plan.ctes.is_empty());
+        let was_used = txn.use_snapshot(reads_on);
+        let flushed = flush_if_full(txn, sink).await;
+        txn.use_snapshot(was_used);
+        flushed?;
         self.shared.has_output = !sink.can_discard();
         if self.shared.has_output {
             ctx.routines.note_sent_rows();
@@ -576,7 +586,8 @@ impl Execution {
                 if error.state == SqlState::UNIQUE_VIOLATION
                     && let Some(key) = self.shared.found_key.take()
                 {
-                    Box::pin(restart_for_new_key(plan, key, txn)).await?;
+                    let has_skipped = self.shared.has_skipped_replaced;
+                    Box::pin(restart_for_new_key(plan, key, has_skipped, txn)).await?;
                 }
             }
             rows
@@ -661,7 +672,6 @@ impl Execution {
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
                     moves::check_watched(&mut run).await?;
-                    read::recheck::check_examined(&mut run).await?;
                     run.shared.has_output = true;
                     let wanted = self.wanted;
                     self.wanted = wanted.map(|wanted| wanted.saturating_sub(batch.len()));
@@ -677,7 +687,6 @@ impl Execution {
             State::Ended => return Ok(Output::Rows(Vec::new())),
         };
         moves::check_watched(&mut run).await?;
-        read::recheck::check_examined(&mut run).await?;
         run.shared.pending.apply(run.txn).await?;
         if let Some(start) = run.shared.start.take() {
             run.txn.release(start).or_sql()?;

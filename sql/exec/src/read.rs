@@ -39,6 +39,7 @@ pub(crate) use crate::spans::{Keys, inputs, keys};
 use crate::{moves, store};
 
 /// After this many failed attempts, a statement locks all that it scans, so that it makes progress.
+/// One with a snapshot of its own tests its join again instead (`op::recheck`).
 const MAX_OPTIMISTIC_ATTEMPTS: u32 = 3;
 
 /// Whether a change of a row that the statement has only read would reach the client as 40001.
@@ -51,8 +52,9 @@ pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
     // A policy may be a filter or a join above the scan, and the rows that it hides must stay free.
     !run.shared.hides_rows
         && run.shared.scans_lock.unwrap_or_else(|| {
-            lock.policy == WaitPolicy::Block
-                && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+            let is_contended =
+                run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS && !run.txn.has_snapshot();
+            lock.policy == WaitPolicy::Block && (cannot_retry(run) || is_contended)
         })
 }
 
@@ -116,8 +118,8 @@ async fn point(
     }
     let value = match how {
         ReadMode::Locked(lock) if run.txn.has_snapshot() && !run.shared.is_single_read => {
-            let values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await;
-            values.map(|mut values| values.pop().flatten())
+            let mut values = Box::pin(locking::keys(std::slice::from_ref(&key), lock, run)).await?;
+            Ok(values.pop().flatten())
         }
         ReadMode::Locked(lock) => match update {
             Some(update) => blind::lock_row(update, key.clone(), lock, run).await,
@@ -131,13 +133,13 @@ async fn point(
 /// Reads the keys and returns the entries that exist, in the order of `keys`.
 pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Rows> {
     let values = many(&keys, how, run).await?;
-    Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
+    Ok(locking::found(keys, values))
 }
 
 async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
         ReadMode::Locked(lock) => {
-            let values = locking::keys(keys, lock, run).await.or_sql()?;
+            let values = locking::keys(keys, lock, run).await?;
             moves::check_keys(keys, &values, lock, run).await.map(|()| values)
         }
         // A single key can take the local fast path.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_rows::row;
 use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
@@ -142,6 +142,21 @@ pub(crate) fn key_columns(table: &TableDescriptor) -> impl Iterator<Item = usize
 /// True if two versions of a row differ in one of the [`key_columns`].
 pub(crate) fn changes_key(table: &TableDescriptor, old: &[Datum], new: &[Datum]) -> bool {
     key_columns(table).any(|at| old.get(at) != new.get(at))
+}
+
+/// The part of a table's span that holds its markers (`moves`). No index has this ID.
+pub(crate) const MARKERS: IndexId = IndexId(0);
+
+/// Returns the marker of a row's key. Markers have the order of their keys.
+pub(crate) fn marker(key: &[u8]) -> Option<Bytes> {
+    let table = row::table_of_key(key)?;
+    let rest = key.get(row::table_prefix(table).len()..)?;
+    Some([&row::index_prefix(table, MARKERS), rest].concat().into())
+}
+
+/// Returns the marker which says that another row has taken a key (MOVES-6).
+pub(crate) fn reuse_marker(key: &[u8]) -> Option<Bytes> {
+    marker(&marker(key)?)
 }
 
 /// The error that makes the session run a statement again.

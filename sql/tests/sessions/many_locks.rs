@@ -376,9 +376,9 @@ async fn a_lookup_pairs_no_reinserted_row_with_old_partners() {
             tokio::time::sleep(Duration::from_millis(100)).await;
             ok(first, "commit").await;
         };
-        tokio::join!(Box::pin(ok(second, write)), Box::pin(commit));
+        assert_eq!(tokio::join!(Box::pin(ok(second, write)), Box::pin(commit)).0, ["UPDATE 0"]);
         ok(second, "commit").await;
-        assert_eq!(ok(second, "select n from t").await[0], "12", "{write}");
+        assert_eq!(ok(second, "select n from t").await[0], "10", "{write}");
     }
 }
 
@@ -567,7 +567,7 @@ async fn a_function_sees_all_or_none_of_a_commit_that_its_subquery_meets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_function_takes_no_reinserted_row_for_an_update_while_its_caller_can_restart() {
+async fn a_function_skips_a_reinserted_row() {
     let engine = engine(&LocalCluster::new());
     let [holder, writer, caller] = &mut *Box::new([(); 3].map(|()| session(&engine)));
     ok(writer, CALLERS).await;
@@ -576,9 +576,7 @@ async fn a_function_takes_no_reinserted_row_for_an_update_while_its_caller_can_r
     let streamed = format!(
         "select case when g = 3000 then run('{write}') end from generate_series(1, 3000) g"
     );
-    // After rows were sent, a restart would reach the client as 40001.
-    let cases = callers_of(write).map(|call| (call, "2")).into_iter().chain([(streamed, "1")]);
-    for (call, first_row) in cases {
+    for call in callers_of(write).into_iter().chain([streamed]) {
         ok(writer, "delete from t; update s set x = 1").await;
         ok(writer, "insert into t values (1, 0, 0), (2, 0, 0)").await;
         ok(holder, "begin; select from t where id = 1 for update").await;
@@ -593,7 +591,7 @@ async fn a_function_takes_no_reinserted_row_for_an_update_while_its_caller_can_r
         output.capacity = Some(10);
         let called = caller.simple_query(&call, &mut output);
         tokio::join!(Box::pin(called), Box::pin(replace)).0.expect(&call);
-        assert_eq!(first(caller, "select n from t where id = 1").await, first_row, "{call}");
+        assert_eq!(rows(caller, "select n from t order by id").await, ["1", "10"], "{call}");
     }
 }
 

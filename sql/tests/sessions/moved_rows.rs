@@ -106,7 +106,7 @@ async fn a_row_that_a_third_transaction_inserts_again_is_no_update() {
         "merge into t using s on s.id = t.id when matched then update set n = n + x".to_owned(),
     ] {
         for (change, expected) in [
-            (["delete from t where id = 2", "insert into t values (2, 0, 10)"], "12"),
+            (["delete from t where id = 2", "insert into t values (2, 0, 10)"], "10"),
             (["update t set n = 5 where id = 2", "update t set n = 10 where id = 2"], "11"),
         ] {
             ok(other, "delete from t; update s set x = 1").await;
@@ -126,7 +126,7 @@ async fn a_row_that_a_third_transaction_inserts_again_is_no_update() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lookup_that_waits_behind_a_delete_and_an_insert_restarts() {
+async fn a_lookup_that_waits_behind_a_delete_and_an_insert_skips_the_row() {
     let node = engine(&LocalCluster::new());
     let [deleter, inserter, waiter] = &mut *Box::new([(); 3].map(|()| session(&node)));
     ok(deleter, "create table t (id int primary key, n int); create table s (x int)").await;
@@ -145,5 +145,5 @@ async fn a_lookup_that_waits_behind_a_delete_and_an_insert_restarts() {
         ok(deleter, "commit").await
     };
     tokio::join!(Box::pin(insert), Box::pin(update), Box::pin(commit));
-    assert_eq!(first(waiter, "select n from t").await, "12");
+    assert_eq!(first(waiter, "select n from t").await, "10");
 }

@@ -108,6 +108,21 @@ pub struct Response {
     /// `Gate::StoredLocks`.
     #[prost(message, optional, boxed, tag = "811")]
     pub failed_lease: Option<Box<FailedLease>>,
+    /// For a `Refresh` that inspects versions or reports a change.
+    #[prost(enumeration = "KeyChange", tag = "815")]
+    pub change: i32,
+}
+
+/// What other transactions have done to a key since a timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyChange {
+    /// They have not written it.
+    Unchanged = 0,
+    /// They may have written it.
+    Written = 1,
+    /// One has committed its deletion, even if a later version has a value.
+    Deleted = 2,
 }
 
 /// A lease that ended without passing on its locks.

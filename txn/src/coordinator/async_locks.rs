@@ -16,7 +16,7 @@
 //!   pending locks again. They include FOR KEY SHARE on a written row, for the time before its
 //!   stronger lock.
 //! - ASYNC-LOCKS-3. A lock stops being pending only when its replication is acknowledged, its row's
-//!   write is an intent, or a savepoint rollback releases it.
+//!   write is an intent, or the transaction releases it.
 //! - ASYNC-LOCKS-4. The record is confirmed before any lock is replicated. Otherwise the failure of
 //!   the anchor's leaseholder would abort the transaction, and its locks with it.
 //! - ASYNC-LOCKS-5. A transaction that is aborted before then continues under a new ID, if it has
@@ -90,7 +90,8 @@ impl Grant {
             is_kept: false,
             fenced_at: self.fenced_at,
             sets_fence: false,
-            only_deletions: false,
+            inspects_versions: false,
+            reports_change: false,
             lock: Some(LockMode { replicated, ..lock.mode(self.number, Replication::Async) }),
         }
     }
@@ -229,6 +230,16 @@ impl AsyncLocks {
             for strength in [LockStrength::Update, LockStrength::NoKeyUpdate, LockStrength::Share] {
                 state.grants.remove(&(key.clone(), strength));
             }
+        }
+    }
+
+    /// Forgets a key's locks that have this number.
+    pub(super) fn forget_number(&self, key: &Bytes, number: u32) {
+        let Some(mut state) = self.state() else { return };
+        let all = state.at_least(key, LockStrength::KeyShare);
+        let slots: Vec<_> = all.filter(|it| it.number == number).map(Grant::slot).collect();
+        for slot in slots {
+            state.grants.remove(&slot);
         }
     }
 

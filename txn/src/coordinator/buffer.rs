@@ -68,6 +68,8 @@ pub(crate) struct WriteBuffer {
     withheld: Vec<Bytes>,
     /// The keys whose values no read may return yet (TXN-PROVISIONAL-2).
     pub(super) sealed: Vec<Bytes>,
+    /// The transaction has deleted a key, even if that write was sent or undone.
+    pub(super) has_deleted: bool,
     next_mark: u32,
     sequence: u32,
     /// Number of the last write that may have been sent.
@@ -87,6 +89,7 @@ impl WriteBuffer {
             views: Vec::new(),
             withheld: Vec::new(),
             sealed: Vec::new(),
+            has_deleted: false,
             next_mark: 0,
             sequence: 0,
             sent: 0,
@@ -279,6 +282,7 @@ impl WriteBuffer {
             return Err(TxnError::TooLarge);
         }
         self.bytes = grown;
+        self.has_deleted |= entry.value.is_none();
         self.sequence = sequence;
         let must_log = match (self.last_kept(), old) {
             (None, _) => false,

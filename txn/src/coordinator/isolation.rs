@@ -153,7 +153,6 @@ impl Txn {
         self.ensure_open()?;
         self.check_locks().await?;
         (self.statement.validates_reads, self.repeats) = (false, 0);
-        self.locks.end_at_restart = false;
         let now = self.restart_reads().await?;
         self.state.begin_statement_at(&self.sender.env, now);
         self.validated_before = self.validated_reads.clone();
@@ -172,21 +171,12 @@ impl Txn {
         self.state.meta.priority.saturating_add(self.repeats)
     }
 
-    /// Makes the statement's next restart release its locks. Such an attempt makes no progress
-    /// (ISOLATION-3), so the caller must limit their number.
-    pub fn release_at_restart(&mut self) {
-        self.locks.end_at_restart = true;
-    }
-
     /// Restarts a READ COMMITTED statement: undoes writes since the savepoint but keeps the locks.
     #[kv::boxed]
     pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
         self.check_locks().await?;
-        if std::mem::take(&mut self.locks.end_at_restart) {
-            self.rollback_to(savepoint)?;
-            self.released().await;
-        } else if let Some(undone) = self.buffer.rollback_to(savepoint)? {
+        if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }
         // The locks stay, so the next attempt cannot lose the same rows again (ISOLATION-3).

@@ -79,8 +79,6 @@ pub(super) struct HeldLocks {
     pub(super) are_synchronous: bool,
     /// See [`super::Txn::allow_unlocked_reads`].
     pub(super) are_optional: bool,
-    /// See [`super::Txn::release_at_restart`].
-    pub(super) end_at_restart: bool,
     pub(super) numbers: LockNumbering,
     /// Locks are being released.
     pub(super) releasing: Option<Released>,
@@ -102,7 +100,6 @@ impl HeldLocks {
             protection: Protection::None,
             are_synchronous: false,
             are_optional: false,
-            end_at_restart: false,
             numbers: LockNumbering::new(),
             releasing: None,
             sending: None,
@@ -215,6 +212,18 @@ impl HeldLocks {
         self.asynchronous.forget(key);
     }
 
+    /// Forgets the grants of a key that have this number. The key stays listed, because a late request
+    /// can lock it again (TXN-2).
+    pub(super) fn forget_grants(&mut self, key: &Bytes, number: u32) {
+        if let Some(held) = self.keys.get_mut(key) {
+            held.granted = held.granted.map(|it| if it == number { 0 } else { it });
+        }
+        if let Some(early) = &mut self.early {
+            early.values.remove(key);
+        }
+        self.asynchronous.forget_number(key, number);
+    }
+
     /// Adds to writes the locks that they rely on, and that may have been lost.
     pub(super) fn attach(&self, puts: &mut [Put]) {
         self.asynchronous.attach(puts);
@@ -308,7 +317,7 @@ pub(super) fn release(
     released
 }
 
-/// Numbers locks by the interval between savepoints in which they were taken.
+/// Numbers locks by the interval between savepoints or batches in which they were taken.
 #[derive(Debug)]
 pub(super) struct LockNumbering {
     current: u32,
@@ -346,12 +355,18 @@ impl LockNumbering {
         self.current
     }
 
-    pub(super) fn mark(&mut self, savepoint: Savepoint) {
+    /// Goes on at a number that no lock has yet, and returns it.
+    pub(super) fn fresh(&mut self) -> u32 {
         if self.used {
             self.current = self.current.saturating_add(1);
             self.used = false;
         }
-        self.marks.push(Mark { savepoint, first: self.current, spans: SpanSet::default() });
+        self.current
+    }
+
+    pub(super) fn mark(&mut self, savepoint: Savepoint) {
+        let first = self.fresh();
+        self.marks.push(Mark { savepoint, first, spans: SpanSet::default() });
     }
 
     fn position(&self, savepoint: Savepoint) -> Option<usize> {

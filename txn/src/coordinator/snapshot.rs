@@ -17,12 +17,13 @@
 //! - TXN-SNAPSHOT-4. A snapshot is swapped into `TxnState` only for one read. `Txn::settle`, which
 //!   every operation calls first and last, swaps it out, even after a read was dropped.
 
+use bytes::Bytes;
 use kv::clock::Timestamp;
 
 use super::error::TxnError;
 use super::spans::SpanSet;
 use super::state::ReadState;
-use super::{Isolation, Operation, Txn};
+use super::{Isolation, Operation, Txn, bound};
 
 /// With more spans in the read set, a refresh for each of a function's statements costs too much.
 const CHEAP_REFRESH_SPANS: usize = 32;
@@ -150,6 +151,14 @@ impl Txn {
     /// (TXN-SNAPSHOT-3).
     pub fn is_snapshot_behind(&self) -> bool {
         self.has_snapshot() && self.snapshot_ts().is_some_and(|ts| ts < self.read_ts())
+    }
+
+    /// Adds a span to the snapshot's read set. The caller must have read it at or above the
+    /// snapshot's timestamp, and use only the rows that the snapshot has.
+    pub fn track_snapshot_read(&mut self, (start, end): (Bytes, Bytes)) {
+        self.select_snapshot();
+        self.track_read((bound(start), bound(end)));
+        self.deselect_snapshot();
     }
 
     /// Advances the snapshot to the transaction's read timestamp. If its reads have changed, fails

@@ -50,11 +50,19 @@ impl Txn {
         &mut self,
         writes: Vec<(Bytes, Option<Bytes>)>,
     ) -> Result<(), TxnError> {
+        self.buffer.has_deleted |= writes.iter().any(|(_, value)| value.is_none());
         let puts = self.prepare_sorted(writes).await;
         if let Some(puts) = self.settle(puts)? {
             self.send_in_background(puts, false);
         }
         Ok(())
+    }
+
+    /// False if the transaction has certainly deleted no key from `first` to `last`.
+    pub fn may_have_deleted(&self, first: &Bytes, last: &Bytes) -> bool {
+        self.buffer.has_deleted
+            && (self.buffer.first_key_in(first, &successor(last), u32::MAX).is_some()
+                || self.sent_spans.iter().any(|span| span.start <= *last && *first < span.end))
     }
 
     /// Like [`Txn::write_sorted`], but writes only the keys that have no value.

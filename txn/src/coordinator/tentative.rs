@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -18,10 +17,8 @@ use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::refresh::Reads;
 use super::row_lock::{Replication, RowLock};
-use super::sender::{FanOutDeadline, request};
 use super::spans::SpanSet;
 use super::{Operation, Txn};
-use crate::api::{Refresh, RequestKind, Span};
 
 /// Locks that await [`Txn::keep_locks`] or [`Txn::give_up_locks`].
 pub struct TentativeLocks {
@@ -130,39 +127,5 @@ impl Txn {
         let reads = Reads { spans: sorted.iter().collect(), kept: Vec::new() };
         let checked = self.refresh_part(reads, from, to, self.op_deadline()).await;
         self.settle(checked)
-    }
-
-    /// Fails like a refresh if one of these locked rows was deleted after `from`, and so is another row.
-    #[kv::boxed]
-    pub async fn ensure_undeleted(
-        &mut self,
-        mut keys: Vec<Bytes>,
-        from: Timestamp,
-    ) -> Result<(), TxnError> {
-        self.ensure_open()?;
-        keys.sort_unstable();
-        keys.dedup();
-        let checked = self.find_deletions(keys, from).await;
-        self.settle(checked)
-    }
-
-    async fn find_deletions(&mut self, keys: Vec<Bytes>, from: Timestamp) -> Result<(), TxnError> {
-        let check = |key: &Bytes| {
-            let (span, from_ts) = (Span { start: key.clone(), end: successor(key) }, from.raw());
-            let check = Refresh { span, from_ts, only_deletions: true, ..Refresh::default() };
-            request(RequestKind::Refresh(check))
-        };
-        let batch = |keys: &[Bytes]| self.state.fixed_batch(keys.iter().map(check).collect());
-        let each = self.op_deadline().saturating_sub(self.sender.env.clock.monotonic());
-        let bound = FanOutDeadline { each, end: self.deadline.unwrap_or(Duration::MAX) };
-        let sent = self.sender.fan_out(keys, bound, batch);
-        let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
-        for (_, answer) in answers {
-            self.state.learn(&answer);
-            if let Some(error) = &answer.response.error {
-                return Err(self.refusal(error));
-            }
-        }
-        Ok(())
     }
 }

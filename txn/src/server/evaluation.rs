@@ -175,8 +175,8 @@ pub(super) enum Effect {
     Replaced { id: Bytes, keys: Vec<Bytes> },
     /// A savepoint rollback changed or removed the transaction's intent on the key.
     IntentUndone { id: Bytes, key: Bytes },
-    /// A savepoint rollback released the locks with these numbers.
-    RollBack { id: Bytes, keys: Vec<Bytes>, numbers: LockNumbers },
+    /// The transaction released its locks with these numbers. See `Resolve::keeps_numbers`.
+    RollBack { id: Bytes, keys: Vec<Bytes>, numbers: LockNumbers, keeps_numbers: bool },
 }
 
 /// A pending write of a one-phase commit.

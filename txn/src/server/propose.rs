@@ -236,8 +236,10 @@ impl ServerState {
                     keys.iter().for_each(|key| self.locks.unpin(key, &id))
                 }
                 Effect::IntentUndone { id, key } => self.locks.forget_intent(&key, &id),
-                Effect::RollBack { id, keys, numbers } => {
-                    self.ended.add_numbers(&id, numbers);
+                Effect::RollBack { id, keys, numbers, keeps_numbers } => {
+                    if !keeps_numbers {
+                        self.ended.add_numbers(&id, numbers);
+                    }
                     keys.iter().for_each(|key| self.locks.roll_back(key, &id, numbers));
                 }
             }

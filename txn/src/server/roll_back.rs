@@ -51,7 +51,8 @@ impl Evaluation<'_> {
         }
         let done = keys.len();
         // The other effects apply to the locks that this one leaves.
-        self.effects.insert(first_effect, Effect::RollBack { id: id.clone(), keys, numbers });
+        let (id, keeps_numbers) = (id.clone(), request.keeps_numbers);
+        self.effects.insert(first_effect, Effect::RollBack { id, keys, numbers, keeps_numbers });
         Ok(done)
     }
 

@@ -18,8 +18,10 @@ use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
 use txn::db::{Txn, TxnError};
+use txn::version::Gate;
 
 use super::sorter::{EntrySorter, Record};
+use crate::store;
 
 /// Maximum runs in one merge.
 const MAX_RUNS: usize = 256;
@@ -36,6 +38,7 @@ pub(crate) struct Repeat {
 struct Unsent {
     prefix: Vec<u8>,
     is_checked: bool,
+    is_primary: bool,
     /// An empty value stands for a deletion. No entry has one.
     sorter: EntrySorter,
     count: usize,
@@ -62,6 +65,19 @@ struct Part {
     bytes: usize,
 }
 
+/// Enforces MOVES-6 for new rows. The marker of a key that had no row is harmless.
+async fn mark_reused_keys(rows: &[(Bytes, Option<Bytes>)], txn: &mut Txn) -> SqlResult<()> {
+    let (Some((first, _)), Some((last, _))) = (rows.first(), rows.last()) else { return Ok(()) };
+    if !txn.version().is_active(Gate::MovedRows) || !txn.may_have_deleted(first, last) {
+        return Ok(());
+    }
+    let mut markers = Vec::with_capacity(rows.len());
+    for (key, _) in rows {
+        markers.extend(store::reuse_marker(key).map(|marker| (marker, None)));
+    }
+    txn.write_sorted(markers).await.or_sql()
+}
+
 /// Sorts and sends the entries of some indexes of a table. It is unusable after an error.
 pub(crate) struct SortedWriter {
     indexes: Vec<Unsent>,
@@ -82,7 +98,8 @@ impl SortedWriter {
         let unsent = |(index, is_checked): (&IndexDescriptor, bool)| {
             let prefix = row::index_prefix(table.place(), index.id);
             let (sorter, ascending) = (EntrySorter::new(prefix.len()), Some(Vec::new()));
-            Unsent { prefix, is_checked, sorter, count: 0, ascending, repeat: None }
+            let is_primary = index.id == table.primary_id();
+            Unsent { prefix, is_checked, is_primary, sorter, count: 0, ascending, repeat: None }
         };
         let (indexes, held) = (indexes.map(unsent).collect(), pool.reserve());
         SortedWriter { indexes, unconfirmed: None, has_sent: false, pool: pool.clone(), held }
@@ -225,6 +242,9 @@ impl SortedWriter {
         self.confirm(txn).await?;
         self.has_sent = true;
         if self.indexes[position].is_checked {
+            if self.indexes[position].is_primary {
+                mark_reused_keys(&writes, txn).await?;
+            }
             let entries = writes.into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
             txn.insert_sorted(entries.collect()).await.or_sql()?;
             self.unconfirmed = Some((position, numbers));

@@ -62,7 +62,7 @@ impl LockSources {
             _ if node.is_merge && !run.ctx.may_lock_conflicts => Some(false),
             (true, false) => Some(true),
             (true, true) if !is_write => Some(false),
-            // A write leaves the choice to its scans, which lock after several failed attempts.
+            // A write leaves the choice to its scans (`read::locks_in_scan`).
             _ => None,
         };
         let outer = std::mem::replace(&mut run.shared.scans_lock, scans_lock);
@@ -171,7 +171,7 @@ async fn lock(
     let read_ts = run.txn.read_ts();
     let lock = run.shared.lock_of(table.id, source.lock);
     let locked = read::locking::seen_keys(&keys, lock, run).await;
-    let mut locked = locked.or_sql().map_err(|error| of_table(error, &table.name))?;
+    let mut locked = locked.map_err(|error| of_table(error, &table.name))?;
     if run.shared.is_paused {
         let written = run.txn.written_since_pin(&keys).await.or_sql()?;
         let own = keys.iter().zip(&mut locked).filter(|(key, _)| written.contains(*key));
@@ -183,12 +183,6 @@ async fn lock(
         seen = read::recheck::seen(&keys, run).await?;
         if (seen != locked || run.txn.read_ts() != read_ts) && recheck::may_follow(node, source) {
             moves::check_keys(&keys, &locked, source.lock, run).await.or_sql()?;
-        } else {
-            let changed: Vec<Bytes> = (0..keys.len())
-                .filter(|at| locked[*at].is_some() && locked[*at] != seen[*at])
-                .map(|at| keys[at].clone())
-                .collect();
-            moves::check_reuse(&changed, source.lock, run).await?;
         }
         // The source row of a MERGE now has no match, which only `merge_on` can express.
         if node.is_merge && node.merge_on.is_none() && locked.iter().any(Option::is_none) {

@@ -25,6 +25,7 @@ use crate::moves;
 use crate::read::recheck;
 
 /// After this many runs of its join, a write restarts instead, which runs the join only once more.
+/// Each restart allows eight times as many, so that the write ends under steady changes.
 const MAX_RERUNS: usize = 8;
 
 /// One table's part of a row, after it was locked.
@@ -107,9 +108,10 @@ pub(super) async fn row(
     }
     *reruns += 1;
     let is_write = node.sources.iter().any(|source| source.scan_may_lock);
+    let most = run.txn.page_rows(MAX_RERUNS) << (3 * run.txn.failed_attempts().min(8));
     if node.is_merge
         || input.contains(&lineage::locks_rows)
-        || is_write && *reruns as usize > run.txn.page_rows(MAX_RERUNS)
+        || is_write && *reruns as usize > most && run.can_restart()
     {
         return restart(run).await;
     }

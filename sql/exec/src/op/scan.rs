@@ -468,7 +468,7 @@ impl ScanState {
                 None => return Ok(false),
             },
             None if self.merge.is_some() => {
-                match self.page(ReadMode::Looking(matcher.lock), false, run).await? {
+                match self.page(matcher.read_mode(run), false, run).await? {
                     Some(rows) => Candidates::Points(recheck::keys_of(&rows)),
                     None => return Ok(false),
                 }

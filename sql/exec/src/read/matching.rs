@@ -1,8 +1,9 @@
 //! Locking only those rows of a scan that satisfy its filter.
 //!
-//! A page is read without locks and outside the read set. The rows that match are then locked, and
-//! tested again if they have changed meanwhile. Above READ COMMITTED, the page then joins the read
-//! set. If a lock wait has advanced the read timestamp, the page is read again first.
+//! A page is read without locks. The rows that match are then locked, and tested again if they have
+//! changed meanwhile. At READ COMMITTED, the page is a read of the statement's snapshot (RECHECK-6).
+//! At other levels, it joins the read set only after its rows are locked. If a lock wait has advanced
+//! the read timestamp, the page is read again first.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,10 +16,10 @@ use txn::db::Isolation;
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
-use super::merge::Merge;
+use super::merge::{Merge, page_of};
 use super::{ReadMode, points, recheck};
 use crate::context::{AHEAD_ROWS, Run};
-use crate::{moves, store};
+use crate::moves;
 
 /// Keys of a table's primary index.
 #[derive(Clone)]
@@ -34,15 +35,12 @@ pub(crate) enum Candidates {
 
 impl Candidates {
     /// The first rows, and whether there may be more.
-    async fn peek(&self, page: usize, lock: RowLock, run: &mut Run<'_>) -> SqlResult<(Rows, bool)> {
+    async fn read(&self, page: usize, how: ReadMode, run: &mut Run<'_>) -> SqlResult<(Rows, bool)> {
         match self {
-            Candidates::Points(keys) => {
-                Ok((points(keys.clone(), ReadMode::Looking(lock), run).await?, false))
-            }
+            Candidates::Points(keys) => Ok((points(keys.clone(), how, run).await?, false)),
             Candidates::Span(span, order) => {
-                let span = (span.start.clone(), span.end.clone());
-                let rows = run.txn.look_at_rows(span, *order, page, store::txn_lock(lock)).await;
-                let rows = rows.or_sql()?;
+                let reverse = *order == Order::Descending;
+                let (rows, _) = page_of(span.clone(), reverse, page, how, run).await?;
                 let has_more = rows.len() == page;
                 Ok((rows, has_more))
             }
@@ -54,11 +52,9 @@ impl Candidates {
                         run.txn.read_ahead(group, None).await.or_sql()?;
                     }
                     for span in group {
-                        let (span, lock) =
-                            ((span.start.clone(), span.end.clone()), store::txn_lock(lock));
-                        let read = run.txn.look_at_rows(span, Order::Ascending, page, lock).await;
+                        let (mut read, _) = page_of(span.clone(), false, page, how, run).await?;
                         let room = page - rows.len();
-                        rows.append(read.or_sql()?.take(room));
+                        rows.append(read.take(room));
                         if rows.len() == page {
                             return Ok((rows.finish(), true));
                         }
@@ -69,7 +65,7 @@ impl Candidates {
             Candidates::Buckets(spans, ..) if spans.is_empty() => Ok((Rows::default(), false)),
             Candidates::Buckets(spans, columns, order) => {
                 let mut merge = Merge::new(spans.clone(), *columns, *order == Order::Descending);
-                let rows = Box::pin(merge.page(page, ReadMode::Looking(lock), run)).await?;
+                let rows = Box::pin(merge.page(page, how, run)).await?;
                 let has_more = rows.len() == page;
                 Ok((rows, has_more))
             }
@@ -192,6 +188,14 @@ impl<'n> Matcher<'n> {
         (!locks_all).then_some(Matcher { scan, lock, tested: BTreeMap::new() })
     }
 
+    /// Returns how the candidates are read.
+    pub(crate) fn read_mode(&self, run: &Run<'_>) -> ReadMode {
+        match recheck::tracks_pages(self.lock, run) {
+            true => ReadMode::Plain,
+            false => ReadMode::Looking(self.lock),
+        }
+    }
+
     /// Reads up to `page_size` rows of a span, or all points, and locks at most `wanted`.
     pub(crate) async fn lock(
         mut self,
@@ -202,18 +206,10 @@ impl<'n> Matcher<'n> {
     ) -> SqlResult<Matched> {
         let tracks =
             self.lock.policy != WaitPolicy::Skip && run.txn.isolation() != Isolation::ReadCommitted;
-        let watches = recheck::watches_pages(self.lock, run);
-        let (page, locked, last, mut seen_at) = loop {
+        let how = self.read_mode(run);
+        let (page, locked, last) = loop {
             let read_ts = run.txn.read_ts();
-            let mut snapshot = run.txn.snapshot_ts();
-            let (mut page, mut has_more) = candidates.peek(page_size, self.lock, run).await?;
-            recheck::keep_snapshot(snapshot, run)?;
-            if watches && run.txn.snapshot_ts() != snapshot {
-                recheck::check_advance(snapshot, run).await?;
-                // The page's first ranges may have answered at the earlier timestamp.
-                snapshot = run.txn.snapshot_ts();
-                (page, has_more) = candidates.peek(page_size, self.lock, run).await?;
-            }
+            let (page, mut has_more) = candidates.read(page_size, how, run).await?;
             let (mut keys, mut last) = (Vec::new(), None);
             for row in page.to_vec() {
                 if self.matches(&row, run).await? {
@@ -227,8 +223,7 @@ impl<'n> Matcher<'n> {
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let values = super::locking::seen_keys(&keys, self.lock, run).await;
-            let values = values.or_sql()?;
+            let values = super::locking::seen_keys(&keys, self.lock, run).await?;
             let is_as_tested = |(key, value): (&Bytes, &Option<Bytes>)| {
                 self.tested.get(key).map(|(old, _)| old) == value.as_ref()
             };
@@ -243,18 +238,15 @@ impl<'n> Matcher<'n> {
             if !is_quiet && moves::may_match(self.scan) {
                 moves::check_keys(&keys, &values, self.lock, run).await.or_sql()?;
             }
-            let found = keys.iter().zip(values);
-            let locked: Rows = found.filter_map(|(key, value)| Some((key, value?))).collect();
+            let locked = super::locking::found(keys, values);
             if !tracks || run.txn.read_ts() == read_ts {
-                break (page, locked, last.filter(|_| has_more), snapshot);
+                break (page, locked, last.filter(|_| has_more));
             }
         };
         let rest = last.map(|last| candidates.split_after(&Bytes::copy_from_slice(&last)));
         if tracks {
-            let read = std::mem::replace(&mut candidates, Candidates::Points(Vec::new()));
-            read.for_each_span(|span| run.txn.track_read((span.start, span.end)));
+            candidates.for_each_span(|span| run.txn.track_read((span.start, span.end)));
         }
-        let before = run.txn.snapshot_ts();
         let mut rows = RowsBuilder::default();
         for row in recheck::without_own_changes(locked, run).await?.to_vec() {
             let old = self.tested.get(&row.key).map_or(&row.value, |(old, _)| old).clone();
@@ -265,13 +257,6 @@ impl<'n> Matcher<'n> {
             {
                 rows.push(&row.key, &row.value);
             }
-        }
-        // RECHECK-2 advances the snapshot for a change of this page that the statement has tested.
-        if run.txn.snapshot_ts() != before {
-            seen_at = run.txn.snapshot_ts();
-        }
-        if let Some(ts) = seen_at.filter(|_| watches) {
-            candidates.for_each_span(|span| run.shared.examined.note(ts, span));
         }
         Ok(Matched { rows: rows.finish(), page, rest })
     }

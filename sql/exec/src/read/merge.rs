@@ -27,14 +27,14 @@ pub(crate) async fn page_of(
     let order = if reverse { Order::Descending } else { Order::Ascending };
     let keys = (span.start.clone(), span.end.clone());
     let with_last = |rows| locking::with_last(rows, page);
-    let rows = match how {
-        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await.map(with_last),
+    let (rows, last) = match how {
+        ReadMode::Plain => with_last(run.txn.scan_rows(keys, order, page, None).await.or_sql()?),
         ReadMode::Looking(lock) => {
-            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await.map(with_last)
+            let lock = store::txn_lock(lock);
+            with_last(run.txn.look_at_rows(keys, order, page, lock).await.or_sql()?)
         }
-        ReadMode::Locked(lock) => locking::span(keys, (order, page), lock, run).await,
+        ReadMode::Locked(lock) => Box::pin(locking::span(keys, (order, page), lock, run)).await?,
     };
-    let (rows, last) = rows.or_sql()?;
     let rest = last.map(|last| match reverse {
         false => row::after(&last)..span.end.clone(),
         true => span.start.clone()..last,
@@ -45,13 +45,10 @@ pub(crate) async fn page_of(
             Some(rest) => span.start..rest.start.clone(),
             None => span,
         };
-        if recheck::watches_pages(lock, run) {
-            recheck::check_examined(run).await?;
-            // The locks have kept the rows as they are up to the snapshot, if that is later.
-            let ts = run.txn.read_ts().max(run.txn.snapshot_ts().unwrap_or_default());
-            run.shared.examined.note(ts, covered.clone());
+        if recheck::tracks_pages(lock, run) {
+            run.txn.track_snapshot_read((covered.start.clone(), covered.end.clone()));
         }
-        moves::check_span(covered, &rows, lock, run).await.or_sql()?;
+        moves::check_span(covered, lock, run).await.or_sql()?;
     }
     Ok((rows, rest.filter(|rest| rest.start < rest.end)))
 }

@@ -3,20 +3,16 @@
 //! - RECHECK-1. A statement uses a row only if its snapshot has the row, and both that version and
 //!   the locked one satisfy its conditions. Other tables and subqueries stay at the snapshot.
 //! - RECHECK-2. A scan tests its own spans and filter. If a column has changed by which a node
-//!   above selects rows, that node would test only the new version. The snapshot then advances
-//!   instead, or the statement restarts.
-//! - RECHECK-3. A row that has moved to another primary key or partition restarts the statement
-//!   (`moves`).
+//!   above selects rows, that node would test only the new version. The statement then restarts if
+//!   it can, and otherwise stays at its snapshot.
+//! - RECHECK-3. A row that has moved to another primary key or partition restarts the statement,
+//!   and one that another row has replaced is skipped (`moves`).
 //! - RECHECK-4. A `ctid` that the statement has read stands for one version, but encodes only the
 //!   key. A newer version therefore restarts the statement.
 //! - RECHECK-5. FOR KEY SHARE admits updates that keep the keys, so it uses the snapshot's version
 //!   of such a row. After a wait for FOR UPDATE, it uses what that lock's holder has written.
-//! - RECHECK-6. The stored writes of a transaction that the statement has waited for can be uncertain.
-//!   If a later page advances the snapshot, the statement restarts, because it would see only some.
-//! - RECHECK-7. When the snapshot advances, the pages that locking scans have examined must be
-//!   unchanged, or the statement restarts. A cursor, or a statement whose client has received rows,
-//!   checks this only if a page meets an uncertain version. A plain scan fails there too
-//!   (CERTAINTY-2).
+//! - RECHECK-6. The pages from which a locking scan selects rows are in the snapshot's read set. The
+//!   snapshot therefore advances only if they are unchanged, and never includes part of a transaction.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
@@ -24,60 +20,22 @@ use sql_plan::{LockStrength, WaitPolicy, node};
 use sql_rows::OrSql;
 use sql_rows::row::{self, Row};
 use sql_values::error::SqlResult;
-use txn::Timestamp;
 use txn::db::RowLock;
 use txn::rows::{Rows, RowsBuilder};
 
 use super::entries::index_of;
 use crate::context::Run;
 use crate::spans::{self, Keys};
-use crate::{lineage, moves, store};
+use crate::{lineage, store};
 
 /// Returns the versions of rows that the statement's snapshot has.
 pub(crate) async fn seen(keys: &[Bytes], run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     run.txn.look_at_many(keys, RowLock::UPDATE).await.or_sql()
 }
 
-/// Enforces RECHECK-6 after the read of a page, which began with the snapshot at `before`.
-pub(super) fn keep_snapshot(before: Option<Timestamp>, run: &Run<'_>) -> SqlResult<()> {
-    let restarts =
-        !run.shared.superseded.0.is_empty() && run.txn.snapshot_ts() > before && may_restart(run);
-    if restarts { Err(store::restart_error()) } else { Ok(()) }
-}
-
-fn may_restart(run: &Run<'_>) -> bool {
-    moves::can_restart(run) && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS
-}
-
-/// True if RECHECK-7 applies to a scan. SKIP LOCKED promises no consistent view.
-pub(super) fn watches_pages(lock: sql_plan::RowLock, run: &Run<'_>) -> bool {
-    run.txn.has_snapshot()
-        && !run.shared.is_single_read
-        && lock.policy != WaitPolicy::Skip
-        && run.txn.failed_attempts() < moves::MAX_WATCHED_ATTEMPTS
-}
-
-/// Enforces RECHECK-7. Call before the statement returns rows or ends.
-pub(crate) async fn check_examined(run: &mut Run<'_>) -> SqlResult<()> {
-    let Some(since) = run.shared.examined.oldest() else { return Ok(()) };
-    let now = run.txn.snapshot_ts().unwrap_or(since);
-    if now <= since || !may_restart(run) {
-        return Ok(());
-    }
-    validate_examined(since, now, run).await
-}
-
-/// Enforces RECHECK-7 after the read of a page has advanced the snapshot from `before`.
-pub(super) async fn check_advance(before: Option<Timestamp>, run: &mut Run<'_>) -> SqlResult<()> {
-    match before.zip(run.txn.snapshot_ts()).filter(|_| !may_restart(run)) {
-        Some((before, now)) if before < now => validate_examined(before, now, run).await,
-        _ => check_examined(run).await,
-    }
-}
-
-async fn validate_examined(since: Timestamp, now: Timestamp, run: &mut Run<'_>) -> SqlResult<()> {
-    let spans = run.shared.examined.advance(now).ok_or_else(store::restart_error)?;
-    run.txn.ensure_unchanged(spans, since, now).await.or_sql()
+/// True if RECHECK-6 applies to a scan. SKIP LOCKED promises no consistent view.
+pub(super) fn tracks_pages(lock: sql_plan::RowLock, run: &Run<'_>) -> bool {
+    run.txn.has_snapshot() && !run.shared.is_single_read && lock.policy != WaitPolicy::Skip
 }
 
 /// Returns copies of the keys of rows.
@@ -127,17 +85,13 @@ pub(crate) async fn follows(
     accept_newer(scan.lock.or(scan.looks), run)?;
     let (table, index) = (&scan.table, index_of(scan)?);
     let (old, new) = (run.decode(table, None, old).await?, run.decode(table, None, new).await?);
-    if let Some(lock) = scan.lock.or(scan.looks).filter(|_| !moves::may_match(scan)) {
-        let keys = [store::entry_key(table, index, &old)?];
-        moves::check_reuse(&keys, lock, run).await?;
-    }
     let has_moved = store::entry_key(table, index, &old)? != store::entry_key(table, index, &new)?;
     if has_moved && !is_in_spans(scan, &new, run).await? {
         return Ok(false);
     }
     let has_changed = |id: &ColumnId| table.position(*id).is_some_and(|at| old[at] != new[at]);
     let selection = run.shared.selections.iter().find(|it| it.scan == lineage::address(scan));
-    if selection.is_some_and(|selection| selection.columns.iter().any(has_changed)) {
+    if selection.is_some_and(|it| it.columns.iter().any(has_changed)) && run.can_restart() {
         run.txn.advance_snapshot().await.or_sql()?;
     }
     Ok(true)

@@ -285,8 +285,11 @@ impl Run<'_> {
                     }
                     self.shared.pending.contest(after.key.clone(), error)?;
                     self.ctx.changes.note_contested();
-                } else if position == 0 {
-                    moves::record_reuse(&after.key, false, self)?;
+                }
+                if position == 0 {
+                    let pending = &self.shared.pending;
+                    let is_freed = pending.contains(&after.key) || pending.is_contested(&after.key);
+                    moves::record_reuse(&after.key, is_freed, self)?;
                 }
             } else if !table.holds_rows(index)
                 && store::entry(table, index, old)?.value == after.value

@@ -59,8 +59,8 @@ impl StatementContext<'_> {
         };
         if plan.writes && is_all && done.is_ok() {
             // AFTER triggers run when the client may have received the statement's rows.
-            let may_restart =
-                (self.calls.is_nested() || plan.columns.is_empty()) && self.may_restart_client();
+            let sends_rows = !plan.columns.is_empty() && !exec::is_single_row(plan);
+            let may_restart = (self.calls.is_nested() || !sends_rows) && self.may_restart_client();
             let outer = self.calls.may_restart.replace(may_restart);
             done = self.settle().await.and(done);
             self.calls.may_restart = outer;
@@ -184,7 +184,7 @@ impl StatementContext<'_> {
 
     /// True if the session would restart the client's READ COMMITTED statement, unless the running
     /// plan has sent rows.
-    fn may_restart_client(&self) -> bool {
+    pub(super) fn may_restart_client(&self) -> bool {
         let open = &*self.open;
         // Outside any plan, only the statements of DO and CALL are known to belong to a restartable one.
         let is_own = || self.calls.triggers == 0 && self.exemption != Exemption::NamedTables;

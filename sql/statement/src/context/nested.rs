@@ -240,6 +240,15 @@ fn uses_only_its_row(plan: &Plan) -> bool {
         && plan.looks_up == sql_catalog::CatalogPreload::Nothing
 }
 
+/// True if a statement needs a snapshot without uncertainty, because its client cannot restart. After
+/// a wait for a lock, an uncertain version would fail it (RECHECK-6). A trigger must not poll other
+/// regions for each row, so there it takes that risk.
+fn must_keep_snapshot(cx: &StatementContext<'_>, plan: &Plan) -> bool {
+    sql_exec::tracks_locked_rows(plan)
+        && !cx.may_restart_client()
+        && !cx.session.engine.env.regions.are_several()
+}
+
 /// Like [`run_plan`], for a query that the function's volatility allows and that has no
 /// WHERE CURRENT OF.
 pub(crate) async fn run_allowed(
@@ -264,9 +273,10 @@ pub(crate) async fn run_allowed(
         && !plan.tables.is_empty();
     let mut outer_reads = None;
     if needs_snapshot {
-        let is_contended = cx.open.txn.failed_attempts() >= MAX_UNCERTAIN_ATTEMPTS;
+        let is_certain = cx.open.txn.failed_attempts() >= MAX_UNCERTAIN_ATTEMPTS
+            || must_keep_snapshot(&cx, &plan);
         cx.calls.snapshot =
-            if is_contended { SnapshotSource::Certain } else { SnapshotSource::Latest };
+            if is_certain { SnapshotSource::Certain } else { SnapshotSource::Latest };
         cx.open.txn.expect_more_statements();
         // The catalog and large objects are read at the transaction's timestamp. Advancing that
         // rechecks the caller's rows, which a row trigger would do once for each of them.
@@ -278,7 +288,7 @@ pub(crate) async fn run_allowed(
             outer_reads = Some(cx.open.txn.begin_nested_statement().await.or_sql()?);
             // Like a client's statement, this one then begins at the present, and no earlier read
             // keeps its timestamp from advancing.
-            if !is_contended && cx.open.txn.read_ts() > before && !cx.open.txn.has_read() {
+            if !is_certain && cx.open.txn.read_ts() > before && !cx.open.txn.has_read() {
                 cx.calls.snapshot = SnapshotSource::Transaction;
             }
         }

@@ -23,7 +23,8 @@ pub(crate) enum SnapshotSource {
     Caller,
     /// The present, for a statement of a volatile function.
     Latest,
-    /// The present without uncertainty, for such a statement after a failed attempt.
+    /// The present without uncertainty, for such a statement after failed attempts, or if it cannot
+    /// restart.
     Certain,
     /// None. A constraint check reads at the transaction's timestamp.
     Omitted,
@@ -79,7 +80,10 @@ async fn check_tables(open: &mut OpenTxn, plan: &Plan, ts: Timestamp) -> SqlResu
 /// Ensures that the remaining fetches of a restartable statement need no retry.
 #[txn::boxed]
 pub async fn resolve_uncertainty(txn: &mut Txn, execution: &mut Execution) -> SqlResult<()> {
-    let scope = txn.enter_snapshot(Some(&mut execution.snapshot));
+    // After the last read, an advance of the snapshot would only restart the statement.
+    let mut none = None;
+    let snapshot = if execution.has_ended() { &mut none } else { &mut execution.snapshot };
+    let scope = txn.enter_snapshot(Some(snapshot));
     scope.txn.resolve_uncertainty().await.or_sql()
 }
 

@@ -1,19 +1,22 @@
 //! Checks that a span, read at an earlier time, still reads the same at the read timestamp. It can
-//! also take an asynchronous lock again (`coordinator::async_locks`).
+//! also take an asynchronous lock again (`coordinator::async_locks`), or say how a key has changed
+//! (`coordinator::lock_batch`).
 //!
 //! - REFRESH-1. A lock is taken again only if no other transaction has written its key since the
 //!   grant, at any timestamp. FOR KEY SHARE admits writes, so it passes if it has been held
 //!   throughout.
 //! - REFRESH-2. A lost lock is taken again only if no other transaction has held it meanwhile.
 
+use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
+use kv::version::Gate;
 
 use super::{BatchContext, Command};
-use crate::api::{LOCK_LOST, LockStrength, NumberedLock, Refresh, Response};
+use crate::api::{ErrorKind, KeyChange, LOCK_LOST, LockStrength, NumberedLock, Refresh, Response};
 use crate::mvcc::{self, Refreshed, intent};
-use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, refresh_failed};
+use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error, refresh_failed};
 use crate::server::plan::Plan;
 
 impl Command for Refresh {
@@ -41,8 +44,8 @@ impl Command for Refresh {
                 false => self.lock_again(evaluation, mode),
             };
         }
-        if self.only_deletions {
-            return self.forbid_deletion(evaluation).map(|()| Response::default());
+        if self.inspects_versions || self.reports_change {
+            return Ok(Response { change: self.report(evaluation)? as i32, ..Response::default() });
         }
         // After a lost FOR KEY SHARE lock, later writes conflict too
         // (ISOLATION-5).
@@ -60,15 +63,25 @@ impl Command for Refresh {
 }
 
 impl Refresh {
-    /// Fails if the row was deleted since `from_ts`. Intents do not matter, because the row exists and
-    /// an intent is its newest version (MVCC-1). The locking read is already in the timestamp cache.
-    fn forbid_deletion(&self, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
-        let (key, from) = (&self.span.start, Timestamp::from_raw(self.from_ts));
-        if mvcc::was_deleted(&evaluation.eval.snapshot, key, from, evaluation.read_ts)? {
-            let message = "concurrent transactions have deleted a row and inserted its key again";
-            return Err(refresh_failed(evaluation.server, key, message));
+    /// Returns how the key has changed since `from_ts`.
+    fn report(&self, evaluation: &mut Evaluation<'_>) -> Result<KeyChange, Stop> {
+        if let Err(why) = evaluation.server.env.version.check_readable(Gate::MovedRows) {
+            return Err(error(ErrorKind::Invalid, Timestamp::ZERO, &why.to_string()));
         }
-        Ok(())
+        let (from, until) = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
+        if self.reports_change {
+            let changed = self.find_change(evaluation, from, until)?;
+            return Ok(changed.map_or(KeyChange::Unchanged, |_| KeyChange::Written));
+        }
+        let (key, snapshot) = (&self.span.start, &evaluation.eval.snapshot);
+        // The key has a value, so an intent is no deletion, and the versions below it are complete
+        // (MVCC-1). The locking read is already in the timestamp cache.
+        let has_intent = evaluation.eval.has_intents && intent::get(snapshot, key)?.is_some();
+        if !has_intent && mvcc::newest(snapshot, key)?.is_none_or(|it| it.ts <= from) {
+            return Ok(KeyChange::Unchanged);
+        }
+        let is_deleted = mvcc::was_deleted(snapshot, key, from, until)?;
+        Ok(if is_deleted { KeyChange::Deleted } else { KeyChange::Written })
     }
 
     /// Enforces FENCE-2. A stored lock does not show whether it is a fence.
@@ -177,6 +190,18 @@ impl Refresh {
         from: Timestamp,
         until: Timestamp,
     ) -> Result<(), Stop> {
+        let Some(key) = self.find_change(evaluation, from, until)? else { return Ok(()) };
+        let message = "a concurrent transaction changed data that was read";
+        Err(refresh_failed(evaluation.server, &key, message))
+    }
+
+    /// Returns a key of the span that another transaction has written between `from` and `until`.
+    fn find_change(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        from: Timestamp,
+        until: Timestamp,
+    ) -> Result<Option<Bytes>, Stop> {
         let txn = evaluation.txn()?;
         let (start, end) = (&self.span.start, &self.span.end);
         let snapshot = &evaluation.eval.snapshot;
@@ -194,16 +219,12 @@ impl Refresh {
                 if !evaluation.server.env.mutation(Mutant::RefreshForgotten) {
                     evaluation.reads.push((start.clone(), end.clone()));
                 }
-                Ok(())
+                Ok(None)
             }
             Refreshed::Intents(_) if evaluation.server.env.mutation(Mutant::RefreshOverIntents) => {
-                Ok(())
+                Ok(None)
             }
-            Refreshed::Changed(key) => Err(refresh_failed(
-                evaluation.server,
-                &key,
-                "a concurrent transaction changed data that was read",
-            )),
+            Refreshed::Changed(key) => Ok(Some(key)),
             Refreshed::Intents(found) => {
                 // An intent may yet abort or commit later than this read, so ask its owner before
                 // failing the refresh. A finished owner stays out of the lock table, where it would
