@@ -268,10 +268,15 @@ pub fn has_fetch_effects(plan: &Plan) -> bool {
     !has_modification(plan) && plan.ctes.iter().chain([&plan.root]).any(acts)
 }
 
-/// True if a plan's scans lock rows and add pages to its snapshot's read set (RECHECK-6).
-pub fn tracks_locked_rows(plan: &Plan) -> bool {
+/// True if a plan may wait for a row lock between two reads of its snapshot.
+pub fn locks_between_reads(plan: &Plan) -> bool {
     let waits = |lock: sql_plan::RowLock| lock.policy != sql_plan::WaitPolicy::Skip;
-    let locks = |node: &Node| matches!(node, Node::Scan(scan) if scan.lock.is_some_and(waits));
+    let locks = |node: &Node| match node {
+        Node::Scan(scan) => scan.lock.is_some_and(waits),
+        Node::LockRows(rows) => waits(rows.lock),
+        Node::LockSources(join) => join.sources.iter().any(|source| waits(source.lock)),
+        _ => false,
+    };
     !Program::of(plan).is_single_read
         && plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&locks))
 }

@@ -863,8 +863,10 @@ impl Session {
             portal.source.clone_from(&plan.cursor_source);
             let cx = &mut self.statement_context()?;
             let mut execution = Execution::new(&plan, &cx.memory());
-            // The query must not see what its own functions write.
-            if plan.writes && sql_exec::has_fetch_effects(&plan) {
+            // The query must not see what its own functions write. A cursor cannot restart, and its
+            // snapshot is as old as its DECLARE.
+            let is_cursor = prepared.returns_keys && cx.open.is_read_committed();
+            if (plan.writes || is_cursor) && sql_exec::has_fetch_effects(&plan) {
                 paused::pause(cx, &plan, &mut execution).await?;
             }
             portal.run = Some((plan, Box::new(execution)));

@@ -64,12 +64,8 @@ async fn a_cursor_skips_a_replaced_row_and_leaves_it_unlocked() {
                 for statement in replacement {
                     ok(writer, statement).await;
                 }
-                let mut found = rows(reader, "fetch all c").await;
-                // SKIP LOCKED may leave out a row that has changed.
-                found.retain(|row| row != "3,1" || !query.contains("skip"));
-                let expected = ["1,0", "3,1"];
-                let expected = &expected[..if query.contains("skip") { 1 } else { 2 }];
-                assert_eq!(found, expected, "{query} beside {replacement:?}");
+                let found = rows(reader, "fetch all c").await;
+                assert_eq!(found, ["1,0", "3,1"], "{query} beside {replacement:?}");
                 // The batch's other locks outlast a background round and another request.
                 pause(300).await;
                 ok(writer, "delete from t where id = 2").await;

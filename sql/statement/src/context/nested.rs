@@ -244,7 +244,7 @@ fn uses_only_its_row(plan: &Plan) -> bool {
 /// a wait for a lock, an uncertain version would fail it (RECHECK-6). A trigger must not poll other
 /// regions for each row, so there it takes that risk.
 fn must_keep_snapshot(cx: &StatementContext<'_>, plan: &Plan) -> bool {
-    sql_exec::tracks_locked_rows(plan)
+    sql_exec::locks_between_reads(plan)
         && !cx.may_restart_client()
         && !cx.session.engine.env.regions.are_several()
 }
