@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::meridian::Meridian;
 use super::postgres::Postgres;
-use super::script::{Definition, Rule, Schedule, Script};
+use super::script::{DECLARE, Definition, Rule, Schedule, Script};
 use super::trace::{DEADLOCK, Trace};
 
 /// A step that Meridian held up, although PostgreSQL answered it.
@@ -56,17 +56,20 @@ impl<'a> ExtraWait<'a> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
         }
+        if self.is_for_reused_key(theirs)? {
+            return Ok(Some("a reused key"));
+        }
         Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
     }
 
     /// A lookup by primary key locks the key even if no row has it. The awaited key must have no
     /// committed row, and the wait must vanish when no statement can use such a lookup. A scan
-    /// has such a lock only after it has waited for the row's deletion.
+    /// has such a lock only after it has waited for the row's deletion, or if it is an older cursor's.
     fn is_for_absent_key(&self, meridian: &mut Meridian) -> Result<bool> {
         if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
             return Ok(false);
         }
-        if self.has_blocker_waited {
+        if self.has_blocker_waited || self.waiting.steps[self.at].verb() == "FETCH" {
             return Ok(true);
         }
         let mut scanning = self.waiting.clone();
@@ -75,6 +78,23 @@ impl<'a> ExtraWait<'a> {
             step.sql = sql.replace("= s.id", "= s.id + 0");
         }
         Ok(!meridian.absent_key_waits(&scanning)?.contains(&(self.at, self.turn)))
+    }
+
+    /// A cursor learns that a new row has taken its row's key only once it has that lock. Another
+    /// session must have deleted rows, and the cursor's query must wait on PostgreSQL if it runs now.
+    fn is_for_reused_key(&self, postgres: &mut Postgres) -> Result<bool> {
+        let (earlier, fetch) = (&self.waiting.steps[..self.at], &self.waiting.steps[self.at]);
+        let mut own = earlier.iter().rev().filter(|step| step.session == fetch.session);
+        let query = own.find_map(|step| step.sql.strip_prefix(DECLARE)?.split(';').next());
+        let has_deleted =
+            earlier.iter().any(|step| step.session != fetch.session && step.sql.contains("DELETE"));
+        let Some(query) = query.filter(|_| fetch.verb() == "FETCH" && has_deleted) else {
+            return Ok(false);
+        };
+        let mut fresh = self.waiting.clone();
+        fresh.steps[self.at].sql = query.to_owned();
+        let trace = postgres.run(&self.script.setup, &fresh, &[])?;
+        Ok(trace.outcomes[self.at].blockers.contains_key(&self.turn))
     }
 
     /// DO NOTHING waits for a transaction that has locked the existing row, which may have buffered

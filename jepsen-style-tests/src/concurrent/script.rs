@@ -15,6 +15,8 @@ pub(super) const PAUSER: usize = 4;
 pub(super) const ROLE: &str = "harness_tenant";
 /// Ends a statement that needs at most one existing row, and so has no choice of lock order.
 pub(super) const ONE_ROW: &str = " /* one row */";
+/// Precedes the query of a generated cursor.
+pub(super) const DECLARE: &str = "DECLARE c CURSOR FOR ";
 
 /// Some columns of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]

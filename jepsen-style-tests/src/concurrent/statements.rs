@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 
 use super::schema::{ROWS, Schema, Table, group_of};
-use super::script::{ONE_ROW, PAUSER, ROLE, Schedule, Step};
+use super::script::{DECLARE, ONE_ROW, PAUSER, ROLE, Schedule, Step};
 use crate::level::Level;
 use crate::rng::SeedRng;
 
@@ -176,7 +176,10 @@ impl Generator<'_> {
         let query = self.locking_read(table, false);
         // The checks and the judge look for the locking clause in the step that locks.
         let clause = &query[query.rfind(" FOR ").unwrap_or_default()..];
-        (format!("DECLARE c CURSOR FOR {query}"), format!("FETCH ALL c /*{clause} */"))
+        // An open transaction could otherwise commit below the cursor's snapshot.
+        let read = |table: &Table| format!("; SELECT sum(rid) FROM {}", table.name);
+        let reads: String = self.schema.tables.iter().map(read).collect();
+        (format!("{DECLARE}{query}{reads}"), format!("FETCH ALL c /*{clause} */"))
     }
 
     fn any_table(&self) -> &Table {
