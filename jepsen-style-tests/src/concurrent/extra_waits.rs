@@ -1,4 +1,5 @@
-//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks.
+//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks, and one lock that only
+//! PostgreSQL takes.
 //!
 //! Each needs an experiment that shows its cause, so that other waits remain findings.
 
@@ -157,4 +158,35 @@ pub(super) fn failing_action(
         }
     }
     Ok(None)
+}
+
+/// PostgreSQL checks a foreign key again if a transaction updates a row twice, which locks the parent.
+/// Returns true if the step at `at` has skipped or refused such a lock there. PostgreSQL must then
+/// answer like Meridian without either one of two updates by another session.
+pub(super) fn meets_repeated_check(
+    script: &Script,
+    at: usize,
+    ours: &Trace,
+    postgres: &mut Postgres,
+) -> Result<bool> {
+    let steps = &script.schedule.steps;
+    if !steps[at].avoids_waits() || !steps[at].sql.contains("FOR UPDATE") {
+        return Ok(false);
+    }
+    let mut holders = Vec::new();
+    for (update, step) in steps[..at].iter().enumerate() {
+        if step.session == steps[at].session || !step.sql.contains(" SET ") {
+            continue;
+        }
+        let mut without = script.schedule.clone();
+        without.steps[update].sql = "SELECT".into();
+        let theirs = postgres.run(&script.setup, &without, &[])?;
+        if theirs.outcomes[at].answer == ours.outcomes[at].answer {
+            if holders.contains(&step.session) {
+                return Ok(true);
+            }
+            holders.push(step.session);
+        }
+    }
+    Ok(false)
 }

@@ -7,7 +7,7 @@ use anyhow::Result;
 use kv::mutant::Mutant;
 
 use super::checks::{ORPHAN, TWO_HOLDERS};
-use super::extra_waits::{ExtraWait, failing_action};
+use super::extra_waits::{ExtraWait, failing_action, meets_repeated_check};
 use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
@@ -133,6 +133,11 @@ impl Tester {
                     count("schedules alike on PostgreSQL", 1);
                     allowances.iter().for_each(|it| count(&format!("allowed: {it:?}"), 1));
                     return Ok(None);
+                }
+                (Verdict::Differs(Problem { step: Some(at), .. }), _)
+                    if meets_repeated_check(&script, at, &ours, postgres)? =>
+                {
+                    (at, "a repeated foreign key check".to_owned())
                 }
                 (Verdict::Differs(problem), theirs) => {
                     let step = problem.step.filter(|_| !self.is_strict);
