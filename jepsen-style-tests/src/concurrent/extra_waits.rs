@@ -1,4 +1,5 @@
-//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks.
+//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks, and one lock that only
+//! PostgreSQL takes.
 //!
 //! Each needs an experiment that shows its cause, so that other waits remain findings.
 
@@ -6,7 +7,7 @@ use anyhow::Result;
 
 use super::meridian::Meridian;
 use super::postgres::Postgres;
-use super::script::{Definition, Rule, Schedule, Script};
+use super::script::{DECLARE, Definition, Rule, Schedule, Script};
 use super::trace::{DEADLOCK, Trace};
 
 /// A step that Meridian held up, although PostgreSQL answered it.
@@ -56,17 +57,20 @@ impl<'a> ExtraWait<'a> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
         }
+        if self.is_for_reused_key(theirs)? {
+            return Ok(Some("a reused key"));
+        }
         Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
     }
 
     /// A lookup by primary key locks the key even if no row has it. The awaited key must have no
     /// committed row, and the wait must vanish when no statement can use such a lookup. A scan
-    /// has such a lock only after it has waited for the row's deletion.
+    /// has such a lock only after it has waited for the row's deletion, or if it is an older cursor's.
     fn is_for_absent_key(&self, meridian: &mut Meridian) -> Result<bool> {
         if !meridian.absent_key_waits(&self.waiting)?.contains(&(self.at, self.turn)) {
             return Ok(false);
         }
-        if self.has_blocker_waited {
+        if self.has_blocker_waited || self.waiting.steps[self.at].verb() == "FETCH" {
             return Ok(true);
         }
         let mut scanning = self.waiting.clone();
@@ -75,6 +79,23 @@ impl<'a> ExtraWait<'a> {
             step.sql = sql.replace("= s.id", "= s.id + 0");
         }
         Ok(!meridian.absent_key_waits(&scanning)?.contains(&(self.at, self.turn)))
+    }
+
+    /// A cursor learns that a new row has taken its row's key only once it has that lock. Another
+    /// session must have deleted rows, and the cursor's query must wait on PostgreSQL if it runs now.
+    fn is_for_reused_key(&self, postgres: &mut Postgres) -> Result<bool> {
+        let (earlier, fetch) = (&self.waiting.steps[..self.at], &self.waiting.steps[self.at]);
+        let mut own = earlier.iter().rev().filter(|step| step.session == fetch.session);
+        let query = own.find_map(|step| step.sql.strip_prefix(DECLARE)?.split(';').next());
+        let has_deleted =
+            earlier.iter().any(|step| step.session != fetch.session && step.sql.contains("DELETE"));
+        let Some(query) = query.filter(|_| fetch.verb() == "FETCH" && has_deleted) else {
+            return Ok(false);
+        };
+        let mut fresh = self.waiting.clone();
+        fresh.steps[self.at].sql = query.to_owned();
+        let trace = postgres.run(&self.script.setup, &fresh, &[])?;
+        Ok(trace.outcomes[self.at].blockers.contains_key(&self.turn))
     }
 
     /// DO NOTHING waits for a transaction that has locked the existing row, which may have buffered
@@ -137,4 +158,35 @@ pub(super) fn failing_action(
         }
     }
     Ok(None)
+}
+
+/// PostgreSQL checks a foreign key again if a transaction updates a row twice, which locks the parent.
+/// Returns true if the step at `at` has skipped or refused such a lock there. PostgreSQL must then
+/// answer like Meridian without either one of two updates by another session.
+pub(super) fn meets_repeated_check(
+    script: &Script,
+    at: usize,
+    ours: &Trace,
+    postgres: &mut Postgres,
+) -> Result<bool> {
+    let steps = &script.schedule.steps;
+    if !steps[at].avoids_waits() || !steps[at].sql.contains("FOR UPDATE") {
+        return Ok(false);
+    }
+    let mut holders = Vec::new();
+    for (update, step) in steps[..at].iter().enumerate() {
+        if step.session == steps[at].session || !step.sql.contains(" SET ") {
+            continue;
+        }
+        let mut without = script.schedule.clone();
+        without.steps[update].sql = "SELECT".into();
+        let theirs = postgres.run(&script.setup, &without, &[])?;
+        if theirs.outcomes[at].answer == ours.outcomes[at].answer {
+            if holders.contains(&step.session) {
+                return Ok(true);
+            }
+            holders.push(step.session);
+        }
+    }
+    Ok(false)
 }
