@@ -15,14 +15,14 @@ use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::SequenceState;
+use sql_catalog::descriptor::subobject::short_owner;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor, TableId};
-use sql_catalog::system::{
-    LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, check_oid, checked_table, part_oids, short_id,
-};
+use sql_catalog::system::{LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, check_oid, part_oids};
 use sql_parse::{ConfigureZone, RegionClauses, ZoneTarget, ZoneValue};
 use sql_rows::{OrSql, row};
 use sql_schema::comments::{self, Comment, Place, SHARED};
 use sql_schema::image::{self, Contents, Image};
+use sql_schema::store::TxnCatalog;
 use sql_schema::zone::PARAMETERS;
 use sql_schema::{colocation, databases, regions, schedules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -248,6 +248,18 @@ impl Placement {
         Ok(())
     }
 
+    /// Allocates the OIDs that objects from before cluster version 4 lack.
+    pub(crate) async fn number_subobjects(
+        &mut self,
+        txn: &mut Txn,
+        catalog: &TxnCatalog,
+    ) -> SqlResult<()> {
+        for placed in &mut self.databases {
+            placed.contents.number_subobjects(txn, catalog, placed.database.id).await?;
+        }
+        Ok(())
+    }
+
     /// Writes everything except the roles and the regions of databases.
     pub(crate) async fn publish(&self, txn: &mut Txn, now: i64) -> SqlResult<()> {
         for PlacedDatabase { database, is_new, contents, comments, .. } in &self.databases {
@@ -458,10 +470,11 @@ fn renumbered(
     attachments.retain(|attachment| descriptors.contains_key(&attachment.owner));
     attachments.iter_mut().for_each(|attachment| attachment.renumber(|oid| rewriter.mapped(oid)));
     let mut new = Contents { schemas, lacks_public, attachments, ..Contents::default() };
-    let (seen_before, mut by_short_id) = (std::mem::take(&mut rewriter.seen), BTreeMap::new());
-    for (old, mut table) in descriptors {
+    let (seen_before, mut checks) = (std::mem::take(&mut rewriter.seen), Vec::new());
+    for mut table in descriptors.into_values() {
+        let old = check_oids(&table);
         rewriter.descriptor(&mut table)?;
-        by_short_id.extend(table.is_relation().then_some((short_id(old), table.id)));
+        checks.extend(old.into_iter().zip(check_oids(&table)));
         table.database = database;
         new.descriptors.insert(table.id, table);
     }
@@ -471,16 +484,20 @@ fn renumbered(
         let (id, _) = allocated_id(oid);
         if column == LARGE_OBJECT_COMMENT {
             new.comments.extend(is_whole.then_some(((oid, column), comment)));
-        } else if let Some((owner, number)) = checked_table(oid)
-            && let Some(table) = by_short_id.get(&owner)
-            && let Some(table) = new.descriptors[table].relation()
-        {
-            new.comments.insert((check_oid(table, number), column), comment);
+        } else if short_owner(oid).is_some() {
+            for (_, check) in checks.iter().filter(|(old, _)| *old == oid) {
+                new.comments.insert((*check, column), comment.clone());
+            }
         } else if owned.contains(&id) || is_whole && id < FIRST_USER_OID {
             new.comments.insert((rewriter.mapped(oid), column), comment);
         }
     }
     Ok(new)
+}
+
+fn check_oids(owner: &Descriptor) -> Vec<u32> {
+    let Some(table) = owner.relation() else { return Vec::new() };
+    (0..table.checks.len()).map(|at| check_oid(table, at)).collect()
 }
 
 /// Returns the keys of the database, table or index with this OID.

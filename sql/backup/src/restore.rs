@@ -88,8 +88,9 @@ pub(crate) async fn complete(
     Box::pin(sequences::advance(&source, &mut image, plan)).await?;
     cx.open.txn.catch_up().await.or_sql()?;
     let before: Roles = cx.roles().await?.and_then(|all| all.roles().cloned()).unwrap_or_default();
-    let placement =
+    let mut placement =
         Box::pin(Placement::new(&mut cx.open.txn, before.clone(), &image, plan)).await?;
+    Box::pin(placement.number_subobjects(&mut cx.open.txn, &cx.open.catalog)).await?;
     let mapped = placement.rewriter.seen.iter().map(|id| placement.rewriter.mapped(*id));
     for role in mapped.filter(|id| before.role(*id).is_some()) {
         cx.open.catalog.name_role(role);

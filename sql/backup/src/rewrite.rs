@@ -21,6 +21,7 @@ use sql_catalog::descriptor::rights::{Grant, Rights, TableRights};
 use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
 use sql_catalog::descriptor::statistics_object::StatisticsObject;
+use sql_catalog::descriptor::subobject::short_owner;
 use sql_catalog::descriptor::text_search::{SearchDictionary, SearchObject};
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
@@ -29,7 +30,6 @@ use sql_catalog::descriptor::{
     RelationKind, TableDescriptor, TableId, table_of_row_type,
 };
 use sql_catalog::function::{Callable, ParamType};
-use sql_catalog::system::checked_table;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{
     CollationDef, CompositeType, Datum, Derivation, DomainCheck, DomainType, EnumType, Handle,
@@ -38,9 +38,9 @@ use sql_values::types::{
 
 /// Returns the allocated ID behind an OID, and the number of bits by which it is shifted there.
 pub(crate) fn allocated_id(oid: u32) -> (u32, u32) {
-    match (table_of_row_type(oid), checked_table(oid)) {
+    match (table_of_row_type(oid), short_owner(oid)) {
         (Some((table, _)), _) => (table, 1),
-        (_, Some((table, _))) => (table, 10),
+        (_, Some(table)) => (table, 10),
         _ => (oid, 0),
     }
 }
@@ -100,7 +100,7 @@ impl Rewriter {
     fn exchanged(&self, oid: u32) -> u32 {
         let (id, shift) = allocated_id(oid);
         match &self.plain {
-            Some(plain) if checked_table(oid).is_none() && !plain.kept.contains(&oid) => {
+            Some(plain) if short_owner(oid).is_none() && !plain.kept.contains(&oid) => {
                 let old = plain.old_ids.get(&id).filter(|old| self.ids.get(old) == Some(&id));
                 old.map_or_else(|| self.mapped(oid), |old| (oid - (id << shift)) | (old << shift))
             }
@@ -171,9 +171,10 @@ impl Rewriter {
             types: _,
             is_unbound: _,
             path_ordered,
+            subobject_oids,
         } = &mut **descriptor;
         self.id(id);
-        self.each(path_ordered);
+        self.each(path_ordered.iter_mut().chain(subobject_oids.values_mut()));
         self.rights(own);
         for (mut part, mut rights) in std::mem::take(parts) {
             // The parts of a relation are column numbers.

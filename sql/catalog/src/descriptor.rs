@@ -22,12 +22,14 @@ pub mod roles;
 pub mod routine;
 pub mod sequence;
 pub mod statistics_object;
+pub mod subobject;
 pub mod text_search;
 pub mod trigger;
 pub mod ttl;
 pub mod unscoped;
 pub mod view;
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
@@ -97,6 +99,8 @@ pub struct Header {
     /// The OIDs of the object, or of its overloads, that precede built-in ones only as the search
     /// path says. The catalog sets them when the descriptor is written.
     pub path_ordered: Vec<u32>,
+    /// The allocated OIDs of its defaults, NOT NULL constraints and rule. The catalog sets them too.
+    pub subobject_oids: BTreeMap<subobject::Subobject, u32>,
 }
 
 impl Header {
@@ -112,6 +116,7 @@ impl Header {
             types: Held::default(),
             is_unbound: false,
             path_ordered: Vec::new(),
+            subobject_oids: BTreeMap::new(),
         }
     }
 

@@ -25,6 +25,7 @@ use descriptor::database::{Database, DatabaseId};
 use descriptor::policy::{AppliedPolicies, TableAccess};
 use descriptor::roles::Roles;
 use descriptor::routine::RoutineDescriptor;
+use descriptor::subobject::{self, Class, Subobject};
 use descriptor::view::ViewName;
 use descriptor::{Descriptor, TableDescriptor, TableId};
 pub use preload::CatalogPreload;
@@ -173,19 +174,30 @@ pub trait CatalogView: Send + Sync {
     }
     /// Looks up an object of any kind, including a system table.
     fn descriptor_by_id(&self, id: TableId) -> SqlResult<Option<Descriptor>>;
-    /// Looks up the owner of a derived OID by its [`system::short_id`].
-    fn descriptor_by_short_id(&self, id: u32) -> SqlResult<Option<Descriptor>> {
-        let exact = self.descriptor_by_id(TableId(id))?;
-        if exact.is_some() && id >= descriptor::definition::FIRST_USER_OID {
-            return Ok(exact);
-        }
-        let is_higher = |owner: &Descriptor| owner.id.0 > id && system::short_id(owner.id) == id;
-        for (schema, _) in self.schemas() {
-            if let Some(owner) = self.descriptors(&schema)?.into_iter().find(is_higher) {
-                return Ok(Some(owner));
+    /// Looks up a check, default, rule or NOT NULL constraint, and its owner.
+    fn subobject(&self, class: Class, oid: u32) -> SqlResult<Option<(Descriptor, Subobject)>> {
+        let within =
+            |owner: Descriptor| Subobject::find(&owner, class, oid).map(|found| (owner, found));
+        for id in subobject::likely_owners(oid) {
+            if let Some(found) = self.descriptor_by_id(id)?.and_then(within) {
+                return Ok(Some(found));
             }
         }
-        Ok(exact)
+        if let Some(owner) = self.owner_of_oid(oid)? {
+            let is_other = class == Class::Constraint
+                && subobject::other_constraint_oids(&owner).contains(&oid);
+            let found = within(owner);
+            // Otherwise an object of another catalog has the OID, which may be a derived one too.
+            if found.is_some() || is_other {
+                return Ok(found);
+            }
+        }
+        for (schema, _) in self.schemas() {
+            if let Some(found) = self.descriptors(&schema)?.into_iter().find_map(within) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
     /// Looks up a table, view or sequence. Returns `None` for other objects.
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
@@ -224,13 +236,16 @@ pub trait CatalogView: Send + Sync {
             table.name == name || table.indexes().iter().any(|index| index.name == name)
         }))
     }
-    /// The descriptor that has an index or constraint with this OID (see [`system::part_oids`]).
+    /// The descriptor that has an index, constraint, default or rule with this allocated OID.
     fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
         let mut all = Vec::new();
         for (schema, _) in self.schemas() {
             all.extend(self.descriptors(&schema)?);
         }
-        Ok(all.into_iter().find(|table: &Descriptor| system::part_oids(table).contains(&oid)))
+        Ok(all.into_iter().find(|table: &Descriptor| {
+            system::part_oids(table).contains(&oid)
+                || table.subobject_oids.values().any(|own| *own == oid)
+        }))
     }
     /// Returns a stored table's statistics if they are in memory. Never waits.
     fn statistics(&self, _table: &TableDescriptor) -> Option<Arc<TableStatistics>> {

@@ -10,6 +10,7 @@ use sql_values::types::{
 };
 
 use crate::descriptor::definition::FIRST_USER_OID;
+pub use crate::descriptor::subobject::{check_oid, default_oid, not_null_oid, rule_oid};
 pub use crate::descriptor::table_of_row_type;
 use crate::descriptor::view::ViewName;
 use crate::descriptor::{
@@ -230,12 +231,6 @@ pub fn exists(schema: &str) -> bool {
     schema_oid(schema).is_some()
 }
 
-/// Marks the synthetic OID of a check or default, derived from the table ID and a number. Far above
-/// allocated OIDs.
-const MADE: u32 = 1 << 31;
-/// Where the numbers of defaults begin.
-const DEFAULTS: usize = 512;
-
 /// The oid of the type of a table's rows.
 pub fn row_type(table: &Header) -> u32 {
     ROW_TYPE_BIT | (table.id.0 << 1)
@@ -270,16 +265,6 @@ pub const KEY_COMMENT: u16 = u16::MAX - 1;
 /// same OID.
 pub const LARGE_OBJECT_COMMENT: u16 = u16::MAX - 2;
 
-fn derived_oid(table: &Header, number: usize) -> u32 {
-    MADE | (table.id.0 << 10) | (number as u32 & 0x3ff)
-}
-
-/// The oid of a check in `pg_constraint`, by its position.
-pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {
-    let stored = table.checks.get(number).and_then(|check| check.oid);
-    stored.unwrap_or_else(|| derived_oid(table, number))
-}
-
 /// Returns the allocated OIDs of a descriptor's indexes, foreign keys and checks.
 pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
     let mut oids: Vec<u32> = owner.indexes().iter().map(|index| index.oid).collect();
@@ -291,53 +276,6 @@ pub fn part_oids(owner: &Descriptor) -> Vec<u32> {
         oids.extend(domain.get().checks.iter().map(|check| check.oid));
     }
     oids
-}
-
-/// Returns the OID of a view's rule in `pg_rewrite`.
-pub fn rule_oid(view: &Header) -> u32 {
-    derived_oid(view, DEFAULTS - 1)
-}
-
-/// The oid of a column's default in `pg_attrdef`.
-pub fn default_oid(table: &TableDescriptor, column: ColumnId) -> u32 {
-    match usize::from(column.0) {
-        number @ ..DEFAULTS => derived_oid(table, DEFAULTS + number),
-        // This form has room for every column, and otherwise occurs only in another catalog.
-        _ => not_null_oid(table.id, column),
-    }
-}
-
-/// Returns the low 21 bits of an ID. The OIDs of older checks, defaults, rules and NOT NULL constraints
-/// have no room for more, and a cluster that copies databases soon allocates higher IDs.
-pub fn short_id(id: TableId) -> u32 {
-    id.0 % (MADE >> 10)
-}
-
-/// Returns the lower IDs that have the same [`short_id`].
-pub fn lower_twins(id: TableId) -> impl Iterator<Item = TableId> {
-    (short_id(id)..id.0).step_by(MADE as usize >> 10).map(TableId)
-}
-
-/// Returns the lower IDs whose older checks may have the OIDs of this one's NOT NULL constraints.
-pub fn check_twins(id: TableId) -> impl Iterator<Item = TableId> {
-    let first = checked_table(not_null_oid(id, ColumnId(0))).map(|(owner, _)| owner);
-    let owners = first.into_iter().flat_map(|first| [first, first + 1]);
-    owners.flat_map(move |owner| (owner..id.0).step_by(MADE as usize >> 10)).map(TableId)
-}
-
-/// The table's [`short_id`] and the number of a check, by its oid in `pg_constraint`.
-pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
-    let number = oid & 0x3ff;
-    (oid & MADE != 0).then_some(((oid & !MADE) >> 10, number as usize))
-}
-
-/// The bits of a NOT NULL constraint's OID that hold the column number.
-const COLUMN_BITS: u32 = 11;
-
-/// The OID of the NOT NULL constraint of a column, or of a domain with column zero. For the first
-/// million IDs, it lies between the allocated OIDs and those of checks.
-pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
-    (owner.0 << COLUMN_BITS) | (u32::from(column.0) % (1 << COLUMN_BITS))
 }
 
 /// The name of a NOT NULL constraint: the stored one, or else the default that PostgreSQL 18 would
@@ -372,11 +310,6 @@ pub fn not_null_name(owner: &Descriptor, column: &str) -> String {
         name = generated_name(&owner.name, column, &format!("not_null{number}"));
     }
     name
-}
-
-/// Reverses [`not_null_oid`], and returns the owner's [`short_id`].
-pub fn not_null_column(oid: u32) -> (u32, ColumnId) {
-    (oid >> COLUMN_BITS, ColumnId((oid % (1 << COLUMN_BITS)) as u16))
 }
 
 /// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.

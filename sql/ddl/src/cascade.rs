@@ -597,7 +597,11 @@ async fn remove_part(cx: &mut DataEditor<'_>, table: TableId, part: &Part) -> Sq
         Part::Check(name) => {
             if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
                 table.checks.remove(at);
-                // An older check's OID is its position, so the comments of later ones move up.
+                // An older check's OID is derived from its position, so the OIDs of later ones change
+                // and their comments move. Another table's check may have the OID of the new position.
+                for check in table.checks[at..].iter_mut().filter(|check| check.oid.is_none()) {
+                    check.oid = Catalog::of(cx).allocate_for_check().await?;
+                }
                 let moves = (at..table.checks.len())
                     .map(|to| (system::check_oid(&old, to + 1), system::check_oid(&table, to)));
                 let moves: Vec<_> = moves.filter(|(from, to)| from != to).collect();

@@ -10,6 +10,7 @@ use sql_catalog::descriptor::definition::{
     ObjectRef, Site, map_provided, map_references, type_reference,
 };
 use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::subobject::Subobject;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{ColumnId, Descriptor, ObjectDefinition, TableDescriptor, TableId};
 use sql_catalog::function::ParamType;
@@ -374,6 +375,25 @@ pub async fn upgrade(cx: &mut DataEditor<'_>, id: TableId) -> SqlResult<()> {
     zone::publish_existing(&mut Catalog::of(cx), &old).await?;
     table.is_unbound = false;
     store(cx, &table).await
+}
+
+/// Gives new OIDs to subobjects of a descriptor that share their derived OIDs (SUBOBJECT-1).
+#[txn::boxed]
+pub async fn replace_shared_oids(
+    cx: &mut DataEditor<'_>,
+    id: TableId,
+    shared: &[Subobject],
+) -> SqlResult<()> {
+    let old = cx.follow_object_change(id).await?;
+    // Another node may have replaced them meanwhile.
+    let mut remaining = Subobject::derived(&old);
+    remaining.retain(|it| shared.contains(it));
+    if remaining.is_empty() {
+        return Ok(());
+    }
+    Catalog::of(cx).update(&old, old.clone())?;
+    let new = cx.open.catalog.known_by_id(old.id).cloned().ok_or_else(concurrent_change)?;
+    cx.open.catalog.number_subobjects(&mut cx.open.txn, new, &remaining).await
 }
 
 /// Corrects the defaults and index expressions that earlier releases stored wrongly.

@@ -38,6 +38,7 @@ macro_rules! dispatch {
             }?;
             Box::pin(unpublishing::record(cx, written)).await?;
             Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await?;
+            cx.open.catalog.number_new_subobjects(&mut cx.open.txn).await?;
             change::keep_named_roles(cx.open).await.map(|()| done)
         }
 

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::subobject::Class;
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
-use sql_catalog::system::{check_oid, checked_table, default_oid, rule_oid, table_of_row_type};
+use sql_catalog::system::{check_oid, default_oid, rule_oid, table_of_row_type};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
@@ -112,16 +113,16 @@ fn parts(table: &TableDescriptor) -> impl Iterator<Item = (u32, u32, &str)> {
     all.map(|(class, oid, name)| (class, oid, name.as_str())).chain(rule)
 }
 
-/// Returns the tables that may own the object. Some oids encode the table ID.
+/// Returns the tables that may own the object.
 fn owners(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     if class == REWRITE {
         return Ok(view_of_rule(ctx, oid)?.into_iter().collect());
     }
-    if let Some((table, _)) = checked_table(oid)
-        && let Some(Descriptor::Relation(owner)) = ctx.catalog.descriptor_by_short_id(table)?
-        && parts(&owner).any(|part| (part.0, part.1) == (class, oid))
-    {
-        return Ok(vec![owner]);
+    if matches!(class, CONSTRAINT | ATTRDEF) {
+        let listed_in = if class == ATTRDEF { Class::Default } else { Class::Constraint };
+        if let Some((owner, _)) = ctx.catalog.subobject(listed_in, oid)? {
+            return Ok(owner.into_relation().into_iter().collect());
+        }
     }
     let schemas =
         ctx.catalog.schemas().into_iter().map(|(schema, _)| ctx.catalog.descriptors(&schema));

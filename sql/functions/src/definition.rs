@@ -8,9 +8,9 @@ use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::publication::ReplicaIdentity;
 use sql_catalog::descriptor::roles::role_of_name;
+use sql_catalog::descriptor::subobject::Class;
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{Descriptor, RelationKind, TableDescriptor, TableId};
-use sql_catalog::system::{checked_table, rule_oid};
+use sql_catalog::descriptor::{RelationKind, TableDescriptor, TableId};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
@@ -28,9 +28,7 @@ pub(super) fn view_of_rule(
     ctx: &EvalContext<'_>,
     oid: u32,
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-    let Some((table, _)) = checked_table(oid) else { return Ok(None) };
-    let view = ctx.catalog.descriptor_by_short_id(table)?.and_then(Descriptor::into_relation);
-    Ok(view.filter(|view| view.view().is_some() && rule_oid(view) == oid))
+    Ok(ctx.catalog.subobject(Class::Rule, oid)?.and_then(|(view, _)| view.into_relation()))
 }
 
 fn rule_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -1,10 +1,9 @@
 //! Functions that describe objects to clients, and `set_config`.
 
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
+use sql_catalog::descriptor::subobject::{Class, Subobject};
 use sql_catalog::descriptor::{ColumnId, Deferral, Descriptor, TableDescriptor, TableId};
 use sql_catalog::function::{Body, ExecutorRequest, SettingChange};
-use sql_catalog::system::{check_oid, checked_table, not_null_column};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
@@ -47,23 +46,14 @@ fn options_to_table(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(options.into_iter().map(row)))
 }
 
-/// Returns the definition of a check constraint or a foreign key.
+/// Returns the definition of a check, a NOT NULL constraint or a foreign key.
 pub(super) fn constraint_definition(
     ctx: &EvalContext<'_>,
     oid: u32,
     pretty: bool,
 ) -> SqlResult<Option<String>> {
-    if let Some((owner, _)) = checked_table(oid)
-        && let Some(owner) = ctx.catalog.descriptor_by_short_id(owner)?
-        && let Some(definition) = check_definition(ctx, &owner, oid, pretty)?
-    {
-        return Ok(Some(definition));
-    }
-    // A lower OID is most likely a key's, so the caller tries it as a NOT NULL constraint last.
-    if not_null_column(oid).0 >= FIRST_USER_OID
-        && let Some(definition) = not_null_definition(ctx, oid)?
-    {
-        return Ok(Some(definition));
+    if let Some((owner, subobject)) = ctx.catalog.subobject(Class::Constraint, oid)? {
+        return subobject_definition(ctx, &owner, subobject, pretty);
     }
     if let Some(table) = ctx.catalog.owner_of_oid(oid)? {
         if let Some(UserType::Domain(ty)) = table.user_type()
@@ -78,35 +68,30 @@ pub(super) fn constraint_definition(
         {
             return foreign_key_definition(ctx, table, key).map(Some);
         }
-        return check_definition(ctx, &table, oid, pretty);
     }
     Ok(None)
 }
 
-fn check_definition(
+/// Returns the definition of a table's check or of a NOT NULL constraint.
+fn subobject_definition(
     ctx: &EvalContext<'_>,
     owner: &Descriptor,
-    oid: u32,
+    subobject: Subobject,
     pretty: bool,
 ) -> SqlResult<Option<String>> {
-    let Some(table) = owner.relation() else { return Ok(None) };
-    let found = table.checks.iter().enumerate().find(|(at, _)| check_oid(table, *at) == oid);
-    let Some((_, check)) = found else { return Ok(None) };
-    let expr = ctx.catalog.shown_over(owner, &check.expr, pretty)?;
-    let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
-    Ok(Some(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated))))
-}
-
-fn not_null_definition(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
-    let (owner, id) = not_null_column(oid);
-    let owner = ctx.catalog.descriptor_by_short_id(owner)?;
-    let Some(owner) = owner.filter(|owner| owner.id.0 >= FIRST_USER_OID) else { return Ok(None) };
-    if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.get().not_null) {
-        return Ok(Some("NOT NULL".to_owned()));
-    }
-    let is_required = owner.columns().iter().any(|column| column.id == id && column.not_null);
-    let table = owner.relation().filter(|_| is_required);
-    Ok(table.map(|table| format!("NOT NULL {}", column_name(table, id))))
+    Ok(match (subobject, owner.relation()) {
+        (Subobject::Check(at), Some(table)) => {
+            let check = &table.checks[at];
+            let expr = ctx.catalog.shown_over(owner, &check.expr, pretty)?;
+            let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
+            Some(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated)))
+        }
+        (Subobject::NotNull(id), Some(table)) => {
+            Some(format!("NOT NULL {}", column_name(table, id)))
+        }
+        (Subobject::NotNull(_), None) => Some("NOT NULL".to_owned()),
+        _ => None,
+    })
 }
 
 fn not_valid(validated: bool) -> &'static str {
@@ -160,7 +145,7 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
         return Ok(Datum::text(definition));
     }
     let Some((table, at)) = index_of_oid(ctx, oid(args, 0)?)? else {
-        return Ok(not_null_definition(ctx, oid(args, 0)?)?.map_or(Datum::Null, Datum::text));
+        return Ok(Datum::Null);
     };
     let index = &table.indexes[at];
     let columns: Vec<String> = index.key.iter().map(|(id, _)| column_name(&table, *id)).collect();

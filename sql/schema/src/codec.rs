@@ -12,6 +12,7 @@ mod publication;
 mod rights;
 mod routine;
 mod statistics_object;
+mod subobject;
 mod text_search;
 mod trigger;
 mod types;
@@ -135,6 +136,9 @@ struct Table {
     /// Written only once `Gate::NameOrder` is active.
     #[prost(uint32, repeated, tag = "640")]
     path_ordered: Vec<u32>,
+    /// Since version 23.
+    #[prost(message, repeated, tag = "645")]
+    subobject_oids: Vec<subobject::StoredOid>,
     /// Since version 22: it is a cast.
     #[prost(message, optional, tag = "330")]
     cast: Option<cast::StoredCast>,
@@ -541,6 +545,7 @@ pub fn encode_table(descriptor: &Descriptor) -> Bytes {
         building: table.building.iter().map(encode_index).collect(),
         is_bound: !descriptor.is_unbound,
         path_ordered: descriptor.path_ordered.clone(),
+        subobject_oids: subobject::encode(&descriptor.subobject_oids),
         row_security: policy::encode(&table.row_security),
         statistics: descriptor.statistics_object().map(|(_, it)| statistics_object::encode(it)),
         publications: publication::encode(descriptor),
@@ -802,6 +807,7 @@ fn decode_fields(bytes: &[u8]) -> SqlResult<Descriptor> {
         types: Held::default(),
         is_unbound: !table.is_bound,
         path_ordered: table.path_ordered,
+        subobject_oids: subobject::decode(&table.subobject_oids)?,
     };
     if let Some(definition) = definition {
         return Ok(ObjectDescriptor { header, definition }.into());

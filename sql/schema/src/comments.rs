@@ -93,6 +93,12 @@ pub async fn forget_parts(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> 
     found.try_for_each(|(key, _)| txn.delete(key)).or_sql()
 }
 
+/// Gives the object `to` the comment of `from`, if there is one.
+pub(crate) async fn copy(txn: &mut Txn, database: DatabaseId, from: u32, to: u32) -> SqlResult<()> {
+    let found = txn.get(keys::comment(database, from, 0)).await.or_sql()?;
+    found.map_or(Ok(()), |comment| txn.put(keys::comment(database, to, 0), comment).or_sql())
+}
+
 /// Moves the comment of the first OID of each pair to the second, in order.
 #[txn::boxed]
 pub async fn shift(txn: &mut Txn, database: DatabaseId, moves: &[(u32, u32)]) -> SqlResult<()> {

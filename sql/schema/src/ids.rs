@@ -5,36 +5,50 @@
 //! - IDS-1. IDs are never reused. Unused IDs, including the rest of a stopped node's block, are
 //!   lost.
 //! - IDS-2. Most schema changes, and retries in particular, do not touch the counter.
-//! - IDS-3. The OIDs of defaults, rules and NOT NULL constraints hold only the low bits of their
-//!   owner's ID. A database therefore skips an ID whose low bits equal those of a lower
-//!   descriptor's, or would give a NOT NULL constraint the OID of an older check. The counter skips
-//!   the IDs whose low bits would give it an allocated OID.
+//! - IDS-3. A database skips an ID that one of its older subobjects has as a derived OID. Those were
+//!   created before cluster version 4, and a node then discards its block. Their owners' IDs are
+//!   therefore below every ID that is allocated later.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::colocation::REGION;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::system::{check_twins, lower_twins, short_id};
+use sql_catalog::descriptor::subobject::{Subobject, possible_owners};
 use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+use txn::version::Gate;
 
 use crate::codec::{self, NextId, invalid};
 use crate::keys;
 
 /// IDs per block, enough for all but the largest schema changes.
-const BLOCK: u32 = 100;
+const BLOCK: u32 = 250;
 
-/// The unused part of a node's last block.
+/// A node's reserved IDs.
 #[derive(Debug, Default)]
-pub(crate) struct Ids(Mutex<Range<u32>>);
+pub(crate) struct Ids {
+    /// The unused part of the last block.
+    left: Mutex<Range<u32>>,
+    /// The node has discarded the block from before cluster version 4.
+    is_upgraded: AtomicBool,
+}
 
 impl Ids {
     /// Allocates `count` consecutive IDs and returns the first. Fails with 54000 on exhaustion.
     pub(crate) async fn allocate(&self, db: &Db, count: u32) -> SqlResult<u32> {
+        if db.version().is_active(Gate::Definitions4) {
+            let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+            // IDS-3.
+            if !self.is_upgraded.swap(true, Ordering::Relaxed) {
+                left.start = left.end;
+            }
+        }
         if let Some(first) = self.take(0..0, count) {
             return Ok(first);
         }
@@ -43,12 +57,6 @@ impl Ids {
                 let next = match txn.get_for_update(keys::next_id()).await? {
                     Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
                     None => FIRST_USER_OID,
-                };
-                // IDS-3.
-                let last = next.saturating_add(count.max(BLOCK) - 1);
-                let next = match FIRST_USER_OID.saturating_sub(short_id(TableId(last))) {
-                    0 => next,
-                    gap => last + gap,
                 };
                 // Those IDs belong to colocation groups.
                 let is_in_region = next.saturating_add(count.max(BLOCK)) > REGION.start;
@@ -67,7 +75,7 @@ impl Ids {
     /// Adds `block` and takes `count` consecutive IDs, if available.
     fn take(&self, block: Range<u32>, count: u32) -> Option<u32> {
         // Poisoning is harmless: every update leaves the state consistent.
-        let mut left = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         if left.end == block.start {
             left.end = block.end;
         } else if !block.is_empty() {
@@ -79,22 +87,29 @@ impl Ids {
     }
 }
 
-/// Returns whether a database must skip one of `ids` (IDS-3). The first million IDs need no read.
-pub(crate) async fn has_twin(
+/// Returns whether a database must skip one of `ids` (IDS-3). The first two million need no read.
+pub(crate) async fn are_derived_oids(
     txn: &mut Txn,
     database: DatabaseId,
     ids: Range<u32>,
 ) -> SqlResult<bool> {
-    let mut twins = Vec::new();
-    for id in ids {
-        for twin in lower_twins(TableId(id)).chain(check_twins(TableId(id))) {
-            // The lower ID may have been reserved for a colocation group.
-            let grouped = twin.0.checked_add(REGION.start).filter(|it| REGION.contains(it));
-            twins.push(keys::descriptor(database, twin));
-            twins.extend(grouped.map(|id| keys::descriptor(database, TableId(id))));
+    let mut owners = BTreeSet::new();
+    for owner in ids.clone().flat_map(|id| possible_owners(id, id)) {
+        // The owner's ID may have been reserved for a colocation group.
+        let grouped = owner.0.checked_add(REGION.start).filter(|it| REGION.contains(it));
+        owners.extend(grouped.map(TableId).into_iter().chain([owner]));
+    }
+    if owners.is_empty() {
+        return Ok(false);
+    }
+    let keys: Vec<_> = owners.into_iter().map(|id| keys::descriptor(database, id)).collect();
+    for stored in txn.get_many(&keys).await.or_sql()?.into_iter().flatten() {
+        let owner = codec::decode_table(&stored)?;
+        if Subobject::derived(&owner).iter().any(|it| ids.contains(&it.oid(&owner))) {
+            return Ok(true);
         }
     }
-    Ok(!twins.is_empty() && txn.get_many(&twins).await.or_sql()?.iter().any(Option::is_some))
+    Ok(false)
 }
 
 #[cfg(test)]

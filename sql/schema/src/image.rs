@@ -12,6 +12,7 @@ use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
+use sql_catalog::descriptor::subobject::Subobject;
 use sql_catalog::descriptor::{Descriptor, Object, ObjectKind, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_rows::OrSql;
@@ -19,12 +20,13 @@ use sql_rows::row::{prefix_span, table_of_key};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 use txn::rows::Row;
+use txn::version::Gate;
 
 use crate::comments::{self, Comment, Place, SHARED};
 use crate::keys::{self, PER_DATABASE, RestoredAs};
 use crate::schedules::Schedule;
 use crate::sequence;
-use crate::store::{DROPPED, names_of};
+use crate::store::{DROPPED, TxnCatalog, names_of};
 use crate::{ALL_ROWS, codec, databases, links, salvage, statistics};
 
 /// Exceeds the number of values that one write of a sequence's state reserves without CACHE.
@@ -314,6 +316,34 @@ impl Contents {
                 let shown = name.1.split('\0').next().unwrap_or_default();
                 let text = format!("relation \"{shown}\" already exists");
                 return Err(SqlError::new(SqlState::DUPLICATE_TABLE, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Allocates OIDs for the subobjects that were stored without any. Those derived from the new IDs
+    /// could be in use (SUBOBJECT-1).
+    #[txn::boxed]
+    pub async fn number_subobjects(
+        &mut self,
+        txn: &mut Txn,
+        catalog: &TxnCatalog,
+        database: DatabaseId,
+    ) -> SqlResult<()> {
+        let count: usize = self.descriptors.values().map(|it| Subobject::derived(it).len()).sum();
+        if count == 0 || !txn.version().is_active(Gate::Definitions4) {
+            return Ok(());
+        }
+        let mut next = catalog.allocate_in(txn, database, count as u32).await?;
+        for owner in self.descriptors.values_mut() {
+            for subobject in Subobject::derived(owner) {
+                if matches!(subobject, Subobject::Check(_))
+                    && let Some(comment) = self.comments.remove(&(subobject.oid(owner), 0))
+                {
+                    self.comments.insert((next, 0), comment);
+                }
+                subobject.set_oid(owner, next);
+                next += 1;
             }
         }
         Ok(())

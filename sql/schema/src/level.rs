@@ -131,6 +131,7 @@ impl Level {
         }
         expected.rights.clone_from(&new.rights);
         expected.path_ordered.clone_from(&new.path_ordered);
+        expected.subobject_oids.clone_from(&new.subobject_oids);
         // Compares the stored form, because a NaN default is not equal to itself.
         crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
     }

@@ -247,6 +247,8 @@ pub struct TxnCatalog {
     searches: Searches,
     /// The descriptors that the running statement gave a copy of a type, with the type's OID.
     copied_types: BTreeSet<(TableId, u32)>,
+    /// The descriptors whose new subobjects may still await their OIDs.
+    unnumbered: BTreeSet<TableId>,
     statement: Statement,
     /// The level at which the running statement changes descriptors.
     change_level: Level,
@@ -303,6 +305,7 @@ impl TxnCatalog {
             unleased_writes: BTreeMap::new(),
             searches: Searches::default(),
             copied_types: BTreeSet::new(),
+            unnumbered: BTreeSet::new(),
             has_nested_change: false,
             has_written_names: false,
             schemas: None,
@@ -638,6 +641,7 @@ impl TxnCatalog {
         table.database = self.database;
         let is_finalized = txn.version().is_active(txn::version::Gate::NameOrder);
         table.path_ordered = sql_catalog::resolve::path_ordered(old, &table, is_finalized);
+        self.carry_oids(txn, old, &mut table);
         let named = old.map(roles::roles_in).unwrap_or_default();
         roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
@@ -822,6 +826,7 @@ impl TxnCatalog {
             }
         }
         if self.is_changing() || !self.role_changes.named.is_empty() {
+            self.number_new_subobjects(txn).await?;
             Box::pin(self.finish_commit_marks(txn)).await?;
             Box::pin(self.write_roles(txn)).await?;
             Box::pin(self.write_publications(txn)).await?;

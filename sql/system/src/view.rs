@@ -566,6 +566,7 @@ impl CatalogView for StatementCatalog<'_> {
     fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Descriptor>> {
         let is_owner = |it: &Descriptor| {
             it.indexes().iter().any(|index| index.oid == oid)
+                || it.subobject_oids.values().any(|own| *own == oid)
                 || it.relation().is_some_and(|table| {
                     table.declared_foreign_keys().any(|key| key.oid == oid)
                         || table.checks.iter().any(|check| check.oid == Some(oid))
@@ -577,7 +578,8 @@ impl CatalogView for StatementCatalog<'_> {
         let by_part = self.by_part.get_or_init(|| {
             let mut all = BTreeMap::new();
             for table in self.catalog.known() {
-                for oid in system::part_oids(table) {
+                let listed = table.subobject_oids.values().copied();
+                for oid in system::part_oids(table).into_iter().chain(listed) {
                     all.insert(oid, table);
                 }
             }

@@ -57,7 +57,7 @@ fn not_null(
     own: &[(&str, Datum)],
 ) {
     let common = [
-        ("oid", Datum::Oid(not_null_oid(owner.id, column))),
+        ("oid", Datum::Oid(not_null_oid(owner, column))),
         ("conname", text(not_null_name(owner, name))),
         ("connamespace", rows.schema_of(owner)),
         ("contype", letter('n')),

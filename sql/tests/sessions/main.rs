@@ -53,6 +53,7 @@ mod moved_rows;
 mod newer_writes;
 mod object_changes;
 mod object_numbers;
+mod object_oids;
 mod parameters;
 mod partition_changes;
 mod partition_locks;

@@ -1,7 +1,6 @@
 //! OIDs and column numbers across copies, restores, jobs and upgrades.
 
 use sql::object_store::MemoryStore;
-use sql_schema::store::TxnCatalog;
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
@@ -78,20 +77,6 @@ async fn a_failed_restore_removes_only_its_own_large_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tables_whose_ids_are_far_apart_share_no_oids() {
-    let node = engine(&LocalCluster::new());
-    let mut client = session(&node);
-    ok(&mut client, "CREATE TABLE early (n int DEFAULT 1 CHECK (n > 0))").await;
-    let early: u32 = first(&mut client, "SELECT 'early'::regclass::oid").await.parse().unwrap();
-    let catalog = TxnCatalog::of_session(node.leases.clone(), None);
-    let next = catalog.allocate(1).await.unwrap() + 1;
-    assert_eq!(catalog.allocate(early + (1 << 21) - next).await.unwrap(), next);
-    ok(&mut client, "CREATE TABLE late (n int DEFAULT 2 CHECK (n > 1))").await;
-    let oids = "SELECT oid FROM pg_attrdef UNION SELECT oid FROM pg_constraint";
-    assert_eq!(rows(&mut client, oids).await.len(), 4);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_job_recomputes_a_virtual_column_and_uses_no_column_number() {
     let mut client = session(&engine(&LocalCluster::new()));
     let table = "CREATE TABLE t (n int, third numeric(4,1) GENERATED ALWAYS AS (n / 3.0) VIRTUAL);
@@ -125,23 +110,6 @@ async fn objects_from_before_the_upgrade_keep_their_numbers_and_meanings() {
     let checks = "SELECT obj_description(oid, 'pg_constraint'), pg_get_constraintdef(oid)
         FROM pg_constraint ORDER BY 1";
     assert_eq!(rows(&mut client, checks).await, ["2,CHECK ((a > 1))", "3,CHECK ((c > 2))"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn not_null_constraints_of_high_ids_get_unused_oids() {
-    let node = engine(&LocalCluster::new());
-    let mut client = session(&node);
-    ok(&mut client, "CREATE TABLE early (n int PRIMARY KEY)").await;
-    let early: u32 = first(&mut client, "SELECT 'early'::regclass::oid").await.parse().unwrap();
-    let catalog = TxnCatalog::of_session(node.leases.clone(), None);
-    // These IDs would lead to the OIDs of the table's older checks, and of its key.
-    for shared in [(1 << 20) + early / 2, (1 << 21) + (early >> 11)] {
-        let next = catalog.allocate(1).await.unwrap() + 1;
-        catalog.allocate(shared - next).await.unwrap();
-        ok(&mut client, &format!("CREATE TABLE t{shared} (n int NOT NULL)")).await;
-        let is_skipped = format!("SELECT 't{shared}'::regclass::oid > {shared}");
-        assert_eq!(first(&mut client, &is_skipped).await, "t");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 //! own, so that a node recognizes a group from a key alone.
 //!
 //! - COLOCATION-1. A block is a run of reserved, unused ordinary IDs, moved up to [`REGION`]. No ID is
-//!   thus given out twice, and the OIDs that derive from its low bits stay distinct.
+//!   thus given out twice.
 
 use std::ops::Range;
 

@@ -49,7 +49,7 @@ pub(super) async fn join(
     }
     // Each group uses up many IDs.
     rights::check_may_create_schemas(cx).await?;
-    let (id, was_full) = cx.open.catalog.allocate_in_group(&mut cx.open.txn, &group).await?;
+    let (id, was_full) = cx.open.catalog.allocate_in_group(&group).await?;
     table.id = TableId(id);
     let text = format!(
         "colocation group \"{group}\" is full, so its later tables lie apart from the earlier ones"

@@ -49,6 +49,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| types_in(table).any(has_newer_domain),
     },
     GatedVersion {
+        byte: 23,
+        gate: Gate::Definitions4,
+        is_needed: |table| !table.subobject_oids.is_empty(),
+    },
+    GatedVersion {
         byte: 22,
         gate: Gate::LogicalReplication,
         is_needed: super::publication::is_used,

@@ -1,35 +1,32 @@
-//! Allocates IDs whose derived OIDs are free in a database.
+//! Allocates the IDs of a database's objects, and the OIDs of their subobjects.
 
+use sql_catalog::descriptor::Descriptor;
 use sql_catalog::descriptor::colocation::{blocks_at, reserved_for};
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::subobject::{self, Subobject};
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
+use txn::version::Gate;
 
-use super::TxnCatalog;
+use super::{TxnCatalog, Used};
+use crate::{codec, comments, ids, keys};
 
 impl TxnCatalog {
     /// Allocates the ID of a table in a colocation group. Also returns whether the group was full, and
     /// continues in a new block.
     #[txn::boxed]
-    pub async fn allocate_in_group(&self, txn: &mut Txn, group: &str) -> SqlResult<(u32, bool)> {
+    pub async fn allocate_in_group(&self, group: &str) -> SqlResult<(u32, bool)> {
         let (db, database, mut fresh) = (self.leases.db(), self.database(), None);
         loop {
-            if let Some((id, was_full)) =
-                crate::colocation::take(db, database, group, fresh.take()).await?
-            {
-                if !crate::ids::has_twin(txn, database, id..id + 1).await? {
-                    return Ok((id, was_full));
-                }
-            } else {
-                let block =
-                    blocks_at(self.allocate(reserved_for(1)).await?, 1).ok_or_else(|| {
-                        SqlError::new(
-                            SqlState::PROGRAM_LIMIT_EXCEEDED,
-                            "no more object ids for colocation groups",
-                        )
-                    })?;
-                fresh = Some(block.start);
+            if let Some(taken) = crate::colocation::take(db, database, group, fresh).await? {
+                return Ok(taken);
             }
+            let block = blocks_at(self.allocate(reserved_for(1)).await?, 1).ok_or_else(|| {
+                let text = "no more object ids for colocation groups";
+                SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+            })?;
+            fresh = Some(block.start);
         }
     }
 
@@ -43,9 +40,56 @@ impl TxnCatalog {
     ) -> SqlResult<u32> {
         loop {
             let first = self.allocate(count).await?;
-            if !crate::ids::has_twin(txn, database, first..first + count).await? {
+            if !ids::are_derived_oids(txn, database, first..first + count).await? {
                 return Ok(first);
             }
         }
+    }
+
+    /// Gives the next version of a descriptor the OIDs of the subobjects that it keeps, and marks the
+    /// others for [`Self::number_new_subobjects`].
+    pub(super) fn carry_oids(&mut self, txn: &Txn, old: Option<&Descriptor>, new: &mut Descriptor) {
+        let allocates = txn.version().is_active(Gate::Definitions4);
+        new.subobject_oids = subobject::next_oids(old, new, allocates);
+        if !Subobject::pending(new).is_empty() {
+            self.unnumbered.insert(new.id);
+        }
+    }
+
+    /// Allocates the OIDs of new defaults, rules and NOT NULL constraints. Each schema change ends
+    /// with this step, and the commit takes it for the steps of jobs.
+    #[txn::boxed]
+    pub async fn number_new_subobjects(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        while let Some(id) = self.unnumbered.pop_first() {
+            // The transaction may have dropped the descriptor, or rolled back its change.
+            let Some(owner) = self.descriptor_by_id(txn, id).await? else { continue };
+            let pending = Subobject::pending(&owner);
+            self.number_subobjects(txn, owner, &pending).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives new OIDs to subobjects of a descriptor that the transaction has written.
+    #[txn::boxed]
+    pub async fn number_subobjects(
+        &mut self,
+        txn: &mut Txn,
+        mut owner: Descriptor,
+        chosen: &[Subobject],
+    ) -> SqlResult<()> {
+        if chosen.is_empty() {
+            return Ok(());
+        }
+        let first = self.allocate_in(txn, self.database, chosen.len() as u32).await?;
+        for (subobject, oid) in chosen.iter().zip(first..) {
+            if matches!(subobject, Subobject::Check(_)) {
+                // The check that keeps the OID has shown the same comment.
+                comments::copy(txn, self.database, subobject.oid(&owner), oid).await?;
+            }
+            subobject.set_oid(&mut owner, oid);
+        }
+        txn.put(keys::descriptor(self.database, owner.id), codec::encode_table(&owner)).or_sql()?;
+        self.enter(Used::of(owner));
+        Ok(())
     }
 }

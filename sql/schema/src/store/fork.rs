@@ -39,6 +39,7 @@ impl TxnCatalog {
             unleased_writes: self.unleased_writes.clone(),
             searches: self.searches.clone(),
             copied_types: self.copied_types.clone(),
+            unnumbered: self.unnumbered.clone(),
             has_nested_change: false,
             has_written_names: self.has_written_names,
             schemas: self.schemas.clone(),

@@ -1,4 +1,5 @@
-//! Upgrades descriptors from before version 17 when a node starts.
+//! Upgrades descriptors when a node starts, and again when cluster version 4 becomes active. It binds
+//! the definitions from before descriptor version 17, and replaces derived OIDs that are shared.
 //!
 //! Each descriptor is upgraded in its own transaction, like a schema change. Several nodes may run
 //! the upgrade at once, and an interrupted one continues at the next start.
@@ -8,11 +9,13 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::subobject::{self, Subobject};
 use sql_ddl::definition;
 use sql_schema::{databases, store};
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
+use txn::version::Gate;
 
 use crate::session::{Session, SqlEngine};
 
@@ -24,10 +27,19 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub(super) fn spawn(engine: &Arc<SqlEngine>) {
     let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
     let task = async move {
-        let mut pause = FIRST_PAUSE;
+        // Whether the last successful pass could store OIDs.
+        let (mut pause, mut done) = (FIRST_PAUSE, None);
         while let Some(engine) = weak.upgrade() {
-            let Err(error) = upgrade_all(engine).await else { return };
-            tracing::debug!(%error, "retrying the descriptor upgrade");
+            let stores_oids = engine.db.version().is_active(Gate::Definitions4);
+            if done == Some(stores_oids) {
+                drop(engine);
+            } else {
+                match upgrade_all(engine, stores_oids).await {
+                    Ok(()) if stores_oids => return,
+                    Ok(()) => done = Some(false),
+                    Err(error) => tracing::debug!(%error, "retrying the descriptor upgrade"),
+                }
+            }
             env.clock.pace(pause).await;
             pause = LONGEST_PAUSE.min(2 * pause);
         }
@@ -35,14 +47,17 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>) {
     engine.env.tasks.spawn("descriptor upgrade", Box::pin(task));
 }
 
-async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
+async fn upgrade_all(engine: Arc<SqlEngine>, stores_oids: bool) -> SqlResult<()> {
     let begin = || engine.db.begin(TxnOptions::default());
     let mut outcome = Ok(());
     let all = databases::all(&mut begin()).await?;
     for database in all {
         let mut tables = store::descriptors_of(&mut begin(), database.id).await?;
-        tables.retain(|table| table.is_unbound && table.id != ROLES && !table.is_temporary());
-        if tables.is_empty() {
+        tables.retain(|table| table.id != ROLES && !table.is_temporary());
+        let mut shared = subobject::with_shared_oids(&tables);
+        shared.retain(|_, _| stores_oids);
+        tables.retain(|table| table.is_unbound);
+        if tables.is_empty() && shared.is_empty() {
             continue;
         }
         let name = database.name.clone();
@@ -58,6 +73,11 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
                 Err(error) => outcome = Err(error),
             }
         }
+        for (id, shared) in shared {
+            if let Err(error) = renumber_one(&mut session, id, &shared).await {
+                outcome = Err(session.failed(error));
+            }
+        }
     }
     outcome
 }
@@ -65,5 +85,11 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
 async fn upgrade_one(session: &mut Session, id: TableId) -> SqlResult<()> {
     session.running.started = session.engine.now();
     definition::upgrade(&mut session.statement_context()?.editor(), id).await?;
+    session.commit(&mut Collected::default()).await
+}
+
+async fn renumber_one(session: &mut Session, id: TableId, shared: &[Subobject]) -> SqlResult<()> {
+    session.running.started = session.engine.now();
+    definition::replace_shared_oids(&mut session.statement_context()?.editor(), id, shared).await?;
     session.commit(&mut Collected::default()).await
 }
