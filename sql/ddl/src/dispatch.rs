@@ -36,6 +36,7 @@ macro_rules! dispatch {
                     done.map_err(|error| without_position(statement, error))
                 })*
             }?;
+            sql_parse::cancel::check_not_stopped()?;
             Box::pin(unpublishing::record(cx, written)).await?;
             Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await?;
             cx.open.catalog.number_new_subobjects(&mut cx.open.txn).await?;

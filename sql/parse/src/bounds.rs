@@ -7,7 +7,6 @@
 //! estimate is at least the true depth and at most a small multiple of it.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interrupt::Interrupt;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -41,22 +40,6 @@ const MAX_PARTS: usize = 100;
 /// arguments. Each item takes kilobytes of syntax tree, so long lists are rejected before parsing.
 /// VALUES, IN and ARRAY are exempt.
 const MAX_ITEMS: usize = 10_000;
-
-/// Stops the parser when its session is interrupted. The default never does.
-#[derive(Clone, Default)]
-pub(crate) struct Cancel(pub(crate) Option<Interrupt>);
-
-impl Cancel {
-    pub(crate) fn check(&self) -> SqlResult<()> {
-        self.0.as_ref().map_or(Ok(()), Interrupt::check)
-    }
-}
-
-impl std::fmt::Debug for Cancel {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Cancel")
-    }
-}
 
 /// The depth of the expressions between two parentheses.
 #[derive(Default)]

@@ -13,7 +13,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-use crate::bounds::Cancel;
+use crate::cancel;
 use operators::Kind;
 
 /// The dialect of one parser.
@@ -26,18 +26,17 @@ pub(crate) struct Postgres {
     is_asked: Cell<bool>,
     /// Accepts only what releases before cluster version 3 accept.
     is_earlier: bool,
-    cancel: Cancel,
 }
 
 impl Postgres {
-    pub(crate) fn new(is_earlier: bool, cancel: Cancel) -> Self {
-        Postgres { is_earlier, cancel, ..Postgres::default() }
+    pub(crate) fn new(is_earlier: bool) -> Self {
+        Postgres { is_earlier, ..Postgres::default() }
     }
 
     /// Parses an operand with sqlparser, which calls `parse_prefix` of this dialect first.
     fn primary(&self, parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
         // After any other error, sqlparser would try another reading.
-        self.cancel.check().map_err(|_| ParserError::RecursionLimitExceeded)?;
+        cancel::step(1).map_err(|_| ParserError::RecursionLimitExceeded)?;
         self.is_asked.set(true);
         let result = parser.parse_prefix();
         self.is_asked.set(false);

@@ -4,6 +4,7 @@
 //!
 //! The modules are listed in reading order.
 
+pub mod cancel;
 mod clause;
 pub mod source_map;
 pub mod walk;
@@ -96,8 +97,7 @@ pub use statement::*;
 /// Parses any number of statements, skipping empty ones. A syntax error in any statement fails the
 /// whole text, so none of it runs. Positions are relative to the start of the text.
 pub fn parse(text: &str) -> SqlResult<Vec<Parsed>> {
-    Script::read_with(text, &Pool::new(usize::MAX), bounds::Cancel::default(), |_, _| Ok(()))?
-        .collect()
+    Script::read_with(text, &Pool::new(usize::MAX), |_, _| Ok(()))?.collect()
 }
 
 /// Parses a stored expression, such as a default or CHECK, without source positions.

@@ -9,7 +9,7 @@ mod step;
 
 use sql_values::error::SqlResult;
 
-use crate::FetchDirection;
+use crate::{FetchDirection, cancel};
 use scan::Reader;
 
 /// A `BEGIN … END` block.
@@ -261,13 +261,15 @@ pub struct Raise {
 impl Block {
     /// Reads the text of a function, or of DO.
     pub fn read(text: &str) -> SqlResult<Block> {
-        Reader::new(text)?.function()
+        let block = Reader::new(text)?.function();
+        cancel::check_not_stopped().and(block)
     }
 
     /// Like [`Block::read`], but also checks end labels, which stored bodies may have wrong.
     pub fn read_strictly(text: &str) -> SqlResult<Block> {
         let mut reader = Reader::new(text)?;
         reader.is_strict = true;
-        reader.function()
+        let block = reader.function();
+        cancel::check_not_stopped().and(block)
     }
 }

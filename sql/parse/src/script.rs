@@ -10,18 +10,16 @@
 use std::collections::VecDeque;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::bounds::Cancel;
 use super::dialect::subquery::is_word;
 use super::lexical::StatementTokens;
 use super::source::Text;
 use super::source_map::SourceMap;
 use super::statement::{Parsed, TreeReservation};
-use super::{escapes, scan};
+use super::{cancel, escapes, scan};
 
 /// Trees are kept for this many bytes of text, and always for the first statement.
 const KEPT_TEXT: usize = 16 << 10;
@@ -76,25 +74,19 @@ impl Script {
     /// The first syntax error, 54000 or 54001 for an oversized statement, or 53200 if memory runs
     /// out.
     pub fn read(text: &str, pool: &Pool) -> SqlResult<Script> {
-        Script::read_with(text, pool, Cancel::default(), no_empty_identifier)
-    }
-
-    /// Like [`Script::read`], but fails as soon as `interrupt` is raised.
-    pub fn read_until(text: &str, pool: &Pool, interrupt: &Interrupt) -> SqlResult<Script> {
-        Script::read_with(text, pool, Cancel(Some(interrupt.clone())), no_empty_identifier)
+        Script::read_with(text, pool, no_empty_identifier)
     }
 
     /// Like [`Script::read`], with the check that is applied to each statement's tokens.
     pub(crate) fn read_with(
         text: &str,
         pool: &Pool,
-        cancel: Cancel,
         check: fn(&[TokenWithSpan], &SourceMap) -> SqlResult<()>,
     ) -> SqlResult<Script> {
         let mut script = Script::empty();
         let mut kept = 0;
         let mut held = pool.reserve();
-        let mut read = Text::read_until(text, 0, &mut held, cancel)?;
+        let mut read = Text::read(text, 0, &mut held)?;
         for piece in std::mem::take(&mut read.pieces) {
             let (Some(first), Some(last)) = (piece.0.first(), piece.1.as_ref().or(piece.0.last()))
             else {
@@ -140,7 +132,7 @@ impl Script {
                 .unwrap_or_default()
         };
         let statement = super::statement(&source, tokens, end.as_ref());
-        source.cancel.check()?;
+        cancel::check_not_stopped()?;
         let statement = statement.map_err(|error| super::unsupported::explained(error, again))?;
         let as_of = source.source_map.as_of();
         Ok(Parsed {
@@ -180,6 +172,11 @@ impl Script {
             |word: &&[u8]| [b"select", b"values"].iter().any(|it| word.eq_ignore_ascii_case(*it));
         let queries = text.as_bytes().windows("select".len()).filter(is_query).count();
         code * CODE_BYTES + queries.min(code) * SELECT_BYTES / 4 + 2 * text.len()
+    }
+
+    /// Returns whether the next statement has to be parsed again.
+    pub fn is_next_deferred(&self) -> bool {
+        self.parsed.is_empty() && !self.later.is_empty()
     }
 
     /// How many statements are left.

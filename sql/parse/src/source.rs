@@ -13,7 +13,8 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::as_of;
-use super::bounds::{self, Cancel, MAX_RECURSION, too_complex};
+use super::bounds::{self, MAX_RECURSION, too_complex};
+use super::cancel;
 use super::conflict;
 use super::current_of;
 use super::dialect::{Postgres, json_clauses};
@@ -51,23 +52,12 @@ pub(crate) struct Text<'a> {
     is_stored: bool,
     /// Leaves sqlparser the keywords of all dialects, as earlier releases did.
     has_all_keywords: bool,
-    cancel: Cancel,
 }
 
 impl<'a> Text<'a> {
     /// Tokenizes a text that starts `before` characters into the client's query string. Charges the
     /// tokens to `held`.
     pub(crate) fn read(text: &'a str, before: u32, held: &mut Reservation) -> SqlResult<Self> {
-        Text::read_until(text, before, held, Cancel::default())
-    }
-
-    /// Like [`Text::read`]. `cancel` also applies to parsing the statements.
-    pub(crate) fn read_until(
-        text: &'a str,
-        before: u32,
-        held: &mut Reservation,
-        cancel: Cancel,
-    ) -> SqlResult<Self> {
         if text.len() > MAX_TEXT {
             return Err(SqlError::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
@@ -78,8 +68,9 @@ impl<'a> Text<'a> {
         let mut pieces = Pieces::of(text, &source_map);
         let mut tokens = Vec::new();
         let (mut from, mut start) = (0, Location::new(1, 1));
+        cancel::begin_text();
         while from < text.len() {
-            cancel.check()?;
+            cancel::step(1)?;
             let number = leading_number(&text.as_bytes()[from..]);
             if number.is_some() || escapes::begins(&text.as_bytes()[from..]) {
                 held.grow(size_of::<TokenWithSpan>())?;
@@ -96,6 +87,7 @@ impl<'a> Text<'a> {
             }
             let part = scan::part(text, from);
             held.grow(part.tokens.saturating_mul(size_of::<TokenWithSpan>()))?;
+            cancel::step(part.tokens)?;
             let piece = &text[from..part.end];
             Tokenizer::new(&Postgres::default(), piece)
                 .tokenize_with_location_into_buf_with_mapper(&mut tokens, |mut token| {
@@ -111,7 +103,7 @@ impl<'a> Text<'a> {
             from = part.end;
         }
         let pieces = pieces.end();
-        Ok(Text { text, source_map, pieces, is_stored: false, has_all_keywords: false, cancel })
+        Ok(Text { text, source_map, pieces, is_stored: false, has_all_keywords: false })
     }
 
     /// Parses the text of a definition. If that fails, tries the keywords of earlier releases, which
@@ -132,7 +124,7 @@ impl<'a> Text<'a> {
 
     /// Checks the limits for one statement's tokens and applies all rewrites.
     pub(crate) fn source(&self, tokens: &mut Vec<TokenWithSpan>) -> SqlResult<Source<'a>> {
-        self.cancel.check()?;
+        cancel::step(tokens.len())?;
         let mut source_map = self.source_map.clone();
         if !self.has_all_keywords {
             keywords::hide(tokens);
@@ -148,7 +140,6 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map),
                 is_stored: false,
                 is_earlier: false,
-                cancel: self.cancel.clone(),
                 tolerated: OnceCell::new(),
             });
         }
@@ -157,6 +148,7 @@ impl<'a> Text<'a> {
         json_clauses::mark(tokens);
         only::patch(tokens, &mut source_map);
         patch(tokens);
+        cancel::step(tokens.len())?;
         frame::patch(tokens, &mut source_map);
         recursion::patch(tokens, &mut source_map);
         row_lock::patch(tokens, &mut source_map);
@@ -168,6 +160,7 @@ impl<'a> Text<'a> {
         if tokens.iter().any(|token| is(Some(token), Keyword::GROUP)) {
             rewrite::grouping(tokens);
         }
+        cancel::step(tokens.len())?;
         rewrite::fetched(tokens);
         rewrite::collation_for(tokens);
         rewrite::empty_lists(tokens);
@@ -179,7 +172,6 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
                 is_earlier: false,
-                cancel: self.cancel.clone(),
                 tolerated: OnceCell::new(),
             };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
@@ -195,6 +187,7 @@ impl<'a> Text<'a> {
                 source_map.record_set_columns(target, columns)
             });
         }
+        cancel::step(tokens.len())?;
         rewrite::constants(tokens);
         rewrite::returning_aliases(tokens);
         rewrite::merged(tokens);
@@ -205,7 +198,6 @@ impl<'a> Text<'a> {
                 source_map: Arc::new(source_map.clone()),
                 is_stored: false,
                 is_earlier: false,
-                cancel: self.cancel.clone(),
                 tolerated: OnceCell::new(),
             };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
@@ -220,7 +212,6 @@ impl<'a> Text<'a> {
             source_map: Arc::new(source_map),
             is_stored: self.is_stored,
             is_earlier: false,
-            cancel: self.cancel.clone(),
             tolerated: OnceCell::new(),
         })
     }
@@ -234,7 +225,6 @@ pub(crate) struct Source<'a> {
     pub(crate) is_stored: bool,
     /// Parses as the releases before cluster version 3 do ([`super::earlier`]).
     pub(crate) is_earlier: bool,
-    pub(crate) cancel: Cancel,
     /// See [`crate::Parsed::tolerated`].
     pub(crate) tolerated: OnceCell<Arc<SqlError>>,
 }
@@ -273,13 +263,13 @@ impl<'a> Source<'a> {
         end: Option<&TokenWithSpan>,
         run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> SqlResult<Tree<T>> {
-        let dialect = Postgres::new(self.is_earlier, self.cancel.clone());
+        let dialect = Postgres::new(self.is_earlier);
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(MAX_RECURSION)
             .with_tokens_with_locations(tokens.into());
         configure_parser_stack();
         let result = grow_stack(|| run(&mut parser).map(Tree::new));
-        self.cancel.check()?;
+        cancel::check_not_stopped()?;
         let result = result.map_err(|error| self.error(error, end, &parser))?;
         let next = parser.peek_token();
         if next.token != Token::EOF {

@@ -65,6 +65,7 @@ impl Session {
         plpgsql::take_back_cursors(self);
         self.running.commits_apart = false;
         self.interrupt.set_timeout(None);
+        self.running.parse_time = Default::default();
         self.running.awaits_unlock = false;
         self.copy = None;
         match std::mem::take(&mut self.state) {

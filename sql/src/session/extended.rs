@@ -25,7 +25,9 @@ impl Session {
     pub async fn parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
         self.query.is_block = false;
         self.follow_cluster_defaults();
+        self.interrupt.set_timeout(self.settings.present().statement_timeout);
         let result = self.payer().charge(pin!(self.try_parse(name, text, oids))).await;
+        self.interrupt.set_timeout(None);
         result.map_err(|error| self.failed(error))
     }
 
@@ -59,7 +61,10 @@ impl Session {
     #[txn::boxed]
     pub async fn bind(&mut self, portal: &str, statement: &str, values: &[Value]) -> SqlResult<()> {
         self.follow_cluster_defaults();
+        // Binding may plan the statement again, which parses views and function bodies.
+        self.interrupt.set_timeout(self.settings.present().statement_timeout);
         let result = self.payer().charge(pin!(self.try_bind(portal, statement, values))).await;
+        self.interrupt.set_timeout(None);
         result.map_err(|error| self.failed(error))
     }
 

@@ -167,6 +167,8 @@ struct RunningStatement {
     /// The lock releases that its failure has started: of rows, and of advisory locks.
     row_release: Option<txn::db::Released>,
     advisory_releases: Vec<txn::db::Released>,
+    /// The part of `statement_timeout` that parsing its text has used.
+    parse_time: Duration,
     /// Set once a CALL or DO has ended a transaction.
     procedure: Option<Box<procedure::Resumption>>,
 }
@@ -409,7 +411,11 @@ impl Session {
     /// charge them.
     fn payer(&self) -> payer::SessionPayer {
         let types = self.types.scope(payer_of(self.client.login.role()));
-        payer::SessionPayer { types, round_trips: self.recorder.meter() }
+        payer::SessionPayer {
+            types,
+            round_trips: self.recorder.meter(),
+            interrupt: self.interrupt.clone(),
+        }
     }
 
     /// Gives up the types of earlier transactions. Call it only between the client's requests.
@@ -428,9 +434,23 @@ impl Session {
     /// Starts `statement_timeout`. The caller bounds waits; CPU-bound code polls the deadline.
     fn start_timer(&mut self) -> Option<Duration> {
         self.start_transaction_timer();
-        let limit = self.within_transaction_timeout(self.settings.present().statement_timeout);
+        let used = std::mem::take(&mut self.running.parse_time);
+        let left = self.settings.present().statement_timeout.map(|it| it.saturating_sub(used));
+        let limit = self.within_transaction_timeout(left);
         self.interrupt.set_timeout(limit);
         limit
+    }
+
+    /// Parses text of a simple query. The time counts towards the next statement's timeout.
+    fn timed_parse<T>(&mut self, parse: impl FnOnce(&mut Self) -> T) -> T {
+        let limit = self.settings.present().statement_timeout;
+        let began = limit.map(|_| self.engine.env.clock.monotonic());
+        self.interrupt.set_timeout(limit);
+        let parsed = sql_parse::cancel::within(self.interrupt.clone(), || parse(self));
+        self.interrupt.set_timeout(None);
+        let took = began.map(|began| self.engine.env.clock.monotonic().saturating_sub(began));
+        self.running.parse_time = took.unwrap_or_default();
+        parsed
     }
 
     /// Runs a statement within `statement_timeout`.

@@ -1,8 +1,9 @@
 //! Charges a session for the work of its requests.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 
 use sql_values::error::SqlResult;
+use sql_values::interrupt::Interrupt;
 use sql_values::loaded::Scope;
 use txn::trips::Meter;
 
@@ -10,14 +11,17 @@ use txn::trips::Meter;
 pub(super) struct SessionPayer {
     pub(super) types: Scope,
     pub(super) round_trips: Meter,
+    /// Stops the parsing that the request causes.
+    pub(super) interrupt: Interrupt,
 }
 
 impl SessionPayer {
     /// Runs `future` at the session's expense.
-    pub(super) fn charge<T, F: Future<Output = SqlResult<T>> + ?Sized>(
+    pub(super) async fn charge<T, F: Future<Output = SqlResult<T>> + ?Sized>(
         self,
         future: Pin<&mut F>,
-    ) -> impl Future<Output = SqlResult<T>> {
-        self.round_trips.measure(txn::as_statement(self.types.charge(future)))
+    ) -> SqlResult<T> {
+        let future = pin!(sql_parse::cancel::during(self.interrupt, future));
+        self.round_trips.measure(txn::as_statement(self.types.charge(future))).await
     }
 }

@@ -47,8 +47,9 @@ impl Session {
         {
             return step;
         }
-        match self.engine.shared_script(text).map_or_else(|| self.script(text), Ok) {
+        match self.engine.shared_script(text).map_or_else(|| self.timed_script(text), Ok) {
             Ok(script) if script.is_empty() => {
+                self.running.parse_time = Default::default();
                 sink.empty()?;
                 return Ok(Step::Done);
             }
@@ -70,10 +71,14 @@ impl Session {
             };
             sink.take_back();
             self.retry_scope(attempt, sink).await?;
-            self.query.remaining = self.script(text)?;
+            self.query.remaining = self.timed_script(text)?;
             self.query.remaining.by_ref().take(before).for_each(drop);
         }
         Ok(Step::Done)
+    }
+
+    fn timed_script(&mut self, text: &str) -> SqlResult<Script> {
+        self.timed_parse(|session| session.script(text))
     }
 
     /// Parses `text`. The syntax trees count against node memory, not the statement limit.
@@ -82,7 +87,7 @@ impl Session {
         if text.contains("\\'") && self.settings.get("backslash_quote").as_deref() == Some("off") {
             sql_parse::forbid_backslash_quote(text)?;
         }
-        Script::read_until(text, &self.engine.memory.statement(usize::MAX), &self.interrupt)
+        Script::read(text, &self.engine.memory.statement(usize::MAX))
             .map_err(|error| redact::error(error, text))
     }
 
@@ -100,7 +105,11 @@ impl Session {
                     self.new_retry_scope(self.query.len - self.query.remaining.len());
                 sink.mark();
             }
-            let Some(parsed) = self.query.remaining.next() else {
+            let next = match self.query.remaining.is_next_deferred() {
+                true => self.timed_parse(|session| session.query.remaining.next()),
+                false => self.query.remaining.next(),
+            };
+            let Some(parsed) = next else {
                 // Its memory is still in this core's cache now.
                 self.query.end();
                 return Ok(Step::Done);

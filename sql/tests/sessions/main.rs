@@ -55,6 +55,7 @@ mod object_changes;
 mod object_numbers;
 mod object_oids;
 mod parameters;
+mod parsing_timeouts;
 mod partition_changes;
 mod partition_locks;
 mod passwords;

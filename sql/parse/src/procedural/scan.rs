@@ -5,6 +5,7 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::PathItem;
+use crate::cancel;
 
 /// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,7 +139,9 @@ fn skip_blanks(text: &str, from: usize) -> usize {
 impl<'t> Reader<'t> {
     pub(super) fn new(text: &'t str) -> SqlResult<Self> {
         let (mut pieces, mut at, mut line, mut counted) = (Vec::new(), 0, 1, 0);
+        cancel::begin_text();
         loop {
+            cancel::step(1)?;
             at = skip_blanks(text, at);
             if at >= text.len() {
                 break;
@@ -363,6 +366,7 @@ impl<'t> Reader<'t> {
         if self.depth >= MAX_DEPTH {
             return Err(crate::too_complex());
         }
+        cancel::step(1)?;
         self.depth += 1;
         let result = read(self);
         self.depth -= 1;

@@ -56,17 +56,6 @@ fn operators_group_as_in_postgresql() {
 }
 
 #[test]
-fn parsing_stops_at_a_cancel_request() {
-    use sql_values::interrupt::{Interrupt, Reason};
-    let (pool, interrupt) = (sql_values::memory::Pool::new(usize::MAX), Interrupt::bounded(0));
-    let text = format!("select {}1{}", "(".repeat(200), " + 1)".repeat(200));
-    let failure = || sql_parse::Script::read_until(&text, &pool, &interrupt).err();
-    assert!(failure().is_none());
-    interrupt.raise(Reason::User);
-    assert_eq!(failure().unwrap().state.as_str(), "57014");
-}
-
-#[test]
 fn a_subscript_or_field_needs_parentheses_around_an_operation() {
     for text in ["a in (1)[1]", "a is null.b"] {
         assert!(sql_parse::parse_expression(text).is_err(), "{text}");

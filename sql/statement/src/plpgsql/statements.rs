@@ -181,7 +181,7 @@ impl Interpreter<'_, '_> {
         let text: Arc<str> = text.into();
         self.cx.session.interrupt.spend_bytes(text.len().saturating_mul(PARSE_WORK))?;
         check_quotes(self.cx, &text)?;
-        let statements = Script::read_until(&text, &self.cx.memory(), self.cx.session.interrupt)?;
+        let statements = Script::read(&text, &self.cx.memory())?;
         let frame = self.cx.open.call_state.push(Location::Statement(text.clone()));
         let mut cx = self.cx.as_role(None);
         let names = vec![String::new(); params.len()];

@@ -73,11 +73,12 @@ fn syntax_error(text: impl Into<String>) -> SqlError {
 
 /// Reports only syntax errors: an unsupported statement is refused if it is reached.
 fn check_syntax(text: &str) -> SqlResult<()> {
+    sql_parse::cancel::check(text.len())?;
     match sql_parse::parse(text) {
         Err(error) if error.state == SqlState::SYNTAX_ERROR => {
             Err(SqlError { position: None, ..error }.context(format!("SQL statement \"{text}\"")))
         }
-        _ => Ok(()),
+        _ => sql_parse::cancel::check_not_stopped(),
     }
 }
 

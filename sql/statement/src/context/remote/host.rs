@@ -299,6 +299,7 @@ impl Host {
             &mut StatementContext::new(stand_in.context(&call, &absent), &mut open, &mut locks);
         let mut sink = Collector::new(call.max_rows, &terms);
         let ran = {
+            let interrupt = cx.session.interrupt.clone();
             let statement = pin!(async {
                 match &parsed {
                     Some(parsed) => {
@@ -311,6 +312,7 @@ impl Host {
                     }
                 }
             });
+            let statement = pin!(sql_parse::cancel::during(interrupt, statement));
             let mut charged = pin!(types.scope(payer).charge(statement));
             // A function may handle the error of a declined request, and would then go on in vain.
             let until_declined =
