@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::system;
 use sql_parse as parse;
 use sql_plan::{Expr, WriteRules};
 use sql_values::error::SqlResult;
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 use super::Binder;
 use super::target::Target;
@@ -47,10 +48,18 @@ impl BoundRules {
             pair.is_some_and(|(a, b)| a.name == b.name && is_same(a.ty, b.ty))
         };
         let has_type = first_ty.zip(ty).map_or(*first_ty == ty, |(a, b)| is_same(a, b));
-        // The table's oid and its whole row differ among leaves with the same columns.
-        let names_table = text.contains("tableoid") || text.contains(&first.name);
-        (has_type && !names_table && expr.slots().iter().all(has_column)).then(|| expr.clone())
+        (has_type && expr.slots().iter().all(has_column)).then(|| expr.clone())
     }
+}
+
+/// Returns whether a bound expression uses the table's OID, row type or whole row. These differ among
+/// leaves with the same columns.
+fn is_specific_to(table: &TableDescriptor, expr: &Expr) -> bool {
+    expr.any(&mut |part| match part {
+        Expr::Const(Datum::Oid(oid), _) => [table.id.0, system::row_type(table)].contains(oid),
+        Expr::Row(_, names) => names.is_some(),
+        _ => false,
+    })
 }
 
 impl Binder<'_> {
@@ -71,7 +80,7 @@ impl Binder<'_> {
             Some(column) => self.value_over(&expression, table, &column.name, column.ty)?,
             None => self.stored_expression(&expression, Some(table), SqlType::Bool)?,
         };
-        if table.family.is_partition {
+        if table.family.is_partition && !is_specific_to(table, &expr) {
             known.0.insert(text.to_owned(), (table.clone(), ty, expr.clone()));
         }
         Ok(expr)
