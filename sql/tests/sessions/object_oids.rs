@@ -27,8 +27,8 @@ async fn client_of(node: &Arc<SqlEngine>) -> Session {
 /// Makes `id` the next ID of a node whose block is the last one.
 async fn skip_to(node: &SqlEngine, id: u32) {
     let catalog = TxnCatalog::of_session(node.leases.clone(), None);
-    let next = catalog.allocate(1).await.unwrap() + 1;
-    assert_eq!(catalog.allocate(id - next).await.unwrap(), next);
+    let next = catalog.allocate(1).await.expect("allocates") + 1;
+    assert_eq!(catalog.allocate(id - next).await.expect("allocates"), next);
 }
 
 /// Creates a table and a view with every kind of subobject, and returns the table's ID.
@@ -38,7 +38,7 @@ async fn create(client: &mut Session, name: &str) -> u32 {
         CREATE VIEW {name}_view AS SELECT '{name}'::text AS n"
     );
     ok(client, &schema).await;
-    first(client, &format!("SELECT '{name}'::regclass::oid")).await.parse().unwrap()
+    first(client, &format!("SELECT '{name}'::regclass::oid")).await.parse().expect("is an OID")
 }
 
 async fn shared(client: &mut Session) -> Vec<String> {
