@@ -417,6 +417,7 @@ async fn run_change(
         Statement::Ddl(Ddl::DoBlock(block)) => {
             let mut cx = cx.as_role(None);
             cx.calls = cx.calls.deeper(false)?;
+            let _stack = cx.calls.reserve(&cx.session)?;
             run_block(&mut cx, &block.0).await.map(|()| 0)?
         }
         Statement::Ddl(Ddl::CreateTableAs(create))

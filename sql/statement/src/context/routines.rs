@@ -29,6 +29,7 @@ use sql_rows::OrSql;
 use sql_schema::store::{SchemaLocks, concurrent_change};
 use sql_system::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Array, Datum, Names, SqlType};
 use txn::db::{Savepoint, Suspended, Txn};
@@ -48,7 +49,11 @@ use crate::call_state::Location;
 use crate::plan_cache::Shape;
 
 /// Maximum call depth.
-const MAX_CALLS: usize = 100;
+const MAX_CALLS: usize = 1_000;
+/// The stack and futures of one call, roughly.
+const CALL_BYTES: usize = 128 << 10;
+/// The node is charged for this many levels at once.
+const CHARGED_CALLS: usize = 50;
 
 /// The statements of a function.
 pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
@@ -120,6 +125,20 @@ impl Depth {
         let text = "stack depth limit exceeded";
         Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text)
             .detail(format!("A function was called within {MAX_CALLS} others.")))
+    }
+
+    /// Charges a deep recursion to the node's memory. The call at this level holds the result.
+    pub(crate) fn reserve(&self, session: &SessionContext<'_>) -> SqlResult<Option<Reservation>> {
+        // Earlier releases allowed 100 levels regardless of memory.
+        if self.all <= 100 || self.all % CHARGED_CALLS != 1 {
+            return Ok(None);
+        }
+        let mut held = session.engine.memory.statement(usize::MAX).reserve();
+        held.grow(CHARGED_CALLS * CALL_BYTES).map_err(|_| {
+            SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+                .detail(format!("The node has no memory for {} nested calls.", self.all))
+        })?;
+        Ok(Some(held))
     }
 }
 
@@ -205,6 +224,7 @@ impl StatementRoutines<'_> {
         mut unwritten: Option<&mut BufferedWrites>,
     ) -> SqlResult<Vec<Datum>> {
         let mut calls = self.calls.deeper(matches!(called, CallTarget::Trigger(..)))?;
+        let _stack = calls.reserve(self.session)?;
         calls.may_restart = Some(self.may_restart.load(Ordering::Relaxed));
         let mut inner = {
             let mut progress = self.progress();
@@ -362,6 +382,7 @@ pub(crate) fn call_within<'f>(
     GrowStack::with(move || async move {
         let mut cx = cx.as_role(None);
         cx.calls = Depth { pin: view.0, snapshot: view.1, ..cx.calls.deeper(false)? };
+        let _stack = cx.calls.reserve(&cx.session)?;
         Ok(cx.run_written(call, None).await?.into_iter().next().unwrap_or(Datum::Null))
     })
 }

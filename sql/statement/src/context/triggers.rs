@@ -255,6 +255,7 @@ impl StatementContext<'_> {
     /// rows that follow in the queue.
     async fn call_trigger(&mut self, firing: &TriggerCall<'_>, takes_more: bool) -> SqlResult<()> {
         let (around, within) = (self.calls, self.calls.deeper(true)?);
+        let _stack = within.reserve(&self.session)?;
         // The function's statements get their own queue (TRIGGERS-1).
         let own = self.open.constraints.fork();
         let mut outside = std::mem::replace(&mut self.open.constraints, own);

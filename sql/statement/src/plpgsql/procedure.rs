@@ -305,6 +305,7 @@ async fn enter(
     }
     let cx = &mut call.cx.as_role(None);
     cx.calls = cx.calls.deeper(false)?;
+    let _stack = cx.calls.reserve(&cx.session)?;
     let bound = call.instance.bindings.sites[sql.source.site].bound.as_deref();
     match (resumed, statement, plan.zip(bound)) {
         (Some(inner), ..) => resume(cx, &inner).await.map(Some),
