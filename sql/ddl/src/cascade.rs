@@ -31,6 +31,7 @@ use crate::access::owner;
 use crate::catalog::Catalog;
 use crate::change::{self, Table};
 use crate::columns::{column_name, columns_in, trigger_uses};
+use crate::dropped_fields::RowUsers;
 use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, defined_at, foreign_key, trigger};
 use crate::objects::composite;
@@ -142,6 +143,9 @@ impl Cascade for DataEditor<'_> {
             gone.iter()
                 .any(|address| matches!(address, ObjectAddress::Object(gone) if gone.id == table))
         };
+        let stays = |address: &&ObjectAddress| address.descriptor().is_some_and(|it| !goes(it.id));
+        let parts: Vec<&ObjectAddress> = gone.iter().filter(stays).collect();
+        let row_users = Box::pin(RowUsers::of_all(self, &parts)).await?;
         for address in gone {
             match address {
                 ObjectAddress::Part(table, Part::ForeignKey(oid)) => {
@@ -155,7 +159,6 @@ impl Cascade for DataEditor<'_> {
                 _ => {}
             }
         }
-        let stays = |address: &&ObjectAddress| address.descriptor().is_some_and(|it| !goes(it.id));
         // Columns last: values stay in the rows, unread, and column numbers are never used again.
         for is_column in [false, true] {
             for address in gone.iter().filter(stays) {
@@ -194,11 +197,17 @@ impl Cascade for DataEditor<'_> {
                 Box::pin(nested_rows::note_drop(self, table)).await?;
             }
         }
-        // The readers of these attributes are gone by now.
+        // The readers of these columns and attributes are gone by now.
+        for users in &row_users {
+            Box::pin(users.follow(self)).await?;
+        }
         for address in gone.iter().filter(stays) {
             if let ObjectAddress::Attribute(ty, name) = address {
                 Box::pin(composite::remove_attribute(self, ty.id, name)).await?;
             }
+        }
+        for users in &row_users {
+            Box::pin(users.check_definitions(self)).await?;
         }
         let parts: Vec<u32> = gone.iter().flat_map(ObjectAddress::part_oids).collect();
         comments::forget_parts(&mut self.open.txn, self.session.engine.database, &parts).await?;
@@ -430,19 +439,13 @@ async fn dependents_of_relation(
     }
     if let Some(ty) = table.user_type() {
         let users = type_users::users_of_type(catalog, ty).await?;
-        let mut kept = Vec::new();
-        for (user, _) in &users {
-            if Box::pin(composite::can_lose_attributes(catalog, user)).await? {
-                kept.push(user.id.0);
-            }
-        }
+        let users: Vec<Descriptor> = users.into_iter().map(|(user, _)| user).collect();
+        let kept = lost_fields::kept_types(&users)?;
         let is_lost = |of| lost_fields::is_lost(of, ty.oid(), &kept);
-        for (user, _) in users {
+        for user in users {
             let columns = user.columns().iter().filter(|column| is_lost(column.ty));
             let columns: Vec<ColumnId> = columns.map(|column| column.id).collect();
-            if let Some(UserType::Composite(row)) = user.user_type()
-                && kept.contains(&user.id.0)
-            {
+            if let Some(UserType::Composite(row)) = user.user_type() {
                 let row = row.get();
                 for field in row.fields.iter().filter(|field| is_lost(field.ty)) {
                     found.push((
@@ -513,6 +516,7 @@ async fn dependents_of_column(
             found.push((ObjectAddress::Routine(body.group, body.routine.oid), true));
         }
     }
+    Box::pin(field_users::spare_whole_rows(cx, &mut found, (table.id, id))).await?;
     for (user, site) in Box::pin(field_users::of_column(cx, table, id)).await? {
         found.push((defined_at(&user, site), true));
     }

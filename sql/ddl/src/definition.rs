@@ -177,7 +177,7 @@ pub(crate) async fn body(
 
 fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
     for name in &mut view.names {
-        let own = bound.columns.iter().filter(|(table, _)| *table == name.table);
+        let own = bound.named_columns.iter().filter(|(table, _)| *table == name.table);
         name.used = own.map(|(_, column)| *column).collect();
         name.needs_primary_key = bound.primary_keys.contains(&name.table);
     }
@@ -561,12 +561,16 @@ pub(crate) async fn users_of_rows(
             for id in links::views(catalog.txn, source.place()).await? {
                 found.extend(catalog.descriptor_by_id(id).await?);
             }
+            if let Some(source) = source.relation() {
+                found.extend(users_through_types(catalog, source).await?);
+            }
         } else {
             // Calls have no links.
             found = mentioning(catalog, &ObjectRef::to(source.id).qualifier()).await?;
         }
         for user in found.into_iter().filter(|user| user.id != table.id) {
             let columns = user.columns().iter().map(|column| column.ty);
+            let columns = columns.chain(user.user_type().map(UserType::ty));
             let mut types =
                 user.routines().iter().flat_map(RoutineDescriptor::types).chain(columns);
             if types.any(|ty| ty.holds(oid)) && !users.contains_key(&user.id) {
@@ -576,6 +580,25 @@ pub(crate) async fn users_of_rows(
         }
     }
     Ok(users.into_values().collect())
+}
+
+/// Returns all descriptors that hold a table's row type, if a type that follows the table does.
+async fn users_through_types(
+    catalog: &mut Catalog<'_>,
+    table: &Table,
+) -> SqlResult<Vec<Descriptor>> {
+    let types = type_users::types_over(catalog, table).await?;
+    if types.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = system::type_of_rows(table)?;
+    match UserType::of(rows) {
+        Some(ty) if !type_users::is_any_behind(&types, rows) => {
+            let users = type_users::users_of_type(catalog, ty).await?;
+            Ok(users.into_iter().map(|(user, _)| user).collect())
+        }
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// Updates references to a renamed object, so that equal expressions keep equal texts. Views and

@@ -2,7 +2,7 @@
 //! of a function. Descriptors do not record these uses, so the definitions are bound again.
 
 use sql_catalog::descriptor::definition::Site;
-use sql_catalog::descriptor::{ColumnId, Descriptor};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system;
 use sql_planner::bind::BoundDefinition;
 use sql_statement::context::editor::CatalogEditor;
@@ -12,6 +12,7 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::definition;
 use crate::errors::not_supported;
+use crate::object_address::{ObjectAddress, Part, defined_at};
 
 /// Returns the definitions that read a column from a value of its table's row type.
 pub(crate) async fn of_column(
@@ -24,6 +25,37 @@ pub(crate) async fn of_column(
     let users = definition::users_of_rows(&mut Catalog::of(cx), table).await?;
     let reads = |bound: &BoundDefinition| bound.fields.contains(&(system::row_type(table), at));
     definition::bound_among(cx, &users, &reads).await
+}
+
+/// Removes from a column's dependents the views, policies and functions that use it only as a part of
+/// the table's whole row, which follows the table.
+pub(crate) async fn spare_whole_rows(
+    cx: &mut CatalogEditor<'_>,
+    dependents: &mut Vec<(ObjectAddress, bool)>,
+    column: (TableId, ColumnId),
+) -> SqlResult<()> {
+    let mut needed = Vec::new();
+    for (address, is_reported) in std::mem::take(dependents) {
+        let may_use_row = match &address {
+            ObjectAddress::Object(user) => user.view().is_some() && !user.is_unbound,
+            ObjectAddress::Routine(..) | ObjectAddress::Part(_, Part::Policy(_)) => true,
+            _ => false,
+        };
+        let mut is_spared = false;
+        if let Some(user) = address.descriptor().filter(|_| may_use_row) {
+            let is_own = |site: Site| defined_at(&user, site).is_within(&address);
+            let ignores = |bound: &BoundDefinition| !bound.named_columns.contains(&column);
+            let ignoring =
+                definition::bound_among(cx, std::slice::from_ref(&user), &ignores).await?;
+            let mut own = user.definitions().into_iter().filter(|(site, _)| is_own(*site));
+            is_spared = own.all(|(site, _)| ignoring.iter().any(|(_, other)| *other == site));
+        }
+        if !is_spared {
+            needed.push((address, is_reported));
+        }
+    }
+    *dependents = needed;
+    Ok(())
 }
 
 /// Returns the definitions that read the attribute at position `at` of a composite type.

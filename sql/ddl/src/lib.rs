@@ -55,9 +55,12 @@ mod access;
 pub mod definition;
 
 mod bodies;
+mod broken_definitions;
 mod field_users;
 mod lost_fields;
 mod nested_rows;
+
+mod dropped_fields;
 mod relocate;
 
 mod table;

@@ -1,15 +1,16 @@
 //! Keeps a cascade from deleting data that does not depend on the dropped object.
 //!
-//! If the type of one field is dropped, so is that field. Where ALTER TYPE could not drop it, the
-//! cascade would drop each column of the composite type, with the values of all other fields.
+//! If the type of one field is dropped, so is that field. Where the cascade reaches the
+//! composite type as a whole, it would drop each column of it, with the values of all other fields.
 
-use sql_catalog::descriptor::table_of_row_type;
+use sql_catalog::descriptor::{Descriptor, table_of_row_type};
+use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, UserType};
 use txn::db::Txn;
 
 use crate::object_address::{ObjectAddress, Part};
-use crate::rows;
+use crate::{rows, type_users};
 
 /// Fails with 0A000 if dropping `gone` for the sake of `named` would delete such values.
 pub(crate) async fn check(
@@ -46,8 +47,31 @@ pub(crate) fn is_lost(ty: SqlType, dropped: u32, kept: &[u32]) -> bool {
                 !kept.contains(&row.oid())
                     && row.get().fields.iter().any(|field| is_lost(field.ty, dropped, kept))
             }
+            SqlType::Range(range) | SqlType::Multirange(range) => {
+                let range = range.get();
+                !range.subtype.holds(dropped) || is_lost(range.subtype, dropped, kept)
+            }
             _ => true,
         }
+}
+
+/// Returns the composite types and row types of the `users` of a type that lose only fields with it.
+pub(crate) fn kept_types(users: &[Descriptor]) -> SqlResult<Vec<u32>> {
+    let mut kept = Vec::new();
+    let types: Vec<Descriptor> = users.iter().filter(|user| user.is_type()).cloned().collect();
+    for user in users {
+        if matches!(user.user_type(), Some(UserType::Composite(_))) {
+            kept.push(user.id.0);
+        } else if let Some(table) = user.relation().filter(|table| table.view().is_none()) {
+            let rows = system::row_type(table);
+            let is_held =
+                types.iter().filter_map(Descriptor::user_type).any(|it| it.ty().holds(rows));
+            if !is_held || !type_users::is_any_behind(&types, system::type_of_rows(table)?) {
+                kept.push(rows);
+            }
+        }
+    }
+    Ok(kept)
 }
 
 fn has_object(all: &[ObjectAddress], id: u32) -> bool {

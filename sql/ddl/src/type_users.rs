@@ -39,7 +39,11 @@ pub(crate) async fn put_users_of_type(cx: &mut CatalogEditor<'_>, ty: UserType) 
     Ok(())
 }
 
-fn put_user_of_type(catalog: &mut Catalog<'_>, old: &Descriptor, ty: UserType) -> SqlResult<()> {
+pub(crate) fn put_user_of_type(
+    catalog: &mut Catalog<'_>,
+    old: &Descriptor,
+    ty: UserType,
+) -> SqlResult<()> {
     let mut new = old.clone();
     if let Some(ObjectDefinition::Type(user)) = new.definition_mut() {
         *user = UserType::of(user.ty().with_type(ty)?).unwrap_or(*user);
@@ -150,7 +154,30 @@ pub(crate) async fn check_rows_unused(catalog: &mut Catalog<'_>, table: &Table) 
     Ok(())
 }
 
-/// Updates the columns that use a changed table's row type.
+/// Returns the types that contain a table's row type, at any depth.
+pub(crate) async fn types_over(
+    catalog: &mut Catalog<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<Vec<Descriptor>> {
+    let (place, mut found) = (table.database.place(TableId(system::row_type(table))), Vec::new());
+    for id in links::views(catalog.txn, place).await? {
+        found.extend(catalog.descriptor_by_id(id).await?);
+    }
+    Ok(found)
+}
+
+/// Returns whether `ty` contains another version of the row type `rows`.
+pub(crate) fn is_behind(ty: SqlType, rows: SqlType) -> bool {
+    ty.user_types().iter().any(|copy| copy.ty().is_other_version_of(rows))
+}
+
+/// Returns whether one of `types` [`is_behind`]. They may contain each other, so none then follows
+/// the table.
+pub(crate) fn is_any_behind(types: &[Descriptor], rows: SqlType) -> bool {
+    types.iter().filter_map(Descriptor::user_type).any(|ty| is_behind(ty.ty(), rows))
+}
+
+/// Updates the columns that use the row type of a table that has changed, but lost no column.
 pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlResult<()> {
     let users = links::views(&mut cx.open.txn, before.place()).await?;
     if users.is_empty() {
@@ -163,9 +190,7 @@ pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> Sq
     let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
         return Err(SqlError::internal("row type is not composite"));
     };
-    // Stored values have their fields by position, even if a new column has a dropped one's type.
-    let has_dropped = before.columns.iter().any(|it| !it.hidden && now.position(it.id).is_none());
-    if old.is_same_version(new) && !has_dropped {
+    if old.is_same_version(new) {
         return Ok(());
     }
     for user in users {
@@ -183,7 +208,7 @@ pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> Sq
                 .iter()
                 .zip(new.get().fields.iter())
                 .all(|(old, new)| old.ty == new.ty);
-        if !is_more || has_dropped && user.is_stored() {
+        if !is_more {
             return Err(rows_used(before, &user, &column.name));
         }
         if old.get().fields.len() < new.get().fields.len() {
@@ -228,7 +253,7 @@ pub(crate) async fn relations_using(
     Ok(users.filter_map(|(user, columns)| Some((user.into_relation()?, columns))).collect())
 }
 
-fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
+pub(crate) fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
     let text = format!(
         "cannot alter table \"{}\" because column \"{}.{column}\" uses its row type",
         table.name, user.name

@@ -79,6 +79,26 @@ pub(crate) fn write(
     Ok(())
 }
 
+/// Returns whether a type contains a table's row type.
+pub fn has_row_type(user: &Descriptor) -> bool {
+    !row_type_links(user).is_empty()
+}
+
+/// Writes the links to row types that a type from before cluster version 4 lacks.
+#[txn::boxed]
+pub async fn add_row_type_links(txn: &mut Txn, ty: QualifiedTableId) -> SqlResult<()> {
+    let stored = txn.get(keys::descriptor(ty.database, ty.id)).await.or_sql()?;
+    let Some(stored) = stored else { return Ok(()) };
+    let ty = codec::decode_table(&stored)?;
+    let links = row_type_links(&ty);
+    for (link, found) in links.iter().zip(txn.get_many(&links).await.or_sql()?) {
+        if found.is_none() {
+            txn.put(link.clone(), codec::encode(&codec::Link {})).or_sql()?;
+        }
+    }
+    Ok(())
+}
+
 async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Bytes>> {
     let rows = txn.scan(start, end, MAX_TABLES + 1).await.or_sql()?;
     if rows.len() > MAX_TABLES {

@@ -125,6 +125,7 @@ async fn types_follow_a_row_type_or_the_statement_warns() {
     assert_eq!(first(&mut client, "SELECT ((best()).found).c").await, "2");
     let saved = "SELECT ((best).found).b, ((best).found).c IS NULL FROM saved";
     for (statement, warning) in [
+        ("ALTER TABLE item ALTER b TYPE text", "keeps the earlier columns"),
         ("ALTER TABLE item DROP b", "keeps the earlier columns"),
         ("ALTER TABLE item ADD d text", "keeps the earlier columns"),
         ("DROP TABLE item", "keeps the earlier columns"),
@@ -136,4 +137,18 @@ async fn types_follow_a_row_type_or_the_statement_warns() {
         assert!(output.notices.iter().any(|it| it.message.contains(warning)), "{statement}");
         assert_eq!(rows(&mut client, saved).await, ["1,t"], "{statement}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_type_from_before_the_upgrade_follows_its_table_afterwards() {
+    let (node, version) = super::unfinalized(&LocalCluster::new(), ClusterVersion(3));
+    let mut client = session(&node);
+    let schema = "CREATE TABLE item (a int, b int); CREATE DOMAIN one AS item;
+        CREATE TABLE saved (value one); INSERT INTO saved VALUES (ROW(1, 2))";
+    ok(&mut client, schema).await;
+    version.activate(ClusterVersion(4));
+    sql::session::resume_jobs(&node);
+    pause(1_000).await;
+    ok(&mut client, "ALTER TABLE item DROP a").await;
+    assert_eq!(first(&mut client, "SELECT to_json(value) FROM saved").await, r#"{"b":2}"#);
 }

@@ -5,25 +5,25 @@ use std::borrow::Cow;
 use sql_catalog::descriptor::{Descriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
-use sql_plan::Expr;
 use sql_schema::level::Level;
 use sql_schema::links;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Datum, Field, Handle, SqlType, UserType};
+use sql_values::types::{CompositeType, Field, Handle, UserType};
 use txn::db::Txn;
 
 use super::types;
+use crate::broken_definitions::Broken;
 use crate::catalog::Catalog;
-use crate::change::{self, Table};
 use crate::columns::{MAX_COLUMNS, is_pseudo};
+use crate::dropped_fields::Narrowed;
 use crate::errors::{
     invalid_table, not_supported, notice, skipping, syntax_error, type_exists, wrong_type,
 };
 use crate::object_address::{ObjectAddress, defined_at};
 use crate::recursion::Cascade;
 use crate::type_users::{self, check_in_no_key};
-use crate::{definition, field_users, ingestion, lookup};
+use crate::{definition, field_users, lookup};
 
 /// Builds a field from its definition.
 async fn field(cx: &mut CatalogEditor<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
@@ -178,20 +178,6 @@ pub(crate) async fn readers(
     Ok(users.iter().map(|(user, site)| defined_at(user, *site)).collect())
 }
 
-/// Returns whether `ty` is a composite type whose attributes [`remove_attribute`] can drop.
-pub(crate) async fn can_lose_attributes(
-    catalog: &mut Catalog<'_>,
-    ty: &Descriptor,
-) -> SqlResult<bool> {
-    let Some(own @ UserType::Composite(_)) = ty.user_type() else { return Ok(false) };
-    for (table, _) in type_users::relations_using(catalog, own).await? {
-        if !can_rewrite(catalog.txn, &table, own.oid()).await? {
-            return Ok(false);
-        }
-    }
-    Ok(links::views(catalog.txn, ty.place()).await?.is_empty())
-}
-
 /// Drops an attribute that no definition reads.
 pub(crate) async fn remove_attribute(
     cx: &mut DataEditor<'_>,
@@ -204,35 +190,27 @@ pub(crate) async fn remove_attribute(
     };
     let mut fields = handle.get().fields.to_vec();
     let Some(at) = fields.iter().position(|field| *field.name == *name) else { return Ok(()) };
-    check_no_definition_uses(&mut cx.open.txn, old).await?;
     Box::pin(exclude_users(cx, old, handle)).await?;
+    Catalog::of(cx).search_dependents().await?;
+    let all: Vec<Descriptor> = cx.open.catalog.known().cloned().collect();
+    let broken = Box::pin(Broken::among(cx, &all)).await?;
     // Column aliases of functions that return the type lose the attribute too.
     let mut marked = handle.cloned();
     marked.fields.to_mut()[at].name = Cow::Borrowed("");
     definition::convert_to(cx, UserType::Composite(marked.kept()?), "").await?;
+    let kept = (0..fields.len()).filter(|own| *own != at).collect();
     fields.remove(at);
     let ty = CompositeType { fields: Cow::Owned(fields), ..handle.cloned() }.kept()?;
+    let narrowed = Narrowed { ty, kept };
     for (user, columns) in
         type_users::relations_using(&mut Catalog::of(cx), UserType::Composite(handle)).await?
     {
         if !columns.is_empty() {
-            Box::pin(drop_from_rows(cx, &user, ty, at)).await?;
+            Box::pin(narrowed.apply(cx, user.id)).await?;
         }
     }
-    definition::put_type(cx, old, UserType::Composite(ty)).await
-}
-
-/// Returns whether [`drop_from_rows`] can convert a table's values of the type `oid`.
-async fn can_rewrite(txn: &mut Txn, table: &Table, oid: u32) -> SqlResult<bool> {
-    let are_plain = table.columns.iter().filter(|column| column.ty.holds(oid)).all(|column| {
-        let mut keys = table.maintained().flat_map(|index| &index.key);
-        column.ty.oid() == oid && column.default.is_none() && keys.all(|(id, _)| *id != column.id)
-    });
-    Ok(are_plain
-        && table.view().is_none()
-        && !table.is_partitioned()
-        && table.building.is_empty()
-        && links::views(txn, table.place()).await?.is_empty())
+    definition::put_type(cx, old, UserType::Composite(ty)).await?;
+    Box::pin(broken.check_no_more(cx)).await
 }
 
 /// Drops the definitions that read an attribute. Fails with 2BP01 if there is one, unless `cascade`.
@@ -267,44 +245,6 @@ async fn exclude_users(
 ) -> SqlResult<()> {
     cx.open.catalog.set_change_level(Level::Structure);
     types::lock_users_when_unused(cx, old.id, UserType::Composite(handle), Vec::new()).await
-}
-
-/// Rewrites a table's values of `ty` without the field that was at position `dropped`.
-async fn drop_from_rows(
-    cx: &mut DataEditor<'_>,
-    user: &Table,
-    ty: Handle<CompositeType>,
-    dropped: usize,
-) -> SqlResult<()> {
-    cx.check_unused("ALTER TABLE", user).await?;
-    let old = cx.follow_change(user.id).await?;
-    if !can_rewrite(&mut cx.open.txn, &old, ty.oid()).await? {
-        let what = format!("dropping an attribute of a type that \"{}\" has values of", old.name);
-        let hint = "The type must not be nested in another, indexed, or used by a default, a view or a partitioned table.";
-        return Err(SqlError::unsupported(what).hint(hint));
-    }
-    let (mut new, mut values) = ((*old).clone(), Vec::new());
-    for (slot, column) in new.columns.iter_mut().enumerate() {
-        let value = Expr::Slot(slot, column.ty);
-        if !column.ty.holds(ty.oid()) {
-            values.push(value);
-            continue;
-        }
-        (column.ty, column.missing) = (SqlType::Composite(ty), None);
-        let definition = ty.get();
-        let fields = definition.fields.iter().enumerate().map(|(at, field)| {
-            Expr::Field(Box::new(value.clone()), at + usize::from(at >= dropped), field.ty)
-        });
-        let row = Box::new(Expr::Row(fields.collect(), None));
-        values.push(Expr::Case {
-            branches: vec![(Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, column.ty))],
-            otherwise: Some(Box::new(Expr::Checked { input: row, rule: None, ty: column.ty })),
-            ty: column.ty,
-        });
-    }
-    ingestion::rewrite_preferring_intents(cx, &old, &mut new, values).await?;
-    Catalog::of(cx).update(&old, new.clone())?;
-    change::check_expressions(cx, &new).await
 }
 
 /// Fails with 0A000 if a stored expression constructs values of a type.

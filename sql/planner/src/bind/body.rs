@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::routine::{BodyForm, RoutineDescriptor};
 use sql_catalog::function::ParamType;
 use sql_parse::source_map::SourceMap;
@@ -107,8 +108,13 @@ fn bind_statement(
     let mut bound = binder.finish_definition(text, &*query.ast, false)?;
     // The columns that a statement assigns appear only among its privileges.
     for need in bound.required_privileges.iter().filter(|need| need.is_named) {
-        for (_, columns) in &need.rights {
-            bound.columns.extend(columns.iter().map(|column| (need.table, *column)));
+        for (right, columns) in &need.rights {
+            for column in columns.iter().map(|column| (need.table, *column)) {
+                // A whole row needs SELECT on columns that it does not name.
+                if bound.columns.insert(column) || *right != Privileges::SELECT {
+                    bound.named_columns.insert(column);
+                }
+            }
         }
     }
     Ok(bound)
@@ -185,6 +191,7 @@ fn bind_statements(
         body.has_newer_writes |= bound.has_newer_writes;
         body.has_added_names |= bound.has_added_names;
         body.columns.extend(bound.columns);
+        body.named_columns.extend(bound.named_columns);
         body.fields.extend(bound.fields);
         body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef, map_oid_constants};
 use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::roles::{READ_ALL_DATA, WRITE_ALL_DATA};
-use sql_catalog::descriptor::{ColumnId, Header, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, Header, TableDescriptor, TableId, table_of_row_type};
 use sql_catalog::function::{Body, CastContext, Function, ParamType};
 use sql_parse::source_map::SourceMap;
 use sql_parse::walk;
@@ -78,8 +78,10 @@ pub struct BoundDefinition {
     pub has_newer_writes: bool,
     /// True if a call names arguments of a built-in function, and needs cluster version 4 for that.
     pub has_added_names: bool,
-    /// The columns that the definition names.
+    /// The columns that the definition uses.
     pub columns: BTreeSet<(TableId, ColumnId)>,
+    /// Those that it needs other than as parts of a table's whole row.
+    pub named_columns: BTreeSet<(TableId, ColumnId)>,
     /// The fields that it takes from composite values, by the type's OID and their position.
     pub fields: BTreeSet<(u32, usize)>,
     /// The tables whose primary key a GROUP BY relies on.
@@ -121,6 +123,8 @@ pub(crate) struct Recorder {
     function_columns: BTreeSet<(String, TableId, ColumnId)>,
     /// The sources of the columns that whole-row references cover.
     in_whole_rows: BTreeSet<(TableId, ColumnId)>,
+    /// The names and sources of the columns in the whole rows of tables.
+    row_columns: BTreeSet<(String, TableId, ColumnId)>,
     joins: joins::EnclosingJoins,
     result: BoundDefinition,
 }
@@ -477,15 +481,33 @@ impl Origin {
         }
     }
 
+    /// Records the whole row of a table, which is the item `at` of `scope`.
+    pub(crate) fn record_table_row(&mut self, table: &TableDescriptor, scope: &Scope, at: usize) {
+        let Some(recorder) = self.recorder() else { return };
+        let entries = scope.entries.iter().filter(|entry| entry.table == Some(at));
+        let aliased = entries.filter_map(|entry| Some((&entry.name, entry.source?.1)));
+        let visible = table.columns.iter().filter(|column| !column.hidden);
+        for (name, id) in visible.map(|column| (&column.name, column.id)).chain(aliased) {
+            recorder.result.columns.insert((table.id, id));
+            recorder.row_columns.insert((name.clone(), table.id, id));
+        }
+    }
+
     /// Records that the definition reads a field of a composite value.
     pub(crate) fn record_read_field(&mut self, row: SqlType, name: &str) {
         let Some(recorder) = self.recorder() else { return };
         if let SqlType::Composite(ty) = row.underlying() {
             let at = ty.get().fields.iter().position(|field| field.name == name);
             recorder.result.fields.extend(at.map(|at| (ty.oid(), at)));
+            let own = table_of_row_type(ty.oid()).map(|(table, _)| TableId(table));
+            let columns =
+                recorder.row_columns.iter().filter(|it| it.0 == name && Some(it.1) == own);
+            recorder.result.named_columns.extend(columns.map(|(_, table, id)| (*table, *id)));
             return;
         }
-        // A function's whole row is only a `record`, so any such row with this field may be meant.
+        // A whole row is only a `record`, so any such row with this field may be meant.
+        let columns = recorder.row_columns.iter().filter(|(known, ..)| known == name);
+        recorder.result.named_columns.extend(columns.map(|(_, table, id)| (*table, *id)));
         for (known, ty, at) in &recorder.function_columns {
             if known == name && recorder.in_whole_rows.contains(&(*ty, *at)) {
                 recorder.result.fields.insert((ty.0 & !FIELD_SOURCE, usize::from(at.0)));
@@ -556,7 +578,10 @@ impl Origin {
                 Some((ty, at)) => {
                     recorder.result.fields.insert((ty.0 & !FIELD_SOURCE, at.0.into()));
                 }
-                None => recorder.result.columns.extend(source),
+                None => {
+                    recorder.result.columns.extend(source);
+                    recorder.result.named_columns.extend(source);
+                }
             }
             // An earlier release does not have the column.
             recorder.result.has_newer_writes |=
@@ -611,6 +636,7 @@ pub(super) fn recording<'a>(
         aliases: Vec::new(),
         function_columns: BTreeSet::new(),
         in_whole_rows: BTreeSet::new(),
+        row_columns: BTreeSet::new(),
         joins: joins::EnclosingJoins::default(),
         result: BoundDefinition::default(),
     }));

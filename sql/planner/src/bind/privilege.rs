@@ -73,6 +73,11 @@ impl Binder<'_> {
     /// Requires SELECT on a column, unless a stored expression reads it.
     pub(crate) fn require_column(&mut self, source: Source) {
         self.origin.record_column(source);
+        self.require_select(source);
+    }
+
+    /// Like [`Self::require_column`], but a definition does not come to depend on the column.
+    pub(crate) fn require_select(&mut self, source: Source) {
         let Some((table, column)) = source else { return };
         if self.levels.is_in_stored_clause() {
             return;

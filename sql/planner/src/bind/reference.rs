@@ -213,6 +213,11 @@ impl Binder<'_> {
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
         self.origin.record_whole_row(&sources);
+        let stored_table = called.table.as_ref().filter(|table| table.is_stored());
+        let follows_table = stored_table.is_some();
+        if let Some(table) = stored_table {
+            self.origin.record_table_row(table, scope, item);
+        }
         // A function's whole row follows its type, and depends on no single field.
         sources.retain(|source| !super::definition::is_field(*source));
         if let (Some(table), Some(current)) =
@@ -239,7 +244,12 @@ impl Binder<'_> {
         if has_names {
             self.resolver.look_up(sql_catalog::CatalogPreload::Objects);
         }
-        sources.into_iter().for_each(|source| self.require_column(source));
+        for source in sources {
+            match follows_table {
+                true => self.require_select(source),
+                false => self.require_column(source),
+            }
+        }
         Ok(self.levels.read(level, row, name, position))
     }
 

@@ -1,5 +1,6 @@
 //! Upgrades descriptors when a node starts, and again when cluster version 4 becomes active. It binds
-//! the definitions from before descriptor version 17, and replaces derived OIDs that are shared.
+//! the definitions from before descriptor version 17, replaces derived OIDs that are shared, and links
+//! types to the row types that they contain.
 //!
 //! Each descriptor is upgraded in its own transaction, like a schema change. Several nodes may run
 //! the upgrade at once, and an interrupted one continues at the next start.
@@ -11,7 +12,8 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::subobject::{self, Subobject};
 use sql_ddl::definition;
-use sql_schema::{databases, store};
+use sql_rows::OrSql;
+use sql_schema::{databases, links, store};
 use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
@@ -27,15 +29,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub(super) fn spawn(engine: &Arc<SqlEngine>) {
     let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
     let task = async move {
-        // Whether the last successful pass could store OIDs.
+        // Whether the last successful pass had cluster version 4.
         let (mut pause, mut done) = (FIRST_PAUSE, None);
         while let Some(engine) = weak.upgrade() {
-            let stores_oids = engine.db.version().is_active(Gate::Definitions4);
-            if done == Some(stores_oids) {
+            let has_version_4 = engine.db.version().is_active(Gate::Definitions4);
+            if done == Some(has_version_4) {
                 drop(engine);
             } else {
-                match upgrade_all(engine, stores_oids).await {
-                    Ok(()) if stores_oids => return,
+                match upgrade_all(engine, has_version_4).await {
+                    Ok(()) if has_version_4 => return,
                     Ok(()) => done = Some(false),
                     Err(error) => tracing::debug!(%error, "retrying the descriptor upgrade"),
                 }
@@ -47,15 +49,20 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>) {
     engine.env.tasks.spawn("descriptor upgrade", Box::pin(task));
 }
 
-async fn upgrade_all(engine: Arc<SqlEngine>, stores_oids: bool) -> SqlResult<()> {
+async fn upgrade_all(engine: Arc<SqlEngine>, has_version_4: bool) -> SqlResult<()> {
     let begin = || engine.db.begin(TxnOptions::default());
     let mut outcome = Ok(());
     let all = databases::all(&mut begin()).await?;
     for database in all {
         let mut tables = store::descriptors_of(&mut begin(), database.id).await?;
         tables.retain(|table| table.id != ROLES && !table.is_temporary());
+        for ty in tables.iter().filter(|it| has_version_4 && links::has_row_type(it)) {
+            let mut txn = begin();
+            links::add_row_type_links(&mut txn, ty.place()).await?;
+            txn.commit().await.or_sql()?;
+        }
         let mut shared = subobject::with_shared_oids(&tables);
-        shared.retain(|_, _| stores_oids);
+        shared.retain(|_, _| has_version_4);
         tables.retain(|table| table.is_unbound);
         if tables.is_empty() && shared.is_empty() {
             continue;

@@ -5,7 +5,7 @@
 //! NULL constant, which no real column is: an untyped one for a new column, and a typed one in place
 //! of a dropped column.
 
-use sql_catalog::system::type_of_rows;
+use sql_catalog::system::{row_type, type_of_rows};
 use sql_parse::FunctionAlias;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
@@ -90,7 +90,11 @@ impl Binder<'_> {
     ) -> SqlResult<()> {
         self.origin.record_positions(scope, alias);
         let (depth, is_view) = (self.budget.queries, self.origin.view.is_some());
-        let Some(recorder) = self.origin.recorder().filter(|_| !is_view) else { return Ok(()) };
+        if is_view {
+            self.record_dropped_column(scope, alias);
+            return Ok(());
+        }
+        let Some(recorder) = self.origin.recorder() else { return Ok(()) };
         let joins = recorder.joins.at(depth);
         let grows = matches!(recorder.reading, ConstantMode::Stored(Some(UserType::Composite(new)))
             if new.get().fields.len() > scope.star.len());
@@ -108,6 +112,34 @@ impl Binder<'_> {
         let alias = FunctionAlias { position, is_written: alias.is_some(), name, columns };
         self.record_alias(alias, &[(row, 0)], scope);
         Ok(())
+    }
+
+    /// Keeps a view's column aliases on their columns when a table is about to lose an earlier one.
+    fn record_dropped_column(&mut self, scope: &mut Scope, alias: Option<&ast::TableAlias>) {
+        let position = alias.and_then(|alias| self.origin.source_map.of_ident(&alias.name));
+        let (depth, written) = (self.budget.queries, alias.map_or(0, |alias| alias.columns.len()));
+        let Some(recorder) = self.origin.recorder() else { return };
+        let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
+        let Some(item) = scope.items.first() else { return };
+        let Some(table) = item.table.as_ref().filter(|table| row_type(table) == new.oid()) else {
+            return;
+        };
+        let new = new.get();
+        let mut columns = table.columns.iter().filter(|it| !it.hidden).zip(new.fields.iter());
+        let Some((dropped, _)) = columns.find(|(_, field)| field.name.is_empty()) else { return };
+        let entries = || scope.star.iter().map(|at| &scope.entries[*at]);
+        let source = Some((table.id, dropped.id));
+        let Some(at) = entries().position(|entry| entry.source == source) else { return };
+        if let Some(position) = position.filter(|_| at < written) {
+            let kept = entries().filter(|entry| entry.source != source);
+            // The list cannot be empty.
+            let columns = kept.take((written - 1).max(1)).map(|it| it.name.clone()).collect();
+            let name = item.name.clone();
+            recorder.aliases.push(FunctionAlias { position, is_written: true, name, columns });
+        }
+        if recorder.joins.at(depth).has_alias {
+            drop_column(scope, at);
+        }
     }
 
     /// Runs `rename`, which applies a join's alias to the present columns, and records the alias
@@ -146,7 +178,7 @@ impl Binder<'_> {
 
 impl Origin {
     /// Makes a function's body depend on the columns that an alias names by position, since dropping
-    /// one would shift the names. A view lists its tables' columns by ID instead.
+    /// one would shift the names. A view's aliases are rewritten instead.
     fn record_positions(&mut self, scope: &Scope, alias: Option<&ast::TableAlias>) {
         let count = alias.filter(|_| self.view.is_none()).map_or(0, |alias| alias.columns.len());
         for at in scope.star.iter().take(count) {
