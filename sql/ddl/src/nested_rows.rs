@@ -44,14 +44,19 @@ pub(crate) async fn follow(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlRes
     let mut before = before.clone();
     Arc::make_mut(&mut before).columns.retain(|column| now.position(column.id).is_some());
     let before = &before;
-    type_users::renew_rows(cx, before).await?;
+    for user in type_users::renew_rows(cx, before).await? {
+        // Its own row type has changed with its column.
+        if user.id != before.id {
+            Box::pin(follow(cx, &user)).await?;
+        }
+    }
     if (&now.columns, &now.schema, &now.name) == (&before.columns, &before.schema, &before.name) {
         return Ok(());
     }
     let types = type_users::types_over(&mut Catalog::of(cx), before).await?;
     let Some(first) = types.first() else { return Ok(()) };
     let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
-    let (SqlType::Composite(earlier), SqlType::Composite(rows)) = (old, new) else { return Ok(()) };
+    let SqlType::Composite(rows) = new else { return Ok(()) };
     if !old.is_other_version_of(new) {
         return Ok(());
     }
@@ -61,7 +66,7 @@ pub(crate) async fn follow(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlRes
         && before.columns.iter().filter(|it| !it.hidden).all(|column| {
             now.position(column.id).is_some_and(|at| now.columns[at].ty == column.ty)
         });
-    let grows = earlier.get().fields.len() < rows.get().fields.len();
+    let grows = type_users::has_grown(old, new);
     let mut naming = Vec::new();
     for ty in &types {
         let Some(ty) = ty.user_type() else { continue };

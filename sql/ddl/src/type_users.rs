@@ -177,21 +177,26 @@ pub(crate) fn is_any_behind(types: &[Descriptor], rows: SqlType) -> bool {
     types.iter().filter_map(Descriptor::user_type).any(|ty| is_behind(ty.ty(), rows))
 }
 
-/// Updates the columns that use the row type of a table that has changed, but lost no column.
-pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlResult<()> {
+/// Updates the columns that use the row type of a table that has changed, but lost no column. Returns
+/// their relations as they were.
+pub(crate) async fn renew_rows(
+    cx: &mut CatalogEditor<'_>,
+    before: &Table,
+) -> SqlResult<Vec<Table>> {
+    let mut renewed = Vec::new();
     let users = links::views(&mut cx.open.txn, before.place()).await?;
     if users.is_empty() {
-        return Ok(());
+        return Ok(renewed);
     }
     let Some(now) = Catalog::of(cx).table_by_id(before.id).await? else {
-        return Ok(());
+        return Ok(renewed);
     };
     let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
     let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
         return Err(SqlError::internal("row type is not composite"));
     };
     if old.is_same_version(new) {
-        return Ok(());
+        return Ok(renewed);
     }
     for user in users {
         let Some(user) = Catalog::of(cx).table_by_id(user).await? else {
@@ -211,7 +216,7 @@ pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> Sq
         if !is_more {
             return Err(rows_used(before, &user, &column.name));
         }
-        if old.get().fields.len() < new.get().fields.len() {
+        if has_grown(SqlType::Composite(old), SqlType::Composite(new)) {
             check_in_no_key(&user, oid)?;
         }
         let old = cx.follow_change(user.id).await?;
@@ -221,8 +226,19 @@ pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> Sq
             column.missing = column.missing.take().map(|value| column.ty.renewed(value));
         }
         Catalog::of(cx).update(&old, table)?;
+        renewed.push(old);
     }
-    Ok(())
+    Ok(renewed)
+}
+
+/// Returns whether a row type has gained a field, at any depth.
+pub(crate) fn has_grown(old: SqlType, new: SqlType) -> bool {
+    let fields = |part: UserType| match part {
+        UserType::Composite(row) => row.get().fields.len(),
+        _ => 0,
+    };
+    let [old, new] = [old, new].map(|ty| ty.user_types().into_iter().map(fields).sum::<usize>());
+    old < new
 }
 
 /// Returns the tables, columns and other types that use a type.

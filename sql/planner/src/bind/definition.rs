@@ -29,7 +29,7 @@ use super::coerce::CLOCK_PROBE;
 use super::extension::{self, are_text_search};
 use super::home::home_of_function;
 use super::level::{Clause, Level};
-use super::scope::{Item, Scope};
+use super::scope::{Item, Scope, WholeRows};
 use super::udf::Callee;
 use super::{Binder, Environment, Origin, Resolver, fold, table};
 
@@ -627,6 +627,12 @@ pub(super) fn recording<'a>(
     let mut binder =
         Binder::new(&Environment { arguments: None, ..*environment }, source_map.clone());
     binder.mode.keeps_calls = true;
+    if let ConstantMode::Stored(Some(changed)) = reading
+        && table_of_row_type(changed.oid()).is_some()
+    {
+        // Only a typed row shows whose field a name such as `(t).a` means.
+        binder.hidden_columns.whole_rows = WholeRows::Typed;
+    }
     binder.origin.recorder = Some(Box::new(Recorder {
         source_map: source_map.clone(),
         reading: reading.clone(),
