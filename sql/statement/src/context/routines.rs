@@ -48,12 +48,13 @@ use crate::boxed::pin_in_place;
 use crate::call_state::Location;
 use crate::plan_cache::Shape;
 
-/// Maximum call depth.
-const MAX_CALLS: usize = 1_000;
+/// Maximum call depth. Each wait of the innermost call unwinds and rebuilds the stack of all levels,
+/// so the time of a recursion that reads tables grows with the square of its depth.
+const MAX_CALLS: usize = 400;
 /// The stack and futures of one call, roughly.
-const CALL_BYTES: usize = 128 << 10;
+const CALL_BYTES: usize = 512 << 10;
 /// The node is charged for this many levels at once.
-const CHARGED_CALLS: usize = 50;
+const CHARGED_CALLS: usize = 20;
 
 /// The statements of a function.
 pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
