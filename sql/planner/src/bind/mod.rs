@@ -334,6 +334,8 @@ pub(crate) struct HiddenColumns {
     presence_markers: PresenceMarkers,
     whole_rows: WholeRows,
     aliased_rows: AliasedRows,
+    /// True once a reference to `tableoid` or to a whole row has been bound.
+    reads_table: bool,
     /// True once a reference to `xmin` has been bound.
     needs_xmin: bool,
     /// True if tables include their stored `xmin`.

@@ -63,6 +63,7 @@ impl Binder<'_> {
             return Ok(self.levels.read(level, expr, name, position));
         }
         if let Some((level, expr)) = self.levels.table_oid(name, position)? {
+            self.hidden_columns.reads_table = true;
             return Ok(self.levels.read(level, expr, name.to_owned(), position));
         }
         if let Some((level, item)) = self.levels.table_named(name) {
@@ -203,6 +204,7 @@ impl Binder<'_> {
         else {
             return Err(SqlError::internal("whole-row reference has no FROM item"));
         };
+        self.hidden_columns.reads_table = true;
         let aliased_rows = &mut self.hidden_columns.aliased_rows;
         let names = called.field_names.clone().filter(|_| *aliased_rows != AliasedRows::Aliases);
         if names.is_some() {
@@ -296,6 +298,7 @@ impl Binder<'_> {
                 (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
                 (Some(entry), None) => found = Some((level, entry.expr.clone(), entry.source)),
                 (None, _) if name == TABLE_OID && query.scope.has_oid(item) => {
+                    self.hidden_columns.reads_table = true;
                     found = Some((level, oid_of(&query.scope, item), None));
                 }
                 (None, _) => {

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
-use sql_catalog::system;
 use sql_parse as parse;
 use sql_plan::{Expr, WriteRules};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::SqlType;
 
 use super::Binder;
 use super::target::Target;
@@ -52,16 +51,6 @@ impl BoundRules {
     }
 }
 
-/// Returns whether a bound expression uses the table's OID, row type or whole row. These differ among
-/// leaves with the same columns.
-fn is_specific_to(table: &TableDescriptor, expr: &Expr) -> bool {
-    expr.any(&mut |part| match part {
-        Expr::Const(Datum::Oid(oid), _) => [table.id.0, system::row_type(table)].contains(oid),
-        Expr::Row(_, names) => names.is_some(),
-        _ => false,
-    })
-}
-
 impl Binder<'_> {
     /// Binds the expression of a generated `column`, or else a check.
     fn bind_rule(
@@ -76,11 +65,14 @@ impl Binder<'_> {
             return Ok(expr);
         }
         let expression = parse::parse_expression(text)?;
+        self.hidden_columns.reads_table = false;
         let expr = match column {
             Some(column) => self.value_over(&expression, table, &column.name, column.ty)?,
             None => self.stored_expression(&expression, Some(table), SqlType::Bool)?,
         };
-        if table.family.is_partition && !is_specific_to(table, &expr) {
+        // The table's OID and its whole row differ among leaves with the same columns. The binder
+        // reports their use, because it folds casts of the OID into ordinary constants.
+        if table.family.is_partition && !self.hidden_columns.reads_table {
             known.0.insert(text.to_owned(), (table.clone(), ty, expr.clone()));
         }
         Ok(expr)
