@@ -516,6 +516,9 @@ async fn dependents_of_column(
             found.push((ObjectAddress::Routine(body.group, body.routine.oid), true));
         }
     }
+    for check in table.checks.iter().filter(|check| check.columns.contains(&id)) {
+        found.push((ObjectAddress::Part(table.clone(), Part::Check(check.name.clone())), false));
+    }
     Box::pin(field_users::spare_whole_rows(cx, &mut found, (table.id, id))).await?;
     for (user, site) in Box::pin(field_users::of_column(cx, table, id)).await? {
         found.push((defined_at(&user, site), true));
@@ -548,10 +551,8 @@ async fn dependents_of_column(
         let mut columns = index.key.iter().map(|(id, _)| id).chain(&index.include);
         !index.name.is_empty() && columns.any(|column| computed.contains(column))
     });
-    let checks = table.checks.iter().filter(|check| check.columns.contains(&id));
     let keys = table.foreign_keys.iter().filter(|key| key.columns.contains(&id));
     let parts = indexes.map(|index| Part::Index(index.id));
-    let parts = parts.chain(checks.map(|check| Part::Check(check.name.clone())));
     let parts = parts.chain(keys.map(|key| Part::ForeignKey(key.oid)));
     found.extend(parts.map(|part| (ObjectAddress::Part(table.clone(), part), false)));
     Ok(found)
@@ -594,6 +595,8 @@ async fn remove_part(cx: &mut DataEditor<'_>, table: TableId, part: &Part) -> Sq
             let action = AlterAction::DropColumn { name, if_exists: true, cascade: true };
             Box::pin(definition::convert_rows(cx, &old, &action)).await?;
             table.columns.retain(|column| column.id != *id);
+            // The remaining checks use the column only as a part of the whole row.
+            table.checks.iter_mut().for_each(|check| check.columns.retain(|own| own != id));
             table.rights.parts.remove(&id.0.into());
             comments::put(&mut cx.open.txn, cx.session.engine.database, (table.id.0, id.0), None)?;
             cx.open.catalog.forget_comments();

@@ -200,7 +200,9 @@ impl RowUsers {
 
     /// See [`Broken::check_no_more`].
     pub(crate) async fn check_definitions(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<()> {
-        self.broken.check_no_more(cx).await
+        let now = cx.follow_change(self.before.id).await?;
+        let first = visible(&self.before).take_while(|id| now.position(*id).is_some()).count();
+        self.broken.check_no_more(cx, (system::row_type(&now), first)).await
     }
 }
 

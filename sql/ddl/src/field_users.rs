@@ -1,6 +1,9 @@
 //! Finds the definitions that read a column or attribute from a composite value, such as the result
 //! of a function. Descriptors do not record these uses, so the definitions are bound again.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system;
@@ -27,28 +30,32 @@ pub(crate) async fn of_column(
     definition::bound_among(cx, &users, &reads).await
 }
 
-/// Removes from a column's dependents the views, policies and functions that use it only as a part of
+/// Removes from a column's dependents the definitions that use it only as a part of
 /// the table's whole row, which follows the table.
 pub(crate) async fn spare_whole_rows(
     cx: &mut CatalogEditor<'_>,
     dependents: &mut Vec<(ObjectAddress, bool)>,
     column: (TableId, ColumnId),
 ) -> SqlResult<()> {
-    let mut needed = Vec::new();
+    let (mut needed, mut sites) = (Vec::new(), BTreeMap::<TableId, Vec<Site>>::new());
     for (address, is_reported) in std::mem::take(dependents) {
         let may_use_row = match &address {
-            ObjectAddress::Object(user) => user.view().is_some() && !user.is_unbound,
-            ObjectAddress::Routine(..) | ObjectAddress::Part(_, Part::Policy(_)) => true,
+            ObjectAddress::Object(user) => user.view().is_some(),
+            ObjectAddress::Routine(..)
+            | ObjectAddress::Part(_, Part::Policy(_) | Part::Check(_)) => true,
             _ => false,
         };
         let mut is_spared = false;
-        if let Some(user) = address.descriptor().filter(|_| may_use_row) {
-            let is_own = |site: Site| defined_at(&user, site).is_within(&address);
-            let ignores = |bound: &BoundDefinition| !bound.named_columns.contains(&column);
-            let ignoring =
-                definition::bound_among(cx, std::slice::from_ref(&user), &ignores).await?;
-            let mut own = user.definitions().into_iter().filter(|(site, _)| is_own(*site));
-            is_spared = own.all(|(site, _)| ignoring.iter().any(|(_, other)| *other == site));
+        if let Some(user) = address.descriptor().filter(|user| may_use_row && !user.is_unbound) {
+            if let Entry::Vacant(entry) = sites.entry(user.id) {
+                let ignores = |bound: &BoundDefinition| !bound.named_columns.contains(&column);
+                let found =
+                    definition::bound_among(cx, std::slice::from_ref(&user), &ignores).await?;
+                entry.insert(found.into_iter().map(|(_, site)| site).collect());
+            }
+            is_spared = user.definitions().into_iter().all(|(site, _)| {
+                sites[&user.id].contains(&site) || !defined_at(&user, site).is_within(&address)
+            });
         }
         if !is_spared {
             needed.push((address, is_reported));

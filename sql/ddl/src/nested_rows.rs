@@ -13,7 +13,6 @@ use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 
-use crate::broken_definitions::Broken;
 use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::{definition, type_users};
@@ -67,7 +66,6 @@ pub(crate) async fn follow(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlRes
             now.position(column.id).is_some_and(|at| now.columns[at].ty == column.ty)
         });
     let grows = type_users::has_grown(old, new);
-    let mut naming = Vec::new();
     for ty in &types {
         let Some(ty) = ty.user_type() else { continue };
         let users = type_users::users_of_type(&mut Catalog::of(cx), ty).await?;
@@ -78,10 +76,7 @@ pub(crate) async fn follow(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlRes
         for user in users.iter().filter_map(|(user, _)| user.relation()).filter(|_| grows) {
             type_users::check_in_no_key(user, ty.oid())?;
         }
-        let own = TableId(ty.oid());
-        naming.extend(cx.open.catalog.known().filter(|user| names(user, own)).cloned());
     }
-    let broken = Broken::among(cx, &naming).await?;
     let outer = cx.open.catalog.set_change_level(Level::Structure);
     for user in &types {
         let user = cx.follow_object_change(user.id).await?;
@@ -92,7 +87,7 @@ pub(crate) async fn follow(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlRes
         }
     }
     cx.open.catalog.set_change_level(outer);
-    broken.check_no_more(cx).await
+    Ok(())
 }
 
 /// Returns whether a definition of `user` names the object `id`.

@@ -210,7 +210,7 @@ pub(crate) async fn remove_attribute(
         }
     }
     definition::put_type(cx, old, UserType::Composite(ty)).await?;
-    Box::pin(broken.check_no_more(cx)).await
+    Box::pin(broken.check_no_more(cx, (handle.oid(), at))).await
 }
 
 /// Drops the definitions that read an attribute. Fails with 2BP01 if there is one, unless `cascade`.

@@ -192,6 +192,7 @@ fn bind_statements(
         body.has_added_names |= bound.has_added_names;
         body.columns.extend(bound.columns);
         body.named_columns.extend(bound.named_columns);
+        body.constructed.extend(bound.constructed);
         body.fields.extend(bound.fields);
         body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {

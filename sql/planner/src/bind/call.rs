@@ -251,7 +251,8 @@ impl Binder<'_> {
                     let row = self.starred(&table.name, table.position)?;
                     match row_fields(&self.levels, &row).filter(|_| name == "row") {
                         Some(fields) => {
-                            for (at, (_, ty)) in fields.into_iter().enumerate() {
+                            for (at, (field, ty)) in fields.into_iter().enumerate() {
+                                self.origin.record_read_field(row.ty(), &field);
                                 args.push((
                                     field_at(&mut self.budget, &row, at, ty)?,
                                     table.position,

@@ -22,7 +22,7 @@ use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType, TextFormat, TypeId, UserType, geometry};
+use sql_values::types::{Datum, Names, SqlType, TextFormat, TypeId, UserType, geometry};
 use sqlparser::ast::{self, AccessExpr};
 
 use super::coerce::CLOCK_PROBE;
@@ -84,6 +84,8 @@ pub struct BoundDefinition {
     pub named_columns: BTreeSet<(TableId, ColumnId)>,
     /// The fields that it takes from composite values, by the type's OID and their position.
     pub fields: BTreeSet<(u32, usize)>,
+    /// The fields that its row constructors fill by position, in the same form.
+    pub constructed: BTreeSet<(u32, usize)>,
     /// The tables whose primary key a GROUP BY relies on.
     pub primary_keys: BTreeSet<TableId>,
     /// The user-defined casts without which it would have another meaning, or none.
@@ -490,6 +492,22 @@ impl Origin {
         for (name, id) in visible.map(|column| (&column.name, column.id)).chain(aliased) {
             recorder.result.columns.insert((table.id, id));
             recorder.row_columns.insert((name.clone(), table.id, id));
+        }
+    }
+
+    /// Records that a row of `count` values is cast to the composite type `ty`. A whole row has `names`.
+    pub(crate) fn record_constructor(&mut self, ty: u32, count: usize, names: Option<&Names>) {
+        let Some(recorder) = self.recorder() else { return };
+        let table = table_of_row_type(ty).map(|(table, _)| TableId(table));
+        let is_column =
+            |name: &str| recorder.row_columns.iter().any(|it| it.0 == name && Some(it.1) == table);
+        // A table's whole row changes together with its row type.
+        if names.is_some_and(|names| names.iter().all(|name| is_column(name))) {
+            return;
+        }
+        recorder.result.constructed.extend((0..count).map(|at| (ty, at)));
+        for name in names.into_iter().flat_map(|names| names.iter()) {
+            self.record_read_field(SqlType::Record, name);
         }
     }
 

@@ -152,7 +152,8 @@ impl Binder<'_> {
                 false => error.detail(detail).at_if(position),
             }
         };
-        let Expr::Row(mut parts, _) = row else { return Err(refused(String::new())) };
+        let Expr::Row(mut parts, names) = row else { return Err(refused(String::new())) };
+        self.origin.record_constructor(ty.oid(), parts.len(), names.as_ref());
         let definition = ty.get();
         // A stored constructor lacks the fields that were added to the type later.
         if self.is_in_stored_definition() {
