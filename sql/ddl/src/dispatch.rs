@@ -36,8 +36,10 @@ macro_rules! dispatch {
                     done.map_err(|error| without_position(statement, error))
                 })*
             }?;
+            sql_parse::cancel::check_not_stopped()?;
             Box::pin(unpublishing::record(cx, written)).await?;
             Box::pin(type_users::renew_copied_types(&mut Catalog::of(cx))).await?;
+            cx.open.catalog.number_new_subobjects(&mut cx.open.txn).await?;
             change::keep_named_roles(cx.open).await.map(|()| done)
         }
 

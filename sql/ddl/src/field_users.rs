@@ -1,8 +1,11 @@
 //! Finds the definitions that read a column or attribute from a composite value, such as the result
 //! of a function. Descriptors do not record these uses, so the definitions are bound again.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use sql_catalog::descriptor::definition::Site;
-use sql_catalog::descriptor::{ColumnId, Descriptor};
+use sql_catalog::descriptor::{ColumnId, Descriptor, TableId};
 use sql_catalog::system;
 use sql_planner::bind::BoundDefinition;
 use sql_statement::context::editor::CatalogEditor;
@@ -12,6 +15,7 @@ use crate::catalog::Catalog;
 use crate::change::Table;
 use crate::definition;
 use crate::errors::not_supported;
+use crate::object_address::{ObjectAddress, Part, defined_at};
 
 /// Returns the definitions that read a column from a value of its table's row type.
 pub(crate) async fn of_column(
@@ -24,6 +28,41 @@ pub(crate) async fn of_column(
     let users = definition::users_of_rows(&mut Catalog::of(cx), table).await?;
     let reads = |bound: &BoundDefinition| bound.fields.contains(&(system::row_type(table), at));
     definition::bound_among(cx, &users, &reads).await
+}
+
+/// Removes from a column's dependents the definitions that use it only as a part of
+/// the table's whole row, which follows the table.
+pub(crate) async fn spare_whole_rows(
+    cx: &mut CatalogEditor<'_>,
+    dependents: &mut Vec<(ObjectAddress, bool)>,
+    column: (TableId, ColumnId),
+) -> SqlResult<()> {
+    let (mut needed, mut sites) = (Vec::new(), BTreeMap::<TableId, Vec<Site>>::new());
+    for (address, is_reported) in std::mem::take(dependents) {
+        let may_use_row = match &address {
+            ObjectAddress::Object(user) => user.view().is_some(),
+            ObjectAddress::Routine(..)
+            | ObjectAddress::Part(_, Part::Policy(_) | Part::Check(_)) => true,
+            _ => false,
+        };
+        let mut is_spared = false;
+        if let Some(user) = address.descriptor().filter(|user| may_use_row && !user.is_unbound) {
+            if let Entry::Vacant(entry) = sites.entry(user.id) {
+                let ignores = |bound: &BoundDefinition| !bound.named_columns.contains(&column);
+                let found =
+                    definition::bound_among(cx, std::slice::from_ref(&user), &ignores).await?;
+                entry.insert(found.into_iter().map(|(_, site)| site).collect());
+            }
+            is_spared = user.definitions().into_iter().all(|(site, _)| {
+                sites[&user.id].contains(&site) || !defined_at(&user, site).is_within(&address)
+            });
+        }
+        if !is_spared {
+            needed.push((address, is_reported));
+        }
+    }
+    *dependents = needed;
+    Ok(())
 }
 
 /// Returns the definitions that read the attribute at position `at` of a composite type.

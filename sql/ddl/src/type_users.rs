@@ -39,7 +39,11 @@ pub(crate) async fn put_users_of_type(cx: &mut CatalogEditor<'_>, ty: UserType) 
     Ok(())
 }
 
-fn put_user_of_type(catalog: &mut Catalog<'_>, old: &Descriptor, ty: UserType) -> SqlResult<()> {
+pub(crate) fn put_user_of_type(
+    catalog: &mut Catalog<'_>,
+    old: &Descriptor,
+    ty: UserType,
+) -> SqlResult<()> {
     let mut new = old.clone();
     if let Some(ObjectDefinition::Type(user)) = new.definition_mut() {
         *user = UserType::of(user.ty().with_type(ty)?).unwrap_or(*user);
@@ -150,23 +154,49 @@ pub(crate) async fn check_rows_unused(catalog: &mut Catalog<'_>, table: &Table) 
     Ok(())
 }
 
-/// Updates the columns that use a changed table's row type.
-pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> SqlResult<()> {
+/// Returns the types that contain a table's row type, at any depth.
+pub(crate) async fn types_over(
+    catalog: &mut Catalog<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<Vec<Descriptor>> {
+    let (place, mut found) = (table.database.place(TableId(system::row_type(table))), Vec::new());
+    for id in links::views(catalog.txn, place).await? {
+        found.extend(catalog.descriptor_by_id(id).await?);
+    }
+    Ok(found)
+}
+
+/// Returns whether `ty` contains another version of the row type `rows`.
+pub(crate) fn is_behind(ty: SqlType, rows: SqlType) -> bool {
+    ty.user_types().iter().any(|copy| copy.ty().is_other_version_of(rows))
+}
+
+/// Returns whether one of `types` [`is_behind`]. They may contain each other, so none then follows
+/// the table.
+pub(crate) fn is_any_behind(types: &[Descriptor], rows: SqlType) -> bool {
+    types.iter().filter_map(Descriptor::user_type).any(|ty| is_behind(ty.ty(), rows))
+}
+
+/// Updates the columns that use the row type of a table that has changed, but lost no column. Returns
+/// their relations as they were.
+pub(crate) async fn renew_rows(
+    cx: &mut CatalogEditor<'_>,
+    before: &Table,
+) -> SqlResult<Vec<Table>> {
+    let mut renewed = Vec::new();
     let users = links::views(&mut cx.open.txn, before.place()).await?;
     if users.is_empty() {
-        return Ok(());
+        return Ok(renewed);
     }
     let Some(now) = Catalog::of(cx).table_by_id(before.id).await? else {
-        return Ok(());
+        return Ok(renewed);
     };
     let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
     let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
         return Err(SqlError::internal("row type is not composite"));
     };
-    // Stored values have their fields by position, even if a new column has a dropped one's type.
-    let has_dropped = before.columns.iter().any(|it| !it.hidden && now.position(it.id).is_none());
-    if old.is_same_version(new) && !has_dropped {
-        return Ok(());
+    if old.is_same_version(new) {
+        return Ok(renewed);
     }
     for user in users {
         let Some(user) = Catalog::of(cx).table_by_id(user).await? else {
@@ -183,10 +213,10 @@ pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> Sq
                 .iter()
                 .zip(new.get().fields.iter())
                 .all(|(old, new)| old.ty == new.ty);
-        if !is_more || has_dropped && user.is_stored() {
+        if !is_more {
             return Err(rows_used(before, &user, &column.name));
         }
-        if old.get().fields.len() < new.get().fields.len() {
+        if has_grown(SqlType::Composite(old), SqlType::Composite(new)) {
             check_in_no_key(&user, oid)?;
         }
         let old = cx.follow_change(user.id).await?;
@@ -196,8 +226,19 @@ pub(crate) async fn renew_rows(cx: &mut CatalogEditor<'_>, before: &Table) -> Sq
             column.missing = column.missing.take().map(|value| column.ty.renewed(value));
         }
         Catalog::of(cx).update(&old, table)?;
+        renewed.push(old);
     }
-    Ok(())
+    Ok(renewed)
+}
+
+/// Returns whether a row type has gained a field, at any depth.
+pub(crate) fn has_grown(old: SqlType, new: SqlType) -> bool {
+    let fields = |part: UserType| match part {
+        UserType::Composite(row) => row.get().fields.len(),
+        _ => 0,
+    };
+    let [old, new] = [old, new].map(|ty| ty.user_types().into_iter().map(fields).sum::<usize>());
+    old < new
 }
 
 /// Returns the tables, columns and other types that use a type.
@@ -228,7 +269,7 @@ pub(crate) async fn relations_using(
     Ok(users.filter_map(|(user, columns)| Some((user.into_relation()?, columns))).collect())
 }
 
-fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
+pub(crate) fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
     let text = format!(
         "cannot alter table \"{}\" because column \"{}.{column}\" uses its row type",
         table.name, user.name

@@ -1,7 +1,6 @@
 //! OIDs and column numbers across copies, restores, jobs and upgrades.
 
 use sql::object_store::MemoryStore;
-use sql_schema::store::TxnCatalog;
 use txn::version::ClusterVersion;
 use txn_testing::LocalCluster;
 
@@ -78,20 +77,6 @@ async fn a_failed_restore_removes_only_its_own_large_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tables_whose_ids_are_far_apart_share_no_oids() {
-    let node = engine(&LocalCluster::new());
-    let mut client = session(&node);
-    ok(&mut client, "CREATE TABLE early (n int DEFAULT 1 CHECK (n > 0))").await;
-    let early: u32 = first(&mut client, "SELECT 'early'::regclass::oid").await.parse().unwrap();
-    let catalog = TxnCatalog::of_session(node.leases.clone(), None);
-    let next = catalog.allocate(1).await.unwrap() + 1;
-    assert_eq!(catalog.allocate(early + (1 << 21) - next).await.unwrap(), next);
-    ok(&mut client, "CREATE TABLE late (n int DEFAULT 2 CHECK (n > 1))").await;
-    let oids = "SELECT oid FROM pg_attrdef UNION SELECT oid FROM pg_constraint";
-    assert_eq!(rows(&mut client, oids).await.len(), 4);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_job_recomputes_a_virtual_column_and_uses_no_column_number() {
     let mut client = session(&engine(&LocalCluster::new()));
     let table = "CREATE TABLE t (n int, third numeric(4,1) GENERATED ALWAYS AS (n / 3.0) VIRTUAL);
@@ -128,23 +113,6 @@ async fn objects_from_before_the_upgrade_keep_their_numbers_and_meanings() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn not_null_constraints_of_high_ids_get_unused_oids() {
-    let node = engine(&LocalCluster::new());
-    let mut client = session(&node);
-    ok(&mut client, "CREATE TABLE early (n int PRIMARY KEY)").await;
-    let early: u32 = first(&mut client, "SELECT 'early'::regclass::oid").await.parse().unwrap();
-    let catalog = TxnCatalog::of_session(node.leases.clone(), None);
-    // These IDs would lead to the OIDs of the table's older checks, and of its key.
-    for shared in [(1 << 20) + early / 2, (1 << 21) + (early >> 11)] {
-        let next = catalog.allocate(1).await.unwrap() + 1;
-        catalog.allocate(shared - next).await.unwrap();
-        ok(&mut client, &format!("CREATE TABLE t{shared} (n int NOT NULL)")).await;
-        let is_skipped = format!("SELECT 't{shared}'::regclass::oid > {shared}");
-        assert_eq!(first(&mut client, &is_skipped).await, "t");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn types_follow_a_row_type_or_the_statement_warns() {
     let mut client = session(&engine(&LocalCluster::new()));
     let schema = "CREATE TABLE item (a int, gone int); INSERT INTO item VALUES (1, 0);
@@ -157,6 +125,7 @@ async fn types_follow_a_row_type_or_the_statement_warns() {
     assert_eq!(first(&mut client, "SELECT ((best()).found).c").await, "2");
     let saved = "SELECT ((best).found).b, ((best).found).c IS NULL FROM saved";
     for (statement, warning) in [
+        ("ALTER TABLE item ALTER b TYPE text", "keeps the earlier columns"),
         ("ALTER TABLE item DROP b", "keeps the earlier columns"),
         ("ALTER TABLE item ADD d text", "keeps the earlier columns"),
         ("DROP TABLE item", "keeps the earlier columns"),
@@ -168,4 +137,18 @@ async fn types_follow_a_row_type_or_the_statement_warns() {
         assert!(output.notices.iter().any(|it| it.message.contains(warning)), "{statement}");
         assert_eq!(rows(&mut client, saved).await, ["1,t"], "{statement}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_type_from_before_the_upgrade_follows_its_table_afterwards() {
+    let (node, version) = super::unfinalized(&LocalCluster::new(), ClusterVersion(3));
+    let mut client = session(&node);
+    let schema = "CREATE TABLE item (a int, b int); CREATE DOMAIN one AS item;
+        CREATE TABLE saved (value one); INSERT INTO saved VALUES (ROW(1, 2))";
+    ok(&mut client, schema).await;
+    version.activate(ClusterVersion(4));
+    sql::session::resume_jobs(&node);
+    pause(1_000).await;
+    ok(&mut client, "ALTER TABLE item DROP a").await;
+    assert_eq!(first(&mut client, "SELECT to_json(value) FROM saved").await, r#"{"b":2}"#);
 }

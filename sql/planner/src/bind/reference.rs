@@ -63,6 +63,7 @@ impl Binder<'_> {
             return Ok(self.levels.read(level, expr, name, position));
         }
         if let Some((level, expr)) = self.levels.table_oid(name, position)? {
+            self.hidden_columns.reads_table = true;
             return Ok(self.levels.read(level, expr, name.to_owned(), position));
         }
         if let Some((level, item)) = self.levels.table_named(name) {
@@ -203,6 +204,7 @@ impl Binder<'_> {
         else {
             return Err(SqlError::internal("whole-row reference has no FROM item"));
         };
+        self.hidden_columns.reads_table = true;
         let aliased_rows = &mut self.hidden_columns.aliased_rows;
         let names = called.field_names.clone().filter(|_| *aliased_rows != AliasedRows::Aliases);
         if names.is_some() {
@@ -213,6 +215,11 @@ impl Binder<'_> {
         let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
         self.origin.record_whole_row(&sources);
+        let stored_table = called.table.as_ref().filter(|table| table.is_stored());
+        let follows_table = stored_table.is_some();
+        if let Some(table) = stored_table {
+            self.origin.record_table_row(table, scope, item);
+        }
         // A function's whole row follows its type, and depends on no single field.
         sources.retain(|source| !super::definition::is_field(*source));
         if let (Some(table), Some(current)) =
@@ -239,7 +246,12 @@ impl Binder<'_> {
         if has_names {
             self.resolver.look_up(sql_catalog::CatalogPreload::Objects);
         }
-        sources.into_iter().for_each(|source| self.require_column(source));
+        for source in sources {
+            match follows_table {
+                true => self.require_select(source),
+                false => self.require_column(source),
+            }
+        }
         Ok(self.levels.read(level, row, name, position))
     }
 
@@ -286,6 +298,7 @@ impl Binder<'_> {
                 (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
                 (Some(entry), None) => found = Some((level, entry.expr.clone(), entry.source)),
                 (None, _) if name == TABLE_OID && query.scope.has_oid(item) => {
+                    self.hidden_columns.reads_table = true;
                     found = Some((level, oid_of(&query.scope, item), None));
                 }
                 (None, _) => {

@@ -47,9 +47,7 @@ impl BoundRules {
             pair.is_some_and(|(a, b)| a.name == b.name && is_same(a.ty, b.ty))
         };
         let has_type = first_ty.zip(ty).map_or(*first_ty == ty, |(a, b)| is_same(a, b));
-        // The table's oid and its whole row differ among leaves with the same columns.
-        let names_table = text.contains("tableoid") || text.contains(&first.name);
-        (has_type && !names_table && expr.slots().iter().all(has_column)).then(|| expr.clone())
+        (has_type && expr.slots().iter().all(has_column)).then(|| expr.clone())
     }
 }
 
@@ -67,11 +65,14 @@ impl Binder<'_> {
             return Ok(expr);
         }
         let expression = parse::parse_expression(text)?;
+        self.hidden_columns.reads_table = false;
         let expr = match column {
             Some(column) => self.value_over(&expression, table, &column.name, column.ty)?,
             None => self.stored_expression(&expression, Some(table), SqlType::Bool)?,
         };
-        if table.family.is_partition {
+        // The table's OID and its whole row differ among leaves with the same columns. The binder
+        // reports their use, because it folds casts of the OID into ordinary constants.
+        if table.family.is_partition && !self.hidden_columns.reads_table {
             known.0.insert(text.to_owned(), (table.clone(), ty, expr.clone()));
         }
         Ok(expr)
