@@ -89,6 +89,7 @@ gates! {
     NewerSql = 3, "newer types, functions and syntax in stored definitions";
     Regions = 3, "regions, survival goals and voter constraints";
     ReadLeases = 3, "current reads on replicas that hold a read lease";
+    ChangeOrder = 4, "the order of changes and logical messages in change streams";
     StoredLocks = 4, "intents with the strength of their locks, and checks of lost locks";
     LargeRanges = 4, "ranges that hold a whole database, their segments and streamed snapshots";
     OneRoundCommits = 4, "commits that carry their checks, and sequence values from the leaseholder";

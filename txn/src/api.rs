@@ -40,6 +40,9 @@ use crate::rows::Rows;
 pub const MAX_KEY_BYTES: usize = 32_000;
 /// Maximum value size.
 pub const MAX_VALUE_BYTES: usize = 7 << 20;
+/// The first byte of a value that only describes deletions of its transaction. A nearly full disk
+/// accepts it as long as it accepts those.
+pub const ABOUT_DELETIONS: u8 = 0xfe;
 
 // One command must fit a single resolution, which writes a new version, moves the old one to the
 // history and removes the intent.

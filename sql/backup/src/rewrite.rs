@@ -195,7 +195,14 @@ impl Rewriter {
             // `selection` removes unfinished schema changes.
             building: _,
             layout:
-                Layout { moved: _, is_widened: _, transition: _, change_logs: _, next_hidden: _ },
+                Layout {
+                    moved: _,
+                    is_widened: _,
+                    transition: _,
+                    change_logs: _,
+                    is_recorded: _,
+                    next_hidden: _,
+                },
             checks,
             foreign_keys,
             references,

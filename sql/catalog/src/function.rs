@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 pub use large_object::LargeObjectRequest;
 pub use reference::FunctionRef;
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
-pub use slots::{PendingRows, SlotCall, SlotFunction};
+pub use slots::{LogicalMessage, PendingRows, SlotCall, SlotFunction};
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -452,6 +452,8 @@ pub enum ExecutorRequest {
     LargeObject(Box<LargeObjectRequest>),
     /// Calls a scalar function for replication slots.
     Slot(Box<SlotCall>),
+    /// Adds a logical message to the transaction.
+    Message(Box<LogicalMessage>),
 }
 
 /// The arguments of `set_config`.

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::Expr;
 use sql_rows::large::{self, Loader};
+use sql_rows::notes::{self, Stamp};
 use sql_rows::pages::{self, Pages};
 use sql_rows::{OrSql, Row, row};
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
@@ -114,10 +115,24 @@ async fn amend_all(
         }
         let txn = &mut cx.open.txn;
         // The refused rows are normally those that the transaction has written itself.
-        let (_, refused) = txn.amend(amends).await.or_sql()?;
+        let (_, mut refused) = txn.amend(amends).await.or_sql()?;
+        if notes::is_recorded(txn, table) {
+            keep_stamps(txn, &mut refused).await?;
+        }
         refused.into_iter().try_for_each(|row| txn.put(row.key, row.value)).or_sql()?;
         txn.make_room().await.or_sql()?;
         cx.session.interrupt.give_way().await?;
+    }
+    Ok(())
+}
+
+/// Gives amended rows the stamps of the transaction's own changes again.
+async fn keep_stamps(txn: &mut Txn, amends: &mut [Amend]) -> SqlResult<()> {
+    let keys: Vec<Bytes> = amends.iter().map(|amend| amend.key.clone()).collect();
+    for (amend, own) in amends.iter_mut().zip(txn.own_writes(&keys).await.or_sql()?) {
+        if let Some(stamp) = own.as_deref().map(Stamp::of).transpose()?.flatten() {
+            amend.value = stamp.append_to(std::mem::take(&mut amend.value))?;
+        }
     }
     Ok(())
 }

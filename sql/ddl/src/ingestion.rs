@@ -134,25 +134,35 @@ pub(crate) async fn try_backfill(
 
 /// Returns whether a rewrite must replace the indexes however small the table is. Logical decoding
 /// could otherwise not tell it from the transaction's other writes (COMMIT-MARK-3).
-pub(crate) async fn must_move(
-    cx: &mut CatalogEditor<'_>,
-    table: &TableDescriptor,
-) -> SqlResult<bool> {
-    let is_possible = cx.open.catalog.needs_commit_mark(&cx.open.txn, table)
-        && cx.open.catalog.has_exclusive_use(table.id)
-        && table.building.is_empty()
-        && change::dry_run(cx.open, table.id).is_none();
+async fn must_move(cx: &mut CatalogEditor<'_>, table: &TableDescriptor) -> SqlResult<bool> {
+    let is_possible = cx.open.catalog.needs_commit_mark(&cx.open.txn, table) && can_move(cx, table);
     Ok(is_possible && publications::may_include(cx, table).await?)
 }
 
-/// Like [`rewrite`], but keeps the indexes of a large table too, unless it [`must_move`].
+fn can_move(cx: &mut CatalogEditor<'_>, table: &TableDescriptor) -> bool {
+    cx.open.catalog.has_exclusive_use(table.id)
+        && table.building.is_empty()
+        && change::dry_run(cx.open, table.id).is_none()
+}
+
+/// Like [`must_move`], and also true if a rewrite in place could hide the order of other statements'
+/// changes. A rewrite that cannot move then proceeds in place.
+pub(crate) async fn should_move(
+    cx: &mut CatalogEditor<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<bool> {
+    let is_recorded = !cx.open.alone && sql_rows::notes::is_recorded(&cx.open.txn, table);
+    Ok(is_recorded && can_move(cx, table) || must_move(cx, table).await?)
+}
+
+/// Like [`rewrite`], but keeps the indexes of a large table too, unless it [`should_move`].
 pub(crate) async fn rewrite_preferring_intents(
     cx: &mut DataEditor<'_>,
     old: &Table,
     new: &mut TableDescriptor,
     values: Vec<Expr>,
 ) -> SqlResult<()> {
-    match must_move(cx, old).await? {
+    match should_move(cx, old).await? {
         true => Box::pin(rewrite(cx, old, new, values)).await,
         false => rows::rewrite(cx, old, new, values).await,
     }
@@ -165,8 +175,8 @@ pub(crate) async fn rewrite(
     new: &mut TableDescriptor,
     values: Vec<Expr>,
 ) -> SqlResult<()> {
-    let must_move = must_move(cx, old).await?;
-    if !must_move && (!old.building.is_empty() || !is_worthwhile(cx, old).await?) {
+    let should_move = should_move(cx, old).await?;
+    if !should_move && (!old.building.is_empty() || !is_worthwhile(cx, old).await?) {
         return rows::rewrite(cx, old, new, values).await;
     }
     let replaced = new.indexes.iter().map(|index| index.id).collect();
@@ -185,7 +195,7 @@ pub(crate) async fn rewrite(
     }
     match publish(cx, new, &staging, writer).await? {
         true => cx.open.catalog.mark_commit(&mut cx.open.txn, old, Step::Rewrite).await,
-        false if must_move => Err(concurrent_change()),
+        false if should_move && must_move(cx, old).await? => Err(concurrent_change()),
         false => rows::rewrite(cx, old, new, values).await,
     }
 }

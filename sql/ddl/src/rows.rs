@@ -10,9 +10,11 @@ use sql_catalog::descriptor::{
 use sql_exec::{bulk, search, store};
 use sql_plan::Expr;
 use sql_rows::large::Loader;
-use sql_rows::{OrSql, Row, pages, row};
+use sql_rows::recorder::Recorder;
+use sql_rows::{OrSql, Row, notes, pages, row};
 use sql_schema::level::Level;
 use sql_schema::store::commit_mark::Step;
+use sql_schema::store::schema_notes::SchemaNote;
 use sql_statement::context::backfill::TableScan;
 use sql_statement::context::editor::{CatalogEditor, DataEditor};
 use sql_statement::context::{quote, quoted};
@@ -79,12 +81,31 @@ pub(crate) async fn clear_table(
             .begin_change_at(&mut cx.open.txn, cx.schema_locks, table.id, Level::Writes)
             .await?;
     }
+    if notes::is_recorded(&cx.open.txn, table) {
+        Box::pin(record_clearing(&mut cx.open.txn, table)).await?;
+    }
     // The rest of the table's span may hold indexes that other transactions have staged.
     let ids: Vec<_> = table.maintained().flat_map(|index| table.span_ids(index.id)).collect();
     for id in ids.iter().chain(&table.layout.change_logs) {
         clear(&mut cx.open.txn, row::index_span(table.place(), *id)).await?;
     }
     Box::pin(cx.open.catalog.statistics.truncate(&mut cx.open.txn, table)).await
+}
+
+/// Tells logical decoding which deletions belong to a TRUNCATE, and keeps the rows that the
+/// transaction has written itself.
+async fn record_clearing(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+    let span = row::index_span(table.place(), table.primary_id());
+    if !txn.may_have_written(&span) {
+        return SchemaNote::Cleared(table.id, table.primary_id()).put(txn, table.database);
+    }
+    let mut pages = pages::Pages::new(span);
+    while let Some(page) = pages.next(txn).await? {
+        let keys = page.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+        Recorder::truncate(txn, table, keys).await?;
+        txn.make_room().await.or_sql()?;
+    }
+    Ok(())
 }
 
 /// Begins a scan of a table's rows, with their large values.

@@ -34,6 +34,11 @@ impl Membership {
         Ok(Some(Membership(all)))
     }
 
+    fn is_recorded(&self) -> bool {
+        let table = self.0.first().and_then(Descriptor::relation);
+        table.is_some_and(|table| table.layout.is_recorded || table.is_partitioned())
+    }
+
     fn publications(&self) -> &[Publication] {
         self.0.last().map_or(&[], Descriptor::publications)
     }
@@ -89,8 +94,12 @@ pub(crate) async fn written_tables(
         && cx.open.txn.version().is_active(Gate::LogicalReplication)
         && Catalog::of(cx).descriptor(NO_SCHEMA, DESCRIPTOR_NAME).await?.is_some()
     {
+        // The transaction's notes then keep the descriptors of each change (SCHEMA-NOTES-1).
+        let has_notes = cx.open.txn.last_change() > 0;
         for id in ids {
-            written.extend(Membership::of(cx, id).await?.map(|membership| (id, membership)));
+            let membership = Membership::of(cx, id).await?;
+            let membership = membership.filter(|it| !(has_notes && it.is_recorded()));
+            written.extend(membership.map(|membership| (id, membership)));
         }
     }
     Ok(written)

@@ -8,11 +8,12 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
-    AdvisoryRequest, EvalContext, LargeObjectRequest, SequenceRequest, SettingChange,
-    UserFunctionCall,
+    AdvisoryRequest, EvalContext, LargeObjectRequest, LogicalMessage, SequenceRequest,
+    SettingChange, UserFunctionCall,
 };
 use sql_plan::Node;
 use sql_rows::Row;
+use sql_rows::recorder::Recorder;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::GrowStack;
@@ -165,6 +166,15 @@ pub trait Routines: Send + Sync {
         _: LargeObjectRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async { Err(SqlError::unsupported("a large object function in this context")) })
+    }
+
+    /// Adds a logical message to the transaction, and returns a position for it.
+    fn emit_message<'f>(
+        &'f self,
+        _: &'f mut Txn,
+        _: LogicalMessage,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async { Err(SqlError::unsupported("a logical message in this context")) })
     }
 
     /// Tells later calls that the client has received rows, so that its statement cannot restart.
@@ -376,6 +386,8 @@ pub(crate) struct Shared {
     pub(crate) writes: bool,
     /// The statement's writes.
     pub(crate) pending: Pending,
+    /// Set once the statement records a change for logical decoding.
+    pub(crate) recorder: Option<Box<Recorder>>,
     /// Set if the statement is an INSERT that may ingest its rows.
     pub(crate) load: Option<Box<Load>>,
     /// Number of updates and deletes skipped because the statement had already written the row.
@@ -490,6 +502,7 @@ impl Shared {
             replaced: Vec::new(),
             profile: None,
             pending: Pending::new(&pool),
+            recorder: None,
             held,
             pool,
         }

@@ -1,6 +1,6 @@
 //! Functions for replication slots and log positions. The session executes them.
 
-use sql_catalog::function::{ExecutorRequest, SlotCall, SlotFunction};
+use sql_catalog::function::{ExecutorRequest, LogicalMessage, SlotCall, SlotFunction};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
@@ -27,6 +27,15 @@ fn drop_slot(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> 
     request(SlotFunction::Drop, args)
 }
 
+fn emit_message(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    match args.first() {
+        Some(Datum::Bool(true)) => {
+            Ok(ExecutorRequest::Message(Box::new(LogicalMessage::of(args)?)))
+        }
+        _ => request(SlotFunction::Emit, args),
+    }
+}
+
 /// The executor passes these calls to the session instead (`SlotFunction::of_set`).
 fn without_session(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
     Err(SqlError::unsupported("a replication slot function in this context"))
@@ -48,6 +57,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     request_function(2849, "pg_current_wal_lsn", &[], PG_LSN, current_lsn),
     request_function(2852, "pg_current_wal_insert_lsn", &[], PG_LSN, current_lsn),
     request_function(3330, "pg_current_wal_flush_lsn", &[], PG_LSN, current_lsn),
+    request_function(3577, LogicalMessage::FUNCTION, &[BOOL, TEXT, TEXT], PG_LSN, emit_message),
+    request_function(3578, LogicalMessage::FUNCTION, &[BOOL, TEXT, BYTEA], PG_LSN, emit_message),
     request_function(3780, "pg_drop_replication_slot", &[NAME], VOID, drop_slot),
     changes(3782, "pg_logical_slot_get_changes", WITH_OPTIONS, TEXT_CHANGE).variadic(),
     changes(3783, "pg_logical_slot_get_binary_changes", WITH_OPTIONS, BINARY_CHANGE).variadic(),

@@ -10,8 +10,8 @@ use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, ROLES, Roles};
 use sql_catalog::descriptor::{Descriptor, ObjectDefinition, TableDescriptor, TableId};
 use sql_catalog::{CatalogView, system};
 use sql_rows::pages::{Pages, snapshot};
-use sql_rows::row;
-use sql_schema::store::commit_mark;
+use sql_rows::{notes, row};
+use sql_schema::store::{commit_mark, schema_notes};
 use sql_schema::{codec, image};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult};
@@ -44,6 +44,9 @@ pub(crate) struct Catalog {
     role_span: Option<Range<Bytes>>,
     /// The span of the database's commit marks.
     marks: Range<Bytes>,
+    /// The spans of its schema notes and of its logical messages. Each starts with its key prefix.
+    pub(crate) schema_notes: Range<Bytes>,
+    pub(crate) messages: Range<Bytes>,
     descriptors: BTreeMap<TableId, Descriptor>,
     /// The stored schemas, each with its OID unless it is a dropped `public`.
     schemas: BTreeMap<String, Option<u32>>,
@@ -67,6 +70,8 @@ impl Catalog {
             role_span: Some(image::role_span()).filter(|roles| !span.contains(&roles.start)),
             span,
             marks: commit_mark::span(engine.database),
+            schema_notes: row::prefix_span(&schema_notes::prefix(engine.database)),
+            messages: row::prefix_span(&notes::messages_prefix(engine.database)),
             descriptors: BTreeMap::new(),
             schemas: BTreeMap::new(),
             publications: None,
@@ -114,6 +119,14 @@ impl Catalog {
         catalog.follows(id).then_some(catalog)
     }
 
+    /// Replaces or removes some descriptors, and returns the tables that this may affect.
+    pub(crate) fn replace(&mut self, new: Vec<(TableId, Option<Descriptor>)>) -> BTreeSet<TableId> {
+        let affected = self.affected(&new);
+        new.into_iter().for_each(|(id, descriptor)| self.put(id, descriptor));
+        affected.iter().for_each(|id| self.reconsider(*id));
+        affected
+    }
+
     fn put(&mut self, id: TableId, descriptor: Option<Descriptor>) {
         let Some(descriptor) = descriptor else {
             self.publications.take_if(|known| known.id == id);
@@ -129,6 +142,10 @@ impl Catalog {
     /// Returns whether a key of [`Catalog::spans`] is that of a descriptor, a schema or the roles.
     pub(crate) fn has_key(&self, key: &Bytes) -> bool {
         *key < self.schema_span.end
+    }
+
+    pub(crate) fn stored(&self, id: TableId) -> Option<&Descriptor> {
+        self.descriptors.get(&id)
     }
 
     pub(crate) fn stored_table(&self, id: TableId) -> Option<&Arc<TableDescriptor>> {
@@ -160,15 +177,19 @@ impl Catalog {
         self.marks.contains(key).then(|| commit_mark::table_of(key)).flatten()
     }
 
-    /// Returns the span of a table's rows.
-    pub(crate) fn span_of(&self, id: TableId) -> Option<Range<Bytes>> {
-        self.stored_table(id).map(|table| row::index_span(table.place(), table.primary_id()))
+    /// Returns the spans of a table's notes and rows.
+    pub(crate) fn spans_of(&self, id: TableId) -> impl Iterator<Item = Range<Bytes>> {
+        self.stored_table(id).into_iter().flat_map(|table| {
+            let notes = row::prefix_span(&row::notes_prefix(table.place()));
+            [notes, row::index_span(table.place(), table.primary_id())]
+        })
     }
 
-    /// Returns the spans of the catalog, the marks and the followed tables' rows, in order.
+    /// Returns all spans that a feed must follow, in order.
     pub(crate) fn spans(&self) -> Vec<Range<Bytes>> {
-        let rows = self.followed.keys().filter_map(|id| self.span_of(*id));
-        self.own_spans().chain([&self.marks]).cloned().chain(rows).collect()
+        let rows = self.followed.keys().flat_map(|id| self.spans_of(*id));
+        let general = [&self.marks, &self.schema_notes, &self.messages];
+        self.own_spans().chain(general).cloned().chain(rows).collect()
     }
 
     /// Returns a table as it was before the last commit.
@@ -233,7 +254,7 @@ impl Catalog {
                 ObjectDefinition::Publications(_) | ObjectDefinition::Extension(..)
             )
         };
-        if definitions.any(is_general) {
+        if definitions.any(is_general) || affected.iter().any(|id| self.has_publications_in(*id)) {
             affected.extend(self.descriptors.keys());
             return affected;
         }

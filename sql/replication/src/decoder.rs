@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use txn::Timestamp;
 
 use crate::catalog::Catalog;
+use crate::commit::Decoding;
 use crate::message::Event;
 use crate::options::{Format, Options, PgOutput};
 use crate::output::Output;
@@ -102,14 +103,17 @@ impl Decoder {
         engine.env.clock.reach(to.max(from)).await;
         // A stream that ends where it begins only counts, and its one event is the end.
         let (events, _end) = mpsc::channel(QUEUED_EVENTS);
-        let format =
-            Format::PgOutput(PgOutput { publications: publications.to_vec(), binary: true });
-        let mut reader = Reader {
+        let publications = publications.to_vec();
+        let format = Format::PgOutput(PgOutput { publications, binary: true, messages: false });
+        let decoding = Decoding {
             catalog: Catalog::load(engine, &format, from).await?,
             engine: engine.clone(),
             format,
             text: request.format.clone(),
             pool: engine.memory.statement(request.work_mem),
+        };
+        let mut reader = Reader {
+            decoding,
             output: Output::new(events, position, start),
             // The consumer may be leaving a publication that has been dropped.
             needs_publications: false,
@@ -141,8 +145,8 @@ async fn decode(
     let catalog = Catalog::load(&engine, &format, from).await?;
     let output = Output::new(events, position, limit);
     let pool = engine.memory.statement(work_mem);
-    let mut reader =
-        Reader { engine, format, text, pool, catalog, output, needs_publications: true };
+    let decoding = Decoding { engine, format, text, pool, catalog };
+    let mut reader = Reader { decoding, output, needs_publications: true };
     let result = reader.run(from, to).await;
     // The transactions before an error are complete.
     reader.output.flush().await?;

@@ -2,18 +2,20 @@
 //! (`docs/internals/logical-decoding.md`).
 //!
 //! ```text
-//!  txn::feed ─▶ reader ─▶ transaction ─▶ output ─▶ decoder
-//!                 │           │  │
-//!           catalog      source  order
+//!  txn::feed ─▶ reader ─▶ commit ─▶ transaction ─▶ output ─▶ decoder
+//!                 │        │   │        │   │
+//!           catalog    steps  timeline  source  order
 //! ```
 //!
 //! - DECODING-1. A snapshot at a slot's start, followed by the slot's stream, equals the tables.
 //! - DECODING-2. Transactions arrive whole and in commit order. Versions carry no transaction ID,
-//!   so all commits with one timestamp are one transaction, which has each row's net change.
+//!   so all commits with one timestamp are one transaction.
 //! - DECODING-3. A transaction's messages depend only on the stored history and the [`Request`]'s
 //!   options and format: not on the node, the position, the batches of the feed or the available
 //!   memory. Only the omission of schema messages depends on what a stream has sent.
 //! - DECODING-4. History that has been collected is an error (72000), never a gap.
+//! - DECODING-5. Each numbered change (`sql_rows::notes`) is sent at its place, under the descriptors
+//!   of that place. Of the others, each row's net change is sent first.
 //!
 //! The modules are listed in reading order.
 
@@ -32,8 +34,11 @@ mod spill;
 
 mod order;
 
+mod steps;
+mod timeline;
 mod transaction;
 
+mod commit;
 mod output;
 
 mod reader;

@@ -11,10 +11,19 @@ pub enum MessageKind {
     Begin,
     /// A Relation or Type message. Whether one is needed depends on what the session has sent.
     Schema,
-    /// An insert, update, delete or truncation.
+    /// An insert, update, delete, truncation or transactional logical message.
     Change,
     /// The last message. Its LSN is the transaction's end, from which a stream resumes after it.
     Commit,
+    /// A logical message between transactions. Its LSN is the one from which a stream resumes after it.
+    Standalone,
+}
+
+impl MessageKind {
+    /// True if a stream can resume after such a message.
+    pub fn is_last(self) -> bool {
+        matches!(self, MessageKind::Commit | MessageKind::Standalone)
+    }
 }
 
 /// One message of an output plugin.

@@ -50,6 +50,8 @@ pub(crate) struct PgOutput {
     pub(crate) publications: Vec<String>,
     /// Values are in their types' binary format.
     pub(crate) binary: bool,
+    /// Logical messages are sent.
+    pub(crate) messages: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -101,7 +103,7 @@ fn switch(name: &str, value: Option<&str>) -> SqlResult<bool> {
 
 impl PgOutput {
     fn parse(options: &[(String, Option<String>)]) -> SqlResult<PgOutput> {
-        let mut parsed = PgOutput { publications: Vec::new(), binary: false };
+        let mut parsed = PgOutput { publications: Vec::new(), binary: false, messages: false };
         let (mut version, mut streaming, mut two_phase) = (0, false, false);
         for (at, (name, value)) in options.iter().enumerate() {
             if options[..at].iter().any(|(earlier, _)| earlier == name) {
@@ -115,11 +117,11 @@ impl PgOutput {
                 }
                 "publication_names" => parsed.publications = identifiers(text)?,
                 "binary" => parsed.binary = switch(name, value)?,
-                // A server decides when to stream. There are no prepared transactions, logical
-                // messages or origins, so these options change nothing.
+                "messages" => parsed.messages = switch(name, value)?,
+                // A server decides when to stream. There are no prepared transactions or origins, so
+                // these options change nothing.
                 "streaming" => streaming = switch(name, value)?,
                 "two_phase" => two_phase = switch(name, value)?,
-                "messages" => drop(switch(name, value)?),
                 "origin" if ["any", "none"].iter().any(|it| it.eq_ignore_ascii_case(text)) => {}
                 "origin" => return Err(invalid(format!("unrecognized origin value: \"{text}\""))),
                 _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),

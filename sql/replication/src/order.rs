@@ -1,6 +1,6 @@
-//! Orders a transaction's updates so that a subscriber's constraints hold after each one.
+//! Orders the updates of one stage so that a subscriber's constraints hold after each one.
 //!
-//! Deletes precede all updates and inserts follow them, so only an update that changes a
+//! Its deletes precede all updates and inserts follow them, so only an update that changes a
 //! constrained value can meet a conflict, and only with another such update.
 //!
 //! - ORDER-1. An update that takes a unique value is *deeper* than the update that releases it.
@@ -66,7 +66,7 @@ impl Order {
     pub(crate) fn add(
         &mut self,
         (table, source): (u32, &Source),
-        stage: u32,
+        stage: u64,
         row: u32,
         old: &[Datum],
         new: &[Datum],
@@ -85,7 +85,8 @@ impl Order {
                 continue;
             }
             // Partitions share the values of their parent's key (ORDER-3).
-            let scope = constraint.parent.map_or([0, table, number], |oid| [1, stage, oid]);
+            let shared = |oid| [1, (stage >> 32) as u32, stage as u32, oid];
+            let scope = constraint.parent.map_or([0, 0, table, number], shared);
             let scope = scope.map(u32::to_be_bytes);
             for (value, role) in [(released, RELEASES), (taken, TAKES)] {
                 let Some(value) = value else { continue };

@@ -14,7 +14,7 @@ use crate::message::{Event, Message, MessageKind};
 use crate::options::Format;
 use crate::position::{Lsn, Numbering, Position};
 use crate::source::Source;
-use crate::transaction::Transaction;
+use crate::transaction::{Transaction, write_truncation};
 use crate::{pgoutput, test_decoding};
 
 /// The approximate size of a batch of messages.
@@ -63,6 +63,28 @@ impl Output {
         }
     }
 
+    /// Sends a logical message outside a transaction. Has the result of [`Output::send`].
+    pub(crate) async fn send_standalone(
+        &mut self,
+        ts: Timestamp,
+        data: &[u8],
+        format: &Format,
+    ) -> SqlResult<bool> {
+        // It is numbered like an empty transaction, and has the position of that one's end.
+        let numbers = self.numbering.assign(ts, 0)?;
+        if numbers.commit >= self.limit {
+            return Ok(false);
+        }
+        if numbers.commit >= self.position && !data.is_empty() {
+            self.push_change(MessageKind::Standalone, (data, format), numbers.end, 0);
+            self.position = numbers.end;
+        }
+        if self.batch_bytes >= BATCH_BYTES {
+            self.flush().await?;
+        }
+        Ok(true)
+    }
+
     /// Sends a transaction with `count` changes, unless the client has it or it is beyond the limit.
     /// Returns false in the latter case.
     pub(crate) async fn send(
@@ -77,8 +99,8 @@ impl Output {
         if numbers.commit >= self.limit {
             return Ok(false);
         }
-        let skips_empty = matches!(format, Format::TestDecoding(options) if options.skips_empty);
-        if numbers.commit < self.position || count == 0 && skips_empty {
+        let shows_empty = matches!(format, Format::TestDecoding(options) if !options.skips_empty);
+        if numbers.commit < self.position || count == transaction.hidden() && !shows_empty {
             return Ok(true);
         }
         let (xid, time) = (xid_of(ts), (ts.wall_ms().cast_signed() - EPOCH_MS) * 1_000);
@@ -91,23 +113,19 @@ impl Output {
         for (truncation, sources) in &transaction.truncations {
             lsn.0 += 1;
             sources.iter().for_each(|source| self.describe(source, lsn, xid));
-            let tables: Vec<_> = sources.iter().map(|source| &*source.table).collect();
-            match format {
-                Format::PgOutput(_) => pgoutput::truncate(&tables, *truncation, &mut self.data),
-                Format::TestDecoding(_) => {
-                    test_decoding::truncate(&tables, *truncation, &mut self.data)
-                }
-            }
+            write_truncation((*truncation, &sources[..]), format, &mut self.data);
             self.push(MessageKind::Change, lsn, xid);
         }
         let mut part = None;
         while let Some(record) = rows.peek() {
             lsn.0 += 1;
             if part.replace(record.row) != Some(record.row) {
-                self.describe(transaction.source(record.row), lsn, xid);
+                let sources = transaction.sources(record.row);
+                sources.iter().for_each(|source| self.describe(source, lsn, xid));
             }
-            self.data.extend_from_slice(record.value);
-            self.push(MessageKind::Change, lsn, xid);
+            if !record.value.is_empty() {
+                self.push_change(MessageKind::Change, (record.value, format), lsn, xid);
+            }
             rows.advance()?;
             if self.batch_bytes >= BATCH_BYTES {
                 self.flush().await?;
@@ -145,6 +163,15 @@ impl Output {
     /// Forgets a dropped relation.
     pub(crate) fn forget(&mut self, relation: u32) {
         self.described.remove(&relation);
+    }
+
+    /// Adds a message that was encoded before its position was known.
+    fn push_change(&mut self, kind: MessageKind, encoded: (&[u8], &Format), lsn: Lsn, xid: u32) {
+        self.data.extend_from_slice(encoded.0);
+        if matches!(encoded.1, Format::PgOutput(_)) {
+            pgoutput::set_lsn(&mut self.data, lsn);
+        }
+        self.push(kind, lsn, xid);
     }
 
     /// Makes a message of `data`.

@@ -3,11 +3,12 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_rows::notes::MessageNote;
 use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, UserType};
 
-use crate::position::Numbers;
+use crate::position::{Lsn, Numbers};
 use crate::source::{Buffers, Context, Description, Identity, RowChange, Source};
 
 /// A subscriber knows the types below this OID.
@@ -33,6 +34,23 @@ pub(crate) fn truncate(tables: &[&TableDescriptor], truncation: Truncation, out:
     out.put_u32(tables.len() as u32);
     out.put_u8(u8::from(truncation.cascade) | u8::from(truncation.restart_identity) << 1);
     tables.iter().for_each(|table| out.put_u32(table.id.0));
+}
+
+/// Writes a logical message, whose position [`set_lsn`] fills in later.
+pub(crate) fn message(message: &MessageNote, out: &mut BytesMut) {
+    out.put_u8(b'M');
+    out.put_u8(message.is_transactional.into());
+    out.put_u64(0);
+    put_name(out, &message.prefix);
+    out.put_u32(message.content.len() as u32);
+    out.put_slice(&message.content);
+}
+
+/// Completes a logical message. Leaves any other message as it is.
+pub(crate) fn set_lsn(data: &mut [u8], lsn: Lsn) {
+    if data.first() == Some(&b'M') {
+        data[2..10].copy_from_slice(&lsn.0.to_be_bytes());
+    }
 }
 
 /// Writes a change to `buffers.message`, or nothing if it cannot be expressed.

@@ -50,6 +50,12 @@ impl Lsn {
         Lsn(ts.raw() - ts.counter())
     }
 
+    /// Returns the end of a transaction that commits at this timestamp, if it fits (POSITION-2).
+    pub fn anchor_of(ts: Timestamp) -> Lsn {
+        let offset = PER_MILLISECOND / 2 + ts.counter().min(LAST_ANCHOR) * ANCHOR_SPACING;
+        Lsn(Lsn::boundary_of(ts).0 + offset)
+    }
+
     /// Returns the last timestamp before this LSN's millisecond. For a boundary, a snapshot there
     /// has exactly the transactions that a slot starting at the boundary does not stream.
     pub fn snapshot(self) -> Timestamp {
@@ -137,9 +143,7 @@ impl Numbering {
     /// Returns the LSNs of the next transaction, which has `changes` messages between its Begin and
     /// its Commit.
     pub(crate) fn assign(&mut self, ts: Timestamp, changes: u64) -> SqlResult<Numbers> {
-        let boundary = Lsn::boundary_of(ts).0;
-        let anchor =
-            boundary + PER_MILLISECOND / 2 + ts.counter().min(LAST_ANCHOR) * ANCHOR_SPACING;
+        let (boundary, anchor) = (Lsn::boundary_of(ts).0, Lsn::anchor_of(ts).0);
         let end = anchor.max(self.last_end.0.max(boundary) + changes + 3).max(self.start.0 + 1);
         if end >= Lsn::boundary_of(ts.saturating_add(LOOK_BACK)).0 {
             let text = format!("a transaction of {changes} changes is too large to be decoded");

@@ -303,9 +303,8 @@ fn bind_filter(text: &str, relation: &Arc<TableDescriptor>) -> SqlResult<(Expr, 
 }
 
 fn constraints(table: &TableDescriptor, decoded: &mut Decoded) -> Vec<Constraint> {
-    // An update keeps its key in the primary index.
-    let secondary = table.indexes.iter().skip(1);
-    let enforced = secondary.filter(|index| index.demands_unique() || index.is_exclusion());
+    let enforced =
+        table.indexes.iter().filter(|index| index.demands_unique() || index.is_exclusion());
     let constraint = |index: &IndexDescriptor| {
         let parts = index.key.iter().enumerate().filter_map(|(at, (id, _))| {
             let ty = table.columns[table.position(*id)?].ty;

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use bytes::{BufMut, BytesMut};
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableDescriptor;
+use sql_rows::notes::MessageNote;
 use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -54,6 +55,13 @@ pub(crate) fn truncate(tables: &[&TableDescriptor], truncation: Truncation, out:
         (true, true) => "restart_seqs cascade",
     };
     let _ = write!(out, "table {}: TRUNCATE: {flags}", names.join(", "));
+}
+
+pub(crate) fn message(message: &MessageNote, out: &mut BytesMut) {
+    let MessageNote { is_transactional, prefix, content } = message;
+    let (flag, size) = (u8::from(*is_transactional), content.len());
+    let _ = write!(out, "message: transactional: {flag} prefix: {prefix}, sz: {size} content:");
+    out.put_slice(content);
 }
 
 /// Returns the text before each field's value, followed by the text that begins a change.

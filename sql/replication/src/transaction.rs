@@ -1,15 +1,21 @@
-//! Collects the messages of one transaction, and sorts them into an order that can be applied.
+//! Collects the messages of one transaction, and sorts them into *stages*.
 //!
-//! Truncations come first. Then follow, for each *stage*, all deletes, updates and inserts. A table
-//! has more than one stage only if the transaction replaced its primary index. Deletes go from the
-//! newest table to the oldest and the rest the other way, which suits most foreign keys.
+//! Each place of a numbered change is a stage. Unnumbered truncations and changes come first, and
+//! have several stages only if the transaction replaced a primary index.
+//!
+//! A stage with several changes gets an order that can be applied: all deletes, then updates, then
+//! inserts. Deletes go from the newest table to the oldest and the rest the other way, which suits
+//! most foreign keys.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, BytesMut};
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::publication::Action;
 use sql_exec::bulk::Merge;
 use sql_rows::Row;
+use sql_rows::notes::{MessageNote, Place};
 use sql_schema::store::commit_mark::Truncation;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
@@ -21,25 +27,44 @@ use crate::source::{Buffers, Context, Identity, RowChange, Source};
 use crate::spill::Sorter;
 use crate::{pgoutput, test_decoding};
 
+/// The stages of numbered changes start here.
+const NUMBERED: u64 = 1 << 32;
+/// Added to the number of a numbered truncation, to tell it from that of a part.
+const TRUNCATION: u64 = 1 << 32;
+/// The row of a logical message's record.
+const LOGICAL_MESSAGE: u64 = u64::MAX;
+
 /// The sorted messages.
 struct Messages {
-    /// Each record's row is the number of its part.
+    /// Each record's row leads to its [`Transaction::sources`]. An empty record only takes up a
+    /// position.
     sorter: Sorter,
     count: u64,
+    /// The number of empty records.
+    hidden: u64,
     buffers: Buffers,
 }
 
-/// The changes of one table in one stage.
+/// Changes of one version of a table.
 struct Part {
     source: Arc<Source>,
-    stage: u32,
+    /// The stage that they share, unless each has its own.
+    stage: Option<u64>,
 }
 
 /// A transaction's messages, without its Begin and Commit.
 pub(crate) struct Transaction {
-    /// Each TRUNCATE and its tables.
+    /// Each unnumbered TRUNCATE and its tables.
     pub(crate) truncations: Vec<(Truncation, Vec<Arc<Source>>)>,
+    /// The logical messages that precede the transaction. One is empty if the options hide it.
+    pub(crate) standalone: Vec<BytesMut>,
+    /// The tables of each numbered TRUNCATE.
+    truncated: Vec<Vec<Arc<Source>>>,
     parts: Vec<Part>,
+    /// The latest part of each table and [`Part::stage`].
+    latest: BTreeMap<(TableId, Option<u64>), u32>,
+    /// A mutant ignores the places of changes.
+    ignores_places: bool,
     messages: Messages,
     order: Order,
     /// The stored rows of updates whose place depends on others, by their numbers.
@@ -50,12 +75,36 @@ pub(crate) struct Transaction {
     new: Row,
 }
 
+/// Returns whether a plugin sends the truncation of a table.
+fn sends_truncation(source: &Source) -> bool {
+    // As in PostgreSQL, truncating only a partition is not a change of its published ancestor.
+    source.actions.has(Action::Truncate) && source.relation.id == source.table.id
+}
+
+/// Writes the message of a TRUNCATE.
+pub(crate) fn write_truncation(
+    (truncation, sources): (Truncation, &[Arc<Source>]),
+    format: &Format,
+    out: &mut BytesMut,
+) {
+    let tables: Vec<_> = sources.iter().map(|source| &*source.table).collect();
+    match format {
+        Format::PgOutput(_) => pgoutput::truncate(&tables, truncation, out),
+        Format::TestDecoding(_) => test_decoding::truncate(&tables, truncation, out),
+    }
+}
+
 impl Transaction {
-    pub(crate) fn new(pool: &Pool) -> Self {
+    pub(crate) fn new(pool: &Pool, env: &Env) -> Self {
+        let (sorter, buffers) = (Sorter::new(pool), Buffers::default());
         Transaction {
             truncations: Vec::new(),
+            standalone: Vec::new(),
+            truncated: Vec::new(),
             parts: Vec::new(),
-            messages: Messages { sorter: Sorter::new(pool), count: 0, buffers: Buffers::default() },
+            latest: BTreeMap::new(),
+            ignores_places: env.mutation(Mutant::UpdatesInKeyOrder),
+            messages: Messages { sorter, count: 0, hidden: 0, buffers },
             order: Order::new(pool),
             dependent: Sorter::new(pool),
             rows: 0,
@@ -64,9 +113,9 @@ impl Transaction {
         }
     }
 
+    /// Adds a table to an unnumbered TRUNCATE.
     pub(crate) fn truncate(&mut self, truncation: Truncation, source: &Arc<Source>) {
-        // As in PostgreSQL, truncating only a partition is not a change of its published ancestor.
-        if !source.actions.has(Action::Truncate) || source.relation.id != source.table.id {
+        if !sends_truncation(source) {
             return;
         }
         match self.truncations.iter_mut().find(|(known, _)| *known == truncation) {
@@ -75,26 +124,93 @@ impl Transaction {
         }
     }
 
-    /// Begins the changes of a table, and returns the number of that part.
+    /// Adds a numbered TRUNCATE.
+    pub(crate) fn truncate_at(
+        &mut self,
+        (place, truncation): (Place, Truncation),
+        mut sources: Vec<Arc<Source>>,
+        format: &Format,
+    ) -> SqlResult<()> {
+        sources.retain(|source| sends_truncation(source));
+        if sources.is_empty() {
+            return Ok(());
+        }
+        let (mut data, row) = (BytesMut::new(), TRUNCATION + self.truncated.len() as u64);
+        write_truncation((truncation, &sources[..]), format, &mut data);
+        self.truncated.push(sources);
+        self.messages.push_encoded(NUMBERED + place.0, &data, row)
+    }
+
+    /// Adds a logical message. One that the options hide keeps its position, so that no option moves
+    /// an LSN.
+    pub(crate) fn add_message(
+        &mut self,
+        place: Place,
+        message: &MessageNote,
+        format: &Format,
+    ) -> SqlResult<()> {
+        let mut data = BytesMut::new();
+        match format {
+            Format::PgOutput(options) if !options.messages => {}
+            Format::PgOutput(_) => pgoutput::message(message, &mut data),
+            Format::TestDecoding(_) => test_decoding::message(message, &mut data),
+        }
+        if message.is_transactional {
+            return self.messages.push_encoded(NUMBERED + place.0, &data, LOGICAL_MESSAGE);
+        }
+        self.standalone.push(data);
+        Ok(())
+    }
+
+    /// Begins unnumbered changes of a table, and returns the number of that part.
     pub(crate) fn begin_part(&mut self, source: Arc<Source>, stage: u32) -> u32 {
-        self.parts.push(Part { source, stage });
+        self.parts.push(Part { source, stage: Some(stage.into()) });
         self.parts.len() as u32 - 1
     }
 
-    pub(crate) fn source(&self, part: u64) -> &Source {
-        &self.parts[part as usize].source
+    /// Returns the part for a table's change at a place.
+    pub(crate) fn part_at(&mut self, source: &Arc<Source>, place: Place) -> u32 {
+        let stage = match place {
+            Place::FIRST => Some(0),
+            _ if self.ignores_places => Some(0),
+            _ => place.is_unordered().then_some(NUMBERED + place.0),
+        };
+        let key = (source.table.id, stage);
+        match self.latest.get(&key) {
+            Some(&number) if Arc::ptr_eq(&self.parts[number as usize].source, source) => number,
+            _ => {
+                let number = self.parts.len() as u32;
+                self.parts.push(Part { source: source.clone(), stage });
+                self.latest.insert(key, number);
+                number
+            }
+        }
+    }
+
+    /// Returns the tables of a message, given the row of its record.
+    pub(crate) fn sources(&self, row: u64) -> &[Arc<Source>] {
+        match row {
+            LOGICAL_MESSAGE => &[],
+            TRUNCATION.. => &self.truncated[(row - TRUNCATION) as usize],
+            _ => std::slice::from_ref(&self.parts[row as usize].source),
+        }
+    }
+
+    /// Returns how many of the messages are not sent.
+    pub(crate) fn hidden(&self) -> u64 {
+        self.messages.hidden
     }
 
     /// Adds a change, given the row's stored values before and after it.
     pub(crate) fn add(
         &mut self,
-        number: u32,
+        (number, place): (u32, Place),
         stored: (Option<&[u8]>, Option<&[u8]>),
         format: &Format,
         cx: &Context<'_>,
     ) -> SqlResult<()> {
         let part = &self.parts[number as usize];
-        let source = &*part.source;
+        let (source, stage) = (&*part.source, part.stage.unwrap_or(NUMBERED + place.0));
         let action = match stored {
             (None, None) => return Ok(()),
             (None, Some(_)) => Action::Insert,
@@ -108,6 +224,7 @@ impl Transaction {
         stored.1.map(|stored| source.decode_new(stored, &mut self.new)).transpose()?;
         let (old, new) = (&self.old[..], &self.new[..]);
         if let (Some(before), Some(after)) = stored
+            && place == Place::FIRST
             && source.is_rewritten((before, old), (after, new))?
         {
             return Ok(());
@@ -128,8 +245,9 @@ impl Transaction {
         };
         // A subscriber could not apply the delete of a split update without an identity.
         if let (RowChange::Update(..), (Some(before), Some(after))) = (change, stored)
+            && part.stage.is_some()
             && source.identity != Identity::Nothing
-            && self.order.add((number, source), part.stage, row, old, new)?
+            && self.order.add((number, source), stage, row, old, new)?
         {
             let mut both = Vec::with_capacity(8 + before.len() + after.len());
             both.put_u32(number);
@@ -138,7 +256,7 @@ impl Transaction {
             both.extend_from_slice(after);
             return self.dependent.push(&row.to_be_bytes(), &both, row.into());
         }
-        self.messages.push((number, part), change, (0, row), format, cx)
+        self.messages.push((number, source), change, (stage, 0, row), format, cx)
     }
 
     /// Places the dependent updates. Returns the number of all messages, and those of rows in order.
@@ -154,11 +272,12 @@ impl Transaction {
             let Some(record) = dependent.peek() else { break };
             let (mut both, row) = (record.value, record.row as u32);
             let (number, length) = (both.get_u32(), both.get_u32() as usize);
-            let part = (number, &self.parts[number as usize]);
-            part.1.source.decode_old(&both[..length], &mut self.old)?;
-            part.1.source.decode_new(&both[length..], &mut self.new)?;
+            let Part { source, stage } = &self.parts[number as usize];
+            source.decode_old(&both[..length], &mut self.old)?;
+            source.decode_new(&both[length..], &mut self.new)?;
+            let (part, stage) = ((number, &**source), stage.unwrap_or_default());
             let mut push =
-                |change, depth| self.messages.push(part, change, (depth, row), format, cx);
+                |change, depth| self.messages.push(part, change, (stage, depth, row), format, cx);
             let is_unordered = env.mutation(Mutant::UpdatesInKeyOrder);
             match if is_unordered { Some(0) } else { self.order.depth(row) } {
                 Some(depth) => push(RowChange::Update(&self.old, &self.new), depth)?,
@@ -178,15 +297,23 @@ impl Transaction {
 }
 
 impl Messages {
+    /// Adds a message that is alone in its stage.
+    fn push_encoded(&mut self, stage: u64, data: &[u8], row: u64) -> SqlResult<()> {
+        self.count += 1;
+        self.hidden += u64::from(data.is_empty());
+        // Another transaction with the same timestamp may use the same stage.
+        self.sorter.push([stage, self.count].map(u64::to_be_bytes).as_flattened(), data, row)
+    }
+
     fn push(
         &mut self,
-        (number, part): (u32, &Part),
+        (number, source): (u32, &Source),
         change: RowChange<'_>,
-        (depth, row): (u32, u32),
+        (stage, depth, row): (u64, u32, u32),
         format: &Format,
         cx: &Context<'_>,
     ) -> SqlResult<()> {
-        let (source, buffers) = (&*part.source, &mut self.buffers);
+        let buffers = &mut self.buffers;
         buffers.message.clear();
         match format {
             Format::PgOutput(options) => {
@@ -202,7 +329,8 @@ impl Messages {
             RowChange::Update(..) => (1, source.table.id.0),
             RowChange::Insert(_) => (2, source.table.id.0),
         };
-        let key = [part.stage * 3 + phase, table, depth, row].map(u32::to_be_bytes);
+        let key = [(stage >> 32) as u32, stage as u32, phase, table, depth, row];
+        let key = key.map(u32::to_be_bytes);
         self.count += 1;
         self.sorter.push(key.as_flattened(), &buffers.message, number.into())
     }

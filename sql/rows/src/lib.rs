@@ -8,5 +8,8 @@ pub mod row;
 pub mod large;
 pub mod pages;
 
+pub mod notes;
+pub mod recorder;
+
 pub use errors::{OrSql, from_txn, of_table};
 pub use row::Row;

@@ -146,6 +146,20 @@ pub fn index_prefix(table: QualifiedTableId, index: IndexId) -> Vec<u8> {
     out
 }
 
+/// Returns the index that a key of a user table belongs to, if any.
+pub fn index_of_key(key: &[u8]) -> Option<IndexId> {
+    let mut rest = key.get(table_prefix(table_of_key(key)?).len()..)?.iter().copied();
+    let id = ordered::take_integer(|| rest.next().ok_or_else(|| corrupted("a key is cut short")));
+    u32::try_from(id.ok()?).ok().map(IndexId)
+}
+
+/// Returns the key prefix of a table's notes ([`crate::notes`]), which precede all its indexes.
+pub fn notes_prefix(table: QualifiedTableId) -> Vec<u8> {
+    let mut out = table_prefix(table);
+    ordered::put_integer(&mut out, -1);
+    out
+}
+
 /// The keys that begin with a prefix.
 pub fn prefix_span(prefix: &[u8]) -> Range<Bytes> {
     Bytes::copy_from_slice(prefix)..prefix_end(prefix)

@@ -330,7 +330,10 @@ impl Contents {
         if self.descriptors.values().any(|table| table.schema == PUBLIC) {
             txn.delete(keys::schema(database, PUBLIC)).or_sql()?;
         }
+        let is_recorded = txn.peek(keys::recording(database)).await.or_sql()?.is_some();
         for table in self.descriptors.values() {
+            // The target's slots decide this, and not the source's.
+            let table = &crate::store::with_recording(table, is_recorded);
             codec::check_writable(None, table, txn.version())?;
             for ((schema, name), object) in names_of(table) {
                 let key = keys::name(database, &schema, &name);

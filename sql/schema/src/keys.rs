@@ -34,6 +34,7 @@
 //! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
 //! | `D` + kind + round + span | divided work (`division`) |
 //! | `E` + slot | an entry of the event log; without a slot, the next slot (`events`) |
+//! | `S` + 0 + database id | the database records the order of its changes (`recording`) |
 //! | `S` + 1, 2 or 3 + name | definition, progress or heartbeat of a replication slot (`slots`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
@@ -613,6 +614,16 @@ pub(crate) fn slot(row: SlotRow, name: &str) -> Bytes {
 /// Returns the span of all rows of all slots.
 pub(crate) fn all_slots() -> (Bytes, Bytes) {
     (key(b'S', &[]), key(b'T', &[]))
+}
+
+/// Returns the key that says that a database records its changes.
+pub(crate) fn recording(database: DatabaseId) -> Bytes {
+    key(b'S', &[&[0], &database.0.to_be_bytes()])
+}
+
+/// Returns the span of all such keys, and of the definitions of slots.
+pub(crate) fn recordings_and_slots() -> (Bytes, Bytes) {
+    (all_slots().0, slot_definitions().1)
 }
 
 pub(crate) fn slot_definitions() -> (Bytes, Bytes) {

@@ -147,6 +147,7 @@ impl Level {
             publications: new.publications.clone(),
             ..old.clone()
         };
+        expected.layout.is_recorded = new.layout.is_recorded;
         let indexes = expected.indexes.iter_mut().zip(&new.indexes);
         for (index, new) in indexes.chain(expected.building.iter_mut().zip(&new.building)) {
             index.name.clone_from(&new.name);

@@ -91,6 +91,7 @@ pub mod schedules;
 pub mod store;
 
 pub mod image;
+pub mod recording;
 pub mod temporary;
 
 use std::sync::Arc;

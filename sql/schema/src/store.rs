@@ -32,6 +32,7 @@ mod remote;
 mod role_scope;
 mod roles;
 mod row_locks;
+pub mod schema_notes;
 mod shared;
 mod snapshots;
 mod versions;
@@ -70,6 +71,7 @@ pub use dependents::copies_in;
 pub use epoch::CatalogEpoch;
 pub use publications::{MAX_PUBLICATIONS, PublicationLock};
 pub use publish::Staged;
+pub(crate) use publish::with_recording;
 pub use release::LockMark;
 pub use roles::{MAX_ROLES, RoleChanges};
 pub use shared::TableUse;
@@ -657,6 +659,7 @@ impl TxnCatalog {
             }
         }
         links::write(txn, old, Some(&table))?;
+        schema_notes::replaced(txn, table.place(), old)?;
         txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
         self.names.retain(|_, id| *id != table.id);
         self.enter(Used::of(table));
@@ -701,6 +704,7 @@ impl TxnCatalog {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
+        schema_notes::replaced(txn, self.place(table.id), Some(table))?;
         self.statistics.drop_table(txn, table)?;
         if let Some(table) = table.relation() {
             crate::schedules::delete_ttl(txn, table)?;

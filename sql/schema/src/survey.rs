@@ -42,7 +42,7 @@ pub enum Work {
     Temporary,
     /// Pending deletions of dropped objects.
     PendingDrops,
-    /// Replication slots.
+    /// Replication slots, and the databases that still record changes for earlier ones.
     Slots,
 }
 
@@ -56,7 +56,7 @@ fn spans() -> [(Work, (Bytes, Bytes)); 8] {
         (Work::Staging, keys::staging_heartbeats()),
         (Work::Temporary, keys::all_temporary()),
         (Work::PendingDrops, keys::all_pending_drops()),
-        (Work::Slots, keys::slot_definitions()),
+        (Work::Slots, keys::recordings_and_slots()),
     ]
 }
 

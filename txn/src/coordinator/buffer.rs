@@ -68,6 +68,8 @@ pub(crate) struct WriteBuffer {
     withheld: Vec<Bytes>,
     /// The keys whose values no read may return yet (TXN-PROVISIONAL-2).
     pub(super) sealed: Vec<Bytes>,
+    /// See [`super::Txn::last_change`].
+    pub(super) last_change: u64,
     next_mark: u32,
     sequence: u32,
     /// Number of the last write that may have been sent.
@@ -87,6 +89,7 @@ impl WriteBuffer {
             views: Vec::new(),
             withheld: Vec::new(),
             sealed: Vec::new(),
+            last_change: 0,
             next_mark: 0,
             sequence: 0,
             sent: 0,
@@ -123,6 +126,11 @@ impl WriteBuffer {
     /// Like [`WriteBuffer::get`], but ignores the writes numbered above `until`.
     pub(crate) fn get_until(&self, key: &Bytes, until: u32) -> Option<&Option<Bytes>> {
         self.value(key, self.entries.get(key)?, until)
+    }
+
+    /// Like [`WriteBuffer::get_until`], for a value that only the transaction's commit can reveal.
+    pub(super) fn get_sealed(&self, key: &Bytes, until: u32) -> Option<&Option<Bytes>> {
+        self.version(self.entries.get(key)?, until)
     }
 
     /// Like [`WriteBuffer::version`], for a read. Stops one that would reveal a sealed value.

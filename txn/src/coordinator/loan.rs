@@ -97,6 +97,7 @@ impl Txn {
             unprotected_reads: list(&mut self.snapshots.unprotected, config),
             writes: self.buffer.iter().filter(|it| it.1 > after).map(put).collect(),
             sequence: self.buffer.sequence(),
+            last_change: self.buffer.last_change,
             unconfirmed: self.provisional.unconfirmed.clone(),
             is_marked_as_writer: self.is_marked_as_writer,
             newest_read: self.snapshots.newest.raw(),
@@ -147,6 +148,7 @@ impl Txn {
         self.buffer.sealed = loan.unconfirmed.iter().map(|check| check.key.clone()).collect();
         self.provisional.unconfirmed = loan.unconfirmed;
         self.is_marked_as_writer = loan.is_marked_as_writer;
+        self.buffer.last_change = loan.last_change;
         self.buffer.replay(loan.writes, loan.sequence)
     }
 

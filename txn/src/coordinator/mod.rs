@@ -71,6 +71,7 @@ mod loan;
 mod loan_terms;
 mod lock_ahead;
 mod locks;
+mod own_writes;
 mod parallel_commit;
 mod passing;
 mod phase;

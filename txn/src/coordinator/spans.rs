@@ -52,6 +52,11 @@ impl SpanSet {
         self.spans.iter().map(|(start, end)| Span { start: start.clone(), end: end.clone() })
     }
 
+    /// Returns the end of the last span that starts before `bound`.
+    pub(crate) fn end_before(&self, bound: Bound<&Bytes>) -> Option<&Bytes> {
+        self.spans.range::<Bytes, _>((Bound::Unbounded, bound)).next_back().map(|(_, end)| end)
+    }
+
     /// Adds `[start, end)`; an empty span changes nothing.
     pub(crate) fn insert(&mut self, mut start: Bytes, mut end: Bytes) {
         if start >= end {

@@ -12,6 +12,10 @@ pub const MARK: ColumnId = ColumnId(0);
 /// The column that stores a row's `xmin`. Only the descriptors in plans that read it list it.
 pub const XMIN: ColumnId = ColumnId(u16::MAX);
 
+/// The column that stores a change's place in its transaction (`sql_rows::notes`). No descriptor
+/// lists it.
+pub const STAMP: ColumnId = ColumnId(u16::MAX - 1);
+
 /// The first ID of hidden columns, above those that users' columns can reach.
 pub const FIRST_HIDDEN: u16 = 2_048;
 
@@ -32,6 +36,9 @@ pub struct Layout {
     /// Spans in which writers record the keys of changed rows, one for each job that builds by
     /// ingestion (`sql_ddl::jobs::rebuild`).
     pub change_logs: Vec<IndexId>,
+    /// The database has a replication slot, so writers record the order of their changes
+    /// (`sql_schema::recording`).
+    pub is_recorded: bool,
     /// The ID of the next hidden column. Before cluster version 4 there is none, and hidden columns
     /// leave gaps in `attnum`.
     pub next_hidden: Option<u16>,

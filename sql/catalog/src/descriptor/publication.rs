@@ -149,6 +149,11 @@ impl TableDescriptor {
         matches!(self.kind, RelationKind::Table) && self.persistence == Persistence::Permanent
     }
 
+    /// True for a table that holds rows, and is publishable or may become so.
+    pub fn is_recordable(&self) -> bool {
+        matches!(self.kind, RelationKind::Table) && !self.is_temporary() && !self.is_partitioned()
+    }
+
     /// Returns the table's entry for a publication that names it.
     pub fn entry_for(&self, publication: &Publication) -> Option<&PublicationEntry> {
         self.publications.iter().find(|entry| entry.publication == publication.oid)

@@ -85,6 +85,7 @@ const NEWER: &[(&str, &[u32])] = &[
     ("pg_get_sequence_data", &[6427]),
     ("pg_input_error_info", &[6211]),
     ("pg_input_is_valid", &[6210]),
+    ("pg_logical_emit_message", &[3577, 3578]),
     ("pg_logical_slot_get_binary_changes", &[3783, 90_483]),
     ("pg_logical_slot_get_changes", &[3782, 90_482]),
     ("pg_logical_slot_peek_binary_changes", &[3785, 90_485]),

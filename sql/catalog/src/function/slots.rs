@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::SetRows;
@@ -21,6 +21,8 @@ pub enum SlotFunction {
     Drop,
     /// `pg_replication_slot_advance`.
     Advance,
+    /// `pg_logical_emit_message`, for a message outside the transaction.
+    Emit,
     /// `pg_logical_slot_get_changes` and its siblings.
     Changes {
         /// The slot moves past the changes.
@@ -52,4 +54,35 @@ pub struct SlotCall {
     pub function: SlotFunction,
     /// The values of its arguments.
     pub args: Vec<Datum>,
+}
+
+/// The arguments of `pg_logical_emit_message`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LogicalMessage {
+    /// The name by which consumers recognize their messages.
+    pub prefix: String,
+    /// The payload.
+    pub content: Vec<u8>,
+}
+
+impl LogicalMessage {
+    /// The function's name.
+    pub const FUNCTION: &str = "pg_logical_emit_message";
+    /// The most bytes of a prefix and its content together.
+    pub const MAX_BYTES: usize = 4 << 20;
+
+    /// Reads the arguments of a call. Fails with 54000 if they are too large.
+    pub fn of(args: &[Datum]) -> SqlResult<LogicalMessage> {
+        let (prefix, content) = match args {
+            [_, Datum::Text(prefix), Datum::Text(content)] => (prefix, content.as_bytes()),
+            [_, Datum::Text(prefix), Datum::Bytea(content)] => (prefix, &content[..]),
+            _ => return Err(SqlError::internal("unexpected arguments of a logical message")),
+        };
+        let (size, most) = (prefix.len() + content.len(), Self::MAX_BYTES);
+        if size > most {
+            let text = format!("logical message is too big: size {size}, maximum size {most}");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        Ok(LogicalMessage { prefix: prefix.to_string(), content: content.to_vec() })
+    }
 }

@@ -737,7 +737,7 @@ async fn rename_column(
 /// Writes a new column's default to each row, without firing triggers or evaluating checks.
 /// `table` is the descriptor without the column.
 async fn fill_column(cx: &mut DataEditor<'_>, table: &Table, name: &str) -> SqlResult<()> {
-    if ingestion::must_move(cx, table).await? {
+    if ingestion::should_move(cx, table).await? {
         return move_with_column(cx, table, name).await;
     }
     cx.open.catalog.mark_commit(&mut cx.open.txn, table, Step::RewriteInPlace).await?;

@@ -31,7 +31,9 @@ impl Run<WithRows> for CreateTable {
 pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) -> SqlResult<Done> {
     let (schema, persistence) = names::place_of(cx, &create.name, create.persistence).await?;
     let name = &create.name.name;
-    if Catalog::of(cx).is_named(&schema, name).await? {
+    let (is_taken, is_recorded) =
+        cx.open.catalog.look_up_new_table(&mut cx.open.txn, &schema, name).await?;
+    if is_taken {
         if let Some(Object { kind: ObjectKind::Type, .. }) = cx.find_object(&create.name).await? {
             return Err(type_exists(name));
         }
@@ -122,6 +124,7 @@ pub(crate) async fn create_table(cx: &mut DataEditor<'_>, create: &CreateTable) 
         (check.inherited, check.validated) = (checks.contains(&check.name), true);
     }
     crate::virtual_column::check_uses(&table)?;
+    table.layout.is_recorded = is_recorded && table.is_recordable();
     Catalog::of(cx).create(table.clone())?;
     cx.open.record_on_commit([id].into_iter());
     change::check_expressions(cx, &table).await?;

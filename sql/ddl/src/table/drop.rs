@@ -4,8 +4,10 @@ use sql_catalog::descriptor::ObjectKind;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
+use sql_rows::notes;
 use sql_schema::links;
 use sql_schema::store::commit_mark::{Step, Truncation};
+use sql_schema::store::schema_notes::SchemaNote;
 use sql_statement::context::editor::{DataEditor, QueryEditor, WithQuery, WithRows};
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult};
@@ -124,6 +126,11 @@ async fn truncate(cx: &mut QueryEditor<'_>, truncate: &Truncate) -> SqlResult<Do
         restart_identity: truncate.restart_identity,
         ..Truncation::of(tables.iter().map(|table| table.id))
     };
+    let txn = &mut cx.open.txn;
+    if txn.last_change() > 0 || tables.iter().any(|table| notes::is_recorded(txn, table)) {
+        let ids = tables.iter().map(|table| table.id).collect();
+        SchemaNote::Truncated(truncation, ids).put(txn, cx.open.catalog.database())?;
+    }
     for table in &tables {
         // A load in a trigger may have given the table other index IDs.
         let current = Catalog::of(cx).table_by_id(table.id).await?;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_rows::row;
 use sql_values::error::SqlResult;
@@ -41,10 +42,11 @@ impl Inserter {
         Inserter { table, writer, keys, value: Vec::new() }
     }
 
-    /// Buffers a row's entries. Row numbers must ascend.
+    /// Buffers a row's entries. Row numbers must ascend. `stored` replaces the encoded row.
     pub(crate) fn add(
         &mut self,
         row: &[Datum],
+        mut stored: Option<Bytes>,
         number: u64,
         version: &NodeVersion,
     ) -> SqlResult<()> {
@@ -52,7 +54,13 @@ impl Inserter {
         for (at, (index, (key, prefix_len))) in table.indexes.iter().zip(&mut self.keys).enumerate()
         {
             if table.holds_rows(index) || index.stores_include {
-                let mut entry = store::entry(table, index, row)?;
+                let mut entry = match stored.take_if(|_| table.holds_rows(index)) {
+                    Some(value) => {
+                        let key = store::entry_key(table, index, row)?;
+                        store::Entry { key, value, exclusive: is_checked(table, index) }
+                    }
+                    None => store::entry(table, index, row)?,
+                };
                 for (key, value) in store::side_entries((table, index), row, &mut entry, version)? {
                     self.writer.push(table.indexes.len() + at, (&key, Some(&value)), number)?;
                 }

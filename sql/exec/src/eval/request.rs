@@ -162,6 +162,7 @@ impl Run<'_> {
             ExecutorRequest::Sequence(_)
                 | ExecutorRequest::Setting(_)
                 | ExecutorRequest::Written(_)
+                | ExecutorRequest::Message(_)
                 | ExecutorRequest::Transaction { if_assigned: false, .. }
         ) {
             self.txn.require_gateway(txn::api::Decline::Session).or_sql()?;
@@ -180,6 +181,9 @@ impl Run<'_> {
             }
             ExecutorRequest::LargeObject(request) => {
                 self.ctx.routines.large_object(self.txn, *request).await
+            }
+            ExecutorRequest::Message(message) => {
+                self.ctx.routines.emit_message(self.txn, *message).await
             }
             ExecutorRequest::Advisory(request) => self.ctx.locks.ask(self.txn, request).await,
             ExecutorRequest::Monitor(request) => self.ctx.eval.session.monitor(*request).await,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::node::Insert;
+use sql_rows::notes::{self, Stamp};
 use sql_rows::row::{self, Row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -28,10 +29,17 @@ pub(super) async fn load_batch(
         run.step().await.map_err(failed)?;
         run.generate(table, row, rules).await.map_err(failed)?;
         run.check(table, row, rules).await.map_err(failed)?;
+        let mut stamped = None;
+        if notes::is_recorded(run.txn, table) {
+            let stored = row::encode_row(table, row).map_err(failed)?;
+            stamped = Some(Stamp::of_insert(run.txn).append_to(stored).map_err(failed)?);
+        }
         match &mut load.phase {
-            Phase::Ingesting(writer) => writer.add(row, load.rows).map_err(failed)?,
+            Phase::Ingesting(writer) => {
+                writer.add_stored(row, stamped.as_deref(), load.rows).map_err(failed)?
+            }
             Phase::Inserting(inserter) => {
-                inserter.add(row, load.rows, run.txn.version()).map_err(failed)?
+                inserter.add(row, stamped, load.rows, run.txn.version()).map_err(failed)?
             }
             Phase::Undecided | Phase::Intents => {}
         }

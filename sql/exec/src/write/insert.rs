@@ -4,7 +4,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{Leaf, Leaves, OnConflict, PolicyStage, WriteRules};
-use sql_rows::{Row, row};
+use sql_rows::{Row, notes, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::global_key::{self, Taken};
@@ -130,6 +130,9 @@ impl Run<'_> {
                 entry.value =
                     Box::pin(self.store_large((table, index), (&claimed.key, entry.value), None))
                         .await?;
+            }
+            if notes::is_recorded(self.txn, table) && index.id == table.primary_id() {
+                entry.value = self.record_insert(entry.value)?;
             }
             self.write_copy((table, index), None, &row)?;
             self.shared.pending.set(claimed.key, Some(entry.value))?;

@@ -24,6 +24,9 @@
 //! - WRITE-10. Every path that writes a row fires or queues its triggers ([`trigger`]).
 //! - WRITE-11. Every path that writes a row records its key in the table's change logs
 //!   ([`ingest`]).
+//! - WRITE-12. In a database with a replication slot, every path that writes a row records the
+//!   change ([`record`]). The bulk deletions are exempt, because they begin their transaction
+//!   (NOTES-3).
 
 mod ahead;
 mod constraint;
@@ -39,6 +42,7 @@ mod modify;
 mod old_versions;
 mod policy;
 mod prefetch;
+mod record;
 mod row_versions;
 mod search_entries;
 mod trigger;
@@ -114,10 +118,16 @@ impl WriteResult {
         if timing != Timing::AfterTriggers {
             prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         }
+        if run.txn.last_change() > 0 && run.txn.has_sent_writes() {
+            Box::pin(run.prefetch_own_rows(node, &rows)).await.map_err(|error| (0, error))?;
+        }
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
             let written = self.write(node, row, run).await;
             written.map_err(|error| (number, run.shared.pending.first_violation(error)))?;
+        }
+        if run.shared.recorder.is_some() {
+            run.write_notes().map_err(|error| (0, error))?;
         }
         run.lock_rekeyed().await.map_err(|error| (0, error))?;
         run.shared.pending.forget();

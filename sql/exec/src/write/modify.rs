@@ -5,7 +5,7 @@ use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Leaf, Leaves, PolicyStage, WriteRules};
 use sql_rows::large::Loader;
-use sql_rows::{Row, row};
+use sql_rows::{Row, notes, row};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;
@@ -95,6 +95,9 @@ impl Run<'_> {
             self.shared.rekeyed.push(row_key(table, row)?);
         }
         log_change(self, table, row)?;
+        if notes::is_recorded(self.txn, table) {
+            Box::pin(self.record_delete(table, row)).await?;
+        }
         self.ctx.changes.count(table.id, 1, -1);
         let forgets =
             table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
@@ -239,7 +242,7 @@ impl Run<'_> {
             Box::pin(global_key::lock(&claims, IfTaken::Fail, self)).await?;
             Box::pin(global_key::check(&claims, table, new, self)).await?;
         }
-        let mut successor = Successor::default();
+        let (mut successor, mut unrecorded) = (Successor::default(), None);
         for (position, index) in table.maintained().enumerate() {
             let standing = match position < table.indexes.len() {
                 true => EntryState::Entered,
@@ -285,6 +288,7 @@ impl Run<'_> {
                     }
                     self.shared.pending.contest(after.key.clone(), error)?;
                     self.ctx.changes.note_contested();
+                    self.record_contest(table);
                 } else if position == 0 {
                     moves::record_reuse(&after.key, false, self)?;
                 }
@@ -309,7 +313,15 @@ impl Run<'_> {
             }
             self.write_copy((table, index), None, new)?;
             let value = xmin::append(self.txn, (table, index), value)?;
+            if position == 0 && notes::is_recorded(self.txn, table) {
+                // The row's place depends on whether it contests a key of a later index.
+                unrecorded = Some(Box::new((after.key, value)));
+                continue;
+            }
             self.shared.pending.set(after.key, Some(value))?;
+        }
+        if let Some(entry) = unrecorded {
+            Box::pin(self.record_update(table, (old, new), *entry)).await?;
         }
         log_change(self, table, old)?;
         log_change(self, table, new)?;

@@ -262,7 +262,8 @@ impl Binder<'_> {
             if given.args.iter().any(has_names) {
                 self.resolver.look_up(CatalogPreload::Objects);
             }
-            self.access.writes |= LargeObjectRequest::is_written_by(&function.name);
+            self.access.writes |= LargeObjectRequest::is_written_by(&function.name)
+                || function.name == sql_catalog::function::LogicalMessage::FUNCTION;
         }
         let mut args = given.args;
         let own = function.args.len();

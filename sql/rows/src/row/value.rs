@@ -8,7 +8,7 @@ pub(super) mod large;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use sql_catalog::descriptor::layout::XMIN;
+use sql_catalog::descriptor::layout::{STAMP, XMIN};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{
@@ -121,7 +121,7 @@ pub fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<B
 }
 
 /// Returns a stored row with these values under these stored IDs. Its other columns keep their
-/// bytes, and its `xmin` stays the same.
+/// bytes, and its `xmin` stays the same. It loses its stamp, which would make it look like a change.
 pub fn with_columns(row: &[u8], columns: &[ColumnId], values: &[Datum]) -> SqlResult<Bytes> {
     let xmin = decode_columns(row, &[XMIN])?.pop().flatten();
     let (mut out, mut rest) = (BytesMut::with_capacity(row.len() + 32), &row[1..]);
@@ -133,7 +133,7 @@ pub fn with_columns(row: &[u8], columns: &[ColumnId], values: &[Datum]) -> SqlRe
             Some(after) => rest = after,
             None => drop(get_datum(&mut rest, MAX_DEPTH)?),
         }
-        if columns.iter().chain([&XMIN]).all(|column| u64::from(column.0) != id) {
+        if columns.iter().chain([&XMIN, &STAMP]).all(|column| u64::from(column.0) != id) {
             out.put_slice(&start[..start.len() - rest.len()]);
         }
     }

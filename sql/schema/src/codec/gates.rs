@@ -49,6 +49,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| types_in(table).any(has_newer_domain),
     },
     GatedVersion {
+        byte: 23,
+        gate: Gate::ChangeOrder,
+        is_needed: |table| table.relation().is_some_and(|it| it.layout.is_recorded),
+    },
+    GatedVersion {
         byte: 22,
         gate: Gate::LogicalReplication,
         is_needed: super::publication::is_used,

@@ -27,6 +27,9 @@ pub(super) struct StoredLayout {
     #[prost(uint32, repeated, tag = "8")]
     change_logs: Vec<u32>,
     /// Since version 23.
+    #[prost(bool, tag = "83")]
+    is_recorded: bool,
+    /// Since version 23.
     #[prost(uint32, optional, tag = "9")]
     next_hidden: Option<u32>,
 }
@@ -81,6 +84,7 @@ pub(super) fn encode_layout(layout: &Layout) -> Option<StoredLayout> {
         moved,
         moved_to,
         is_widened: layout.is_widened,
+        is_recorded: layout.is_recorded,
         filled: None,
         next_hidden: layout.next_hidden.map(u32::from),
         transition,
@@ -111,8 +115,16 @@ fn encode_transition(transition: Transition) -> StoredTransition {
 }
 
 pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
-    let StoredLayout { moved, moved_to, is_widened, filled, transition, change_logs, next_hidden } =
-        stored.unwrap_or_default();
+    let StoredLayout {
+        moved,
+        moved_to,
+        is_widened,
+        filled,
+        transition,
+        change_logs,
+        is_recorded,
+        next_hidden,
+    } = stored.unwrap_or_default();
     if moved.len() != moved_to.len() {
         return Err(corrupted("an incomplete column mapping"));
     }
@@ -126,7 +138,7 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
     let transition = transition.or(earlier).map(decode_transition).transpose()?.map(Box::new);
     let change_logs = change_logs.into_iter().map(IndexId).collect();
     let next_hidden = next_hidden.map(column_id).transpose()?.map(|id| id.0);
-    Ok(Layout { moved, is_widened, transition, change_logs, next_hidden })
+    Ok(Layout { moved, is_widened, transition, change_logs, is_recorded, next_hidden })
 }
 
 fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {

@@ -16,6 +16,7 @@ mod rows;
 
 mod owner;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
@@ -39,6 +40,13 @@ pub async fn list(db: &Db) -> SqlResult<Vec<Slot>> {
     let mut slots = read_all(db).await.or_sql()?;
     slots.retain(|slot| !slot.has_ended());
     Ok(slots)
+}
+
+/// Returns the databases that have a slot which can be read.
+pub(crate) async fn databases(txn: &mut Txn) -> Result<BTreeSet<DatabaseId>, TxnError> {
+    let slots = rows::all(txn).await?.into_iter();
+    let readable = slots.filter(|slot| !slot.has_ended() && slot.loss.is_none());
+    Ok(readable.map(|slot| slot.database).collect())
 }
 
 /// Removes the slots of a database that is being dropped, and so has no sessions.

@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
-use sql_rows::OrSql;
+use sql_rows::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::{Gate, NodeVersion};
@@ -124,6 +124,11 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
+        self.catch_up_with_name(txn, schema, name).await?;
+        find_name(txn, self.database, schema, name).await
+    }
+
+    async fn catch_up_with_name(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<()> {
         if self.has_old_snapshot(txn) {
             let seen = self.peek_name(txn, schema, name).await?;
             let is_own = seen.is_some_and(|object| self.changing.contains(&object.table));
@@ -131,19 +136,42 @@ impl TxnCatalog {
                 txn.try_catch_up().await.or_sql()?;
             }
         }
-        find_name(txn, self.database, schema, name).await
+        Ok(())
     }
 
     /// Returns whether a new object's name is taken. READ COMMITTED locks a free name, so that a
     /// second creator waits instead of failing at commit.
     #[txn::boxed]
     pub async fn is_taken(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<bool> {
+        self.lock_free_name(txn, schema, name).await?;
+        Ok(self.object(txn, schema, name).await?.is_some())
+    }
+
+    /// Like [`TxnCatalog::is_taken`], for a table. The same request finds out whether the table must
+    /// record its changes (`recording`), which is the second result.
+    #[txn::boxed]
+    pub async fn look_up_new_table(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<(bool, bool)> {
+        self.lock_free_name(txn, schema, name).await?;
+        self.catch_up_with_name(txn, schema, name).await?;
+        let wanted = [keys::name(self.database, schema, name), keys::recording(self.database)];
+        let found = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
+        // The commit depends only on the name, so a new slot aborts no schema change.
+        txn.track_read((wanted[0].clone(), row::after(&wanted[0])));
+        Ok((found[0].is_some(), found[1].is_some() || txn.last_change() > 0))
+    }
+
+    async fn lock_free_name(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<()> {
         if txn.isolation() == Isolation::ReadCommitted
             && self.peek_name(txn, schema, name).await?.is_none()
         {
             txn.get_for_update(keys::name(self.database, schema, name)).await.or_sql()?;
         }
-        Ok(self.object(txn, schema, name).await?.is_some())
+        Ok(())
     }
 
     async fn peek_name(

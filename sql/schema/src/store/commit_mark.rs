@@ -15,6 +15,8 @@
 //! - COMMIT-MARK-4. If a written table leaves a publication, the mark keeps the descriptors by
 //!   which its writes were published. A reader could not tell later writes from those, so they fail
 //!   the commit.
+//! - COMMIT-MARK-5. A transaction that records its changes describes the same steps in
+//!   `schema_notes`, with their order. If those have all its steps, the reader ignores the mark.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -142,6 +144,11 @@ pub fn before_unpublishing(mark: &[u8]) -> SqlResult<Vec<Descriptor>> {
     codec::decode::<Mark>(mark)?.descriptors()
 }
 
+/// Returns whether the transaction's notes describe all that the mark does (COMMIT-MARK-5).
+pub fn is_recorded(mark: &[u8]) -> SqlResult<bool> {
+    Ok(codec::decode::<Mark>(mark)?.is_recorded)
+}
+
 /// What a statement does to a table's rows as a whole.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
@@ -174,6 +181,9 @@ struct Mark {
     /// The number of statements that had written the table by then.
     #[prost(uint64, tag = "6")]
     writes: u64,
+    /// See [`is_recorded`]. Written only once `Gate::ChangeOrder` is active.
+    #[prost(bool, tag = "7")]
+    is_recorded: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -192,7 +202,9 @@ impl Mark {
         txn.resume(pin);
         let stored = stored.or_sql()?.map(|bytes| codec::decode::<Mark>(&bytes)).transpose()?;
         let own = stored.filter(|mark| mark.writer == *txn.id());
-        Ok(own.unwrap_or_else(|| Mark { writer: txn.id().clone(), ..Mark::default() }))
+        // A transaction that records one step records all later ones too (NOTES-2).
+        let is_recorded = txn.last_change() > 0;
+        Ok(own.unwrap_or_else(|| Mark { writer: txn.id().clone(), is_recorded, ..Mark::default() }))
     }
 
     fn descriptors(&self) -> SqlResult<Vec<Descriptor>> {
@@ -256,7 +268,7 @@ pub(super) async fn unpublish(
     writes: u64,
 ) -> SqlResult<()> {
     let unpublished = descriptors.iter().map(codec::encode_table).collect();
-    let mark = Mark { unpublished, writes, ..Mark::own(txn, table).await? };
+    let mark = Mark { unpublished, writes, is_recorded: false, ..Mark::own(txn, table).await? };
     txn.put(key(table), codec::encode(&mark)).or_sql()
 }
 

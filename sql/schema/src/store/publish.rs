@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{Descriptor, Persistence, RelationKind, TableDescriptor, TableId};
-use sql_rows::{OrSql, row};
+use sql_rows::{OrSql, notes, row};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
 use txn::db::Txn;
 use txn::version::Gate;
 
 use super::commit_mark::{self, Step};
+use super::schema_notes::SchemaNote;
 use super::{SchemaLocks, TxnCatalog};
 use crate::level::Level;
 use crate::schema_lock::SchemaLockGuard;
@@ -27,6 +28,17 @@ pub struct Staged {
     pub(super) marked: BTreeSet<TableId>,
     /// The tables whose locality the transaction may have changed.
     rehomed: BTreeSet<TableId>,
+}
+
+/// Returns a descriptor that records its changes or not, if it is that of a table which can.
+pub(crate) fn with_recording(descriptor: &Descriptor, is_recorded: bool) -> Descriptor {
+    let mut descriptor = descriptor.clone();
+    if descriptor.relation().is_some_and(|it| it.layout.is_recorded != is_recorded)
+        && let Some(table) = descriptor.relation_mut()
+    {
+        table.layout.is_recorded = is_recorded && table.is_recordable();
+    }
+    descriptor
 }
 
 impl TxnCatalog {
@@ -101,6 +113,13 @@ impl TxnCatalog {
         step: Step,
     ) -> SqlResult<()> {
         self.statistics.count_write(table.id);
+        if notes::is_recorded(txn, table) {
+            // The number makes the transaction keep the descriptor that the step replaces.
+            txn.next_change();
+            if matches!(step, Step::RewriteInPlace) {
+                SchemaNote::Rewritten(table.id).put(txn, self.database)?;
+            }
+        }
         if !self.needs_commit_mark(txn, table) {
             return Ok(());
         }

@@ -1,15 +1,16 @@
 //! The SQL functions that create, read, move and drop slots.
 
-use sql_catalog::function::{PendingRows, SetRows, SlotCall, SlotFunction};
-use sql_replication::{
-    Decoder, Event, Lsn, MessageKind, Options, Plugin, Position, Request, Until,
-};
+use sql_catalog::function::{LogicalMessage, PendingRows, SetRows, SlotCall, SlotFunction};
+use sql_replication::{Decoder, Event, Lsn, Options, Plugin, Position, Request, Until};
+use sql_rows::OrSql;
+use sql_rows::notes::MessageNote;
 use sql_schema::slots::Slot;
 use sql_statement::context::SessionContext;
-use sql_statement::context::slots::{SlotCaller, SlotFunctions};
+use sql_statement::context::slots::{SlotCaller, SlotFunctions, wants_messages};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, TextFormat};
+use txn::db::TxnOptions;
 
 use super::holdings::{self, Held, SessionSlots, check_right, limits, position_of, stored};
 use super::syntax::{self, OptionList};
@@ -19,6 +20,10 @@ impl SlotFunctions for SessionSlots {
         Box::pin(async move {
             if call.function == SlotFunction::CurrentLsn {
                 return Ok(one_row(vec![Datum::lsn(Lsn::current(caller.session.engine).await?.0)]));
+            }
+            if call.function == SlotFunction::Emit {
+                let lsn = emit(self, caller.session, LogicalMessage::of(&call.args)?).await?;
+                return Ok(one_row(vec![Datum::lsn(lsn.0)]));
             }
             let Some(Datum::Text(name)) = call.args.first() else {
                 let text = "slot name must not be null";
@@ -33,6 +38,7 @@ impl SlotFunctions for SessionSlots {
 fn name_of(function: SlotFunction) -> &'static str {
     match function {
         SlotFunction::CurrentLsn => "pg_current_wal_lsn",
+        SlotFunction::Emit => LogicalMessage::FUNCTION,
         SlotFunction::Create => "pg_create_logical_replication_slot",
         SlotFunction::Drop => "pg_drop_replication_slot",
         SlotFunction::Advance => "pg_replication_slot_advance",
@@ -47,6 +53,27 @@ fn name_of(function: SlotFunction) -> &'static str {
 
 fn one_row(row: Vec<Datum>) -> SetRows {
     Box::new(std::iter::once(Ok(row)))
+}
+
+/// Commits a logical message by itself, and returns its position.
+async fn emit(
+    slots: &SessionSlots,
+    cx: &SessionContext<'_>,
+    message: LogicalMessage,
+) -> SqlResult<Lsn> {
+    let engine = cx.engine;
+    if !wants_messages(engine).await? {
+        return Ok(Lsn::boundary_of(engine.env.clock.now()));
+    }
+    // A retry of the statement would send the message twice (SESSION-REPLICATION-2).
+    slots.note_change();
+    let mut txn = engine.db.begin(TxnOptions::default());
+    MessageNote::put(&mut txn, engine.database, message, false)?;
+    // The message must follow the commits that the session has seen, and precede its next one.
+    txn.commit_after(engine.env.clock.now());
+    let ts = txn.commit().await.or_sql()?;
+    engine.env.clock.reach(ts).await;
+    Ok(Lsn::anchor_of(ts))
 }
 
 async fn run(
@@ -216,7 +243,7 @@ async fn read(
                 error.hint("Pass upto_nchanges, raise work_mem, or use a replication connection.")
             })?;
             rows.push(row);
-            if message.kind == MessageKind::Commit && (1..=rows.len()).contains(&wanted.count) {
+            if message.kind.is_last() && (1..=rows.len()).contains(&wanted.count) {
                 return Ok((rows, message.lsn));
             }
         }

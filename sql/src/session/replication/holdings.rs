@@ -6,12 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sql_auth::audit::AuditEvent;
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_replication::{Decoder, Lsn, Plugin, Position, Request};
+use sql_schema::recording;
 use sql_schema::slots::{self, Limits, NewSlot, OwnedSlot, Slot};
 use sql_schema::store::roles_now;
 use sql_statement::context::SessionContext;
 use sql_statement::context::authority::denied;
+use sql_statement::context::monitoring::users_of_any;
 use sql_statement::engine::SqlEngine;
 use sql_system::settings::cluster::{MAX_SLOTS, SLOT_RETENTION};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -26,6 +29,8 @@ pub(super) const DEFAULT_LIMITS: Limits =
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The interval between attempts to take such a slot.
 const AGAIN: Duration = Duration::from_millis(100);
+/// How long a database's first slot waits for the transactions that have begun to write.
+const WRITERS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A slot that the session owns. Dropping the last reference releases it, or removes a temporary one.
 pub(super) type Held = Arc<tokio::sync::Mutex<OwnedSlot>>;
@@ -71,6 +76,24 @@ pub(super) async fn check_right(engine: &SqlEngine, role: u32, to: &str) -> SqlR
         true => Ok(()),
         false => Err(denied(format!("must be superuser or replication role to {to}"))),
     }
+}
+
+/// Waits for the transactions that wrote to some tables before those recorded their changes. One that
+/// outlasts the wait sends the net changes of its earlier statements (RECORDING-2).
+async fn await_writers(cx: &SessionContext<'_>, tables: &[TableId]) -> SqlResult<()> {
+    if tables.is_empty() {
+        return Ok(());
+    }
+    let clock = &cx.engine.env.clock;
+    let until = clock.monotonic() + WRITERS_PATIENCE;
+    let writers = || users_of_any(cx.engine.clone(), tables.to_vec(), true, cx.connection_id);
+    let mut awaited = writers().await;
+    while !awaited.is_empty() && clock.monotonic() < until {
+        cx.interrupt.wait(AGAIN).await?;
+        let remaining = writers().await;
+        awaited.retain(|writer| remaining.contains(writer));
+    }
+    Ok(())
 }
 
 /// Gives up a slot. A temporary slot stays with its session.
@@ -160,11 +183,15 @@ impl SessionSlots {
             let text = error.to_string();
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
         }
+        let plugin = Plugin::named(plugin)?.name().to_owned();
+        slots::check_name(name)?;
+        let tables = recording::start(&engine.leases, engine.database).await?;
+        await_writers(cx, &tables).await?;
         let new = NewSlot {
             name: name.to_owned(),
             database: engine.database,
             presence: engine.presence.clone(),
-            plugin: Plugin::named(plugin)?.name().to_owned(),
+            plugin,
             is_temporary,
             position: stored(Position::new(Lsn::current(engine).await?)),
         };

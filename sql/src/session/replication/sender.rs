@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql_monitoring::activity::SenderInfo;
-use sql_replication::{Decoder, Event, Lsn, MessageKind, Position, Request};
+use sql_replication::{Decoder, Event, Lsn, Position, Request};
 use sql_statement::engine::{EPOCH_MS, SqlEngine};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -224,7 +224,7 @@ impl Sender {
         let (time, mut out) = (self.engine.now(), Vec::with_capacity(messages.len()));
         for message in messages {
             self.last_data = message.lsn;
-            if message.kind == MessageKind::Commit {
+            if message.kind.is_last() {
                 self.sent = self.sent.max(message.lsn);
             }
             out.push(StreamMessage::Data { lsn: message.wire_lsn().0, time, data: message.data });

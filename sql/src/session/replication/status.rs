@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use sql_replication::Lsn;
-use sql_schema::slots;
 use sql_schema::survey::Work;
+use sql_schema::{recording, slots};
 use sql_statement::engine::SqlEngine;
 use sql_system::settings::cluster::{MAX_SLOTS, SLOT_RETENTION};
 
@@ -49,7 +49,7 @@ pub(in crate::session) fn show_defaults(engine: &SqlEngine) {
     SLOT_RETENTION.show_default(engine.db.settings(), DEFAULT_LIMITS.retention.as_millis());
 }
 
-/// Sweeps the slots, if the node's latest survey has found any.
+/// Sweeps the slots and their databases' notes, if the node's latest survey has found any.
 pub(in crate::session) async fn patrol(engine: &SqlEngine) {
     if !engine.leases.survey().may_have(Work::Slots) {
         return engine.monitor.set_slots(Vec::new());
@@ -60,4 +60,17 @@ pub(in crate::session) async fn patrol(engine: &SqlEngine) {
     if let Ok(found) = slots::sweep(&engine.db, retention).await {
         engine.monitor.set_slots(found);
     }
+    let turns = recording::take_turns(&engine.db).await.unwrap_or_default();
+    if turns.is_empty() {
+        return;
+    }
+    let leases = engine.leases.clone();
+    let upkeep = async move {
+        for turn in turns {
+            if let Err(error) = turn.run(&leases).await {
+                tracing::debug!(%error, "the upkeep of change recording failed");
+            }
+        }
+    };
+    engine.env.tasks.spawn("change recording", Box::pin(upkeep));
 }

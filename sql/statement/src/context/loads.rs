@@ -26,9 +26,10 @@ use sql_exec::bulk::{self, BulkWriter, Inserter, Load, Phase, Stager};
 use sql_exec::store;
 use sql_plan::{Effects, Node, Plan};
 use sql_rows::pages::{Pages, snapshot};
-use sql_rows::{OrSql, Row, row};
+use sql_rows::{OrSql, Row, notes, row};
 use sql_schema::staging::Staging;
 use sql_schema::store::commit_mark::Step;
+use sql_schema::store::schema_notes::SchemaNote;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
@@ -338,6 +339,9 @@ async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> S
     let mut table = (*old).clone();
     catalog.mark_commit(txn, &old, Step::Load).await?;
     catalog.publish(txn, &mut table, staging).await?;
+    if notes::is_recorded(txn, &table) {
+        SchemaNote::Loaded(id, table.primary_id()).put(txn, table.database)?;
+    }
     catalog.update(txn, &old, table)?;
     staging.set_pending(txn, false)?;
     Ok(true)

@@ -64,12 +64,23 @@ pub fn users_of(
     only_writers: bool,
     own_pid: i32,
 ) -> BoxFuture<'static, Vec<(i32, Option<i64>)>> {
+    users_of_any(engine, vec![table], only_writers, own_pid)
+}
+
+/// Like [`users_of`], for tables in ascending order.
+pub fn users_of_any(
+    engine: Arc<SqlEngine>,
+    tables: Vec<TableId>,
+    only_writers: bool,
+    own_pid: i32,
+) -> BoxFuture<'static, Vec<(i32, Option<i64>)>> {
     Box::pin(async move {
         let request = Request { sessions: true, locks: true, ..Request::default() };
         let snapshot = engine.monitor.gather(request).await;
         let held = snapshot.locks.iter().filter(|lock| {
             let is_read = lock.mode == "AccessShareLock";
-            let is_of_table = lock.kind == "relation" && lock.table == table.0;
+            let is_of_table =
+                lock.kind == "relation" && tables.binary_search(&TableId(lock.table)).is_ok();
             lock.granted && is_of_table && !(only_writers && is_read)
         });
         let holders: Vec<i32> = held.map(|lock| lock.pid).filter(|pid| *pid != own_pid).collect();

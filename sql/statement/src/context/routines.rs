@@ -308,6 +308,15 @@ impl Routines for StatementRoutines<'_> {
         })
     }
 
+    fn emit_message<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        message: sql_catalog::function::LogicalMessage,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        let is_read_only = self.outer.modes.read_only;
+        Box::pin(super::slots::emit_message(self.session.engine, txn, message, is_read_only))
+    }
+
     fn note_sent_rows(&self) {
         self.may_restart.store(false, Ordering::Relaxed);
     }

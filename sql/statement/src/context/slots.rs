@@ -1,10 +1,19 @@
-//! The interface through which statements call the functions for replication slots.
+//! The interface through which statements call the functions for replication slots, and the logical
+//! messages of a transaction.
 
-use sql_catalog::function::{PendingRows, SlotCall};
+use sql_catalog::function::{LogicalMessage, PendingRows, SlotCall};
+use sql_rows::OrSql;
+use sql_rows::notes::MessageNote;
+use sql_schema::recording;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
+use sql_values::types::Datum;
 use txn::Timestamp;
+use txn::db::Txn;
+use txn::version::Gate;
 
 use super::SessionContext;
+use crate::engine::SqlEngine;
 
 /// The statement that calls such a function.
 #[derive(Clone, Copy)]
@@ -23,4 +32,34 @@ pub struct SlotCaller<'a> {
 pub trait SlotFunctions: Send + Sync {
     /// Checks the caller's right, and returns the function's rows. A scalar is one row.
     fn call<'f>(&'f self, caller: SlotCaller<'f>, call: SlotCall) -> PendingRows<'f>;
+}
+
+/// Returns whether a slot may read a logical message. Fails with 55000 during an upgrade.
+#[txn::boxed]
+pub async fn wants_messages(engine: &SqlEngine) -> SqlResult<bool> {
+    if let Err(closed) = engine.env.version.require(Gate::ChangeOrder) {
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, closed.to_string()));
+    }
+    recording::is_wanted(&engine.db, engine.database).await
+}
+
+/// Adds a message to a transaction. Returns a position that is not above the message's own, which
+/// only the commit determines.
+pub(super) async fn emit_message(
+    engine: &SqlEngine,
+    txn: &mut Txn,
+    message: LogicalMessage,
+    is_read_only: bool,
+) -> SqlResult<Datum> {
+    if is_read_only {
+        let name = LogicalMessage::FUNCTION;
+        let text = format!("cannot execute {name}() in a read-only transaction");
+        return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text));
+    }
+    if txn.last_change() > 0 || wants_messages(engine).await? {
+        MessageNote::put(txn, engine.database, message, true)?;
+        txn.make_room().await.or_sql()?;
+    }
+    let ts = txn.read_ts();
+    Ok(Datum::lsn(ts.raw() - ts.counter()))
 }

@@ -16,7 +16,7 @@ use kv::mutant::Mutant;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use super::{BatchContext, Command};
-use crate::api::{ErrorKind, HeldLock, LOCK_LOST, LockStrength, Put, Response};
+use crate::api::{ABOUT_DELETIONS, ErrorKind, HeldLock, LOCK_LOST, LockStrength, Put, Response};
 use crate::mvcc::{self, Intent, intent};
 use crate::server::evaluation::{
     Conflict, Evaluation, Mode, NewVersion, Stop, error, refresh_failed,
@@ -37,7 +37,8 @@ impl Put {
     /// deletions (DISK-RESERVE-1 and DISK-RESERVE-2).
     fn fits_disk(&self, shortage: Option<DiskShortage>) -> Result<(), Stop> {
         let Some(DiskShortage { node, room }) = shortage else { return Ok(()) };
-        let makes_room = self.value.is_none() && room == DiskStatus::Short;
+        let deletes = self.value.as_ref().is_none_or(|it| it.first() == Some(&ABOUT_DELETIONS));
+        let makes_room = deletes && room == DiskStatus::Short;
         if makes_room || self.key.first() == Some(&SYSTEM_PREFIX) {
             return Ok(());
         }

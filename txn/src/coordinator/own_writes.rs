@@ -1,0 +1,74 @@
+//! What a caller needs to record the history of its own writes: a counter, and the values that its
+//! next writes will replace.
+
+use std::ops::{Bound, Range};
+
+use bytes::Bytes;
+
+use super::Txn;
+use super::error::TxnError;
+use super::row_lock::RowLock;
+
+impl Txn {
+    /// Returns the last result of [`Txn::next_change`], or zero.
+    #[inline]
+    pub fn last_change(&self) -> u64 {
+        self.buffer.last_change
+    }
+
+    /// Returns a number above all earlier ones. It travels with a loan, and no rollback lowers it.
+    pub fn next_change(&mut self) -> u64 {
+        self.buffer.last_change += 1;
+        self.buffer.last_change
+    }
+
+    /// True if some writes have left the buffer, so that [`Txn::own_writes`] may need a request.
+    pub fn has_sent_writes(&self) -> bool {
+        // A statement that is pinned before the first write sees none of them.
+        self.flushed && self.statement.pinned != Some(0)
+    }
+
+    /// Returns false if the transaction has certainly written no key of a non-empty span.
+    pub fn may_have_written(&self, span: &Range<Bytes>) -> bool {
+        self.buffer.first_key_in(&span.start, &span.end, u32::MAX).is_some()
+            || self.may_have_sent(&span.start, Bound::Excluded(&span.end))
+    }
+
+    fn may_have_sent(&self, first: &Bytes, last: Bound<&Bytes>) -> bool {
+        // Only the gateway knows where the intents are (TXN-7).
+        self.flushed
+            && (self.is_borrowed()
+                || self.sent_spans.end_before(last).is_some_and(|end| end > first))
+    }
+
+    /// Returns the result of [`Txn::own_writes`] for a key, unless that needs a request.
+    pub fn known_own_write(&self, key: &Bytes) -> Option<Option<Bytes>> {
+        match self.buffer.get_sealed(key, self.statement.pinned.unwrap_or(u32::MAX)) {
+            Some(buffered) => Some(buffered.clone()),
+            None if self.has_sent_writes() && self.may_have_sent(key, Bound::Included(key)) => None,
+            None => Some(None),
+        }
+    }
+
+    /// Returns the value of each key if the transaction itself has written that, before any
+    /// [`Txn::pin`]. Adds nothing to the read set.
+    #[kv::boxed]
+    pub async fn own_writes(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, TxnError> {
+        let known: Vec<_> = keys.iter().map(|key| self.known_own_write(key)).collect();
+        let unknown = keys.iter().zip(&known).filter(|(_, value)| value.is_none());
+        let asked: Vec<Bytes> = unknown.map(|(key, _)| key.clone()).collect();
+        let mut found = Vec::new();
+        if !asked.is_empty() {
+            self.ensure_open()?;
+            self.set_visible_sequence(self.statement.pinned);
+            self.select_snapshot();
+            let read = self.read_keys(&asked, None, Some(RowLock::UPDATE)).await;
+            let read = self.settle(read)?;
+            let is_own = |key: &Bytes| read.own.binary_search_by(|(own, _)| own.cmp(key)).is_ok();
+            let values = asked.iter().zip(&read.values);
+            found.extend(values.map(|(key, value)| value.clone().filter(|_| is_own(key))));
+        }
+        let mut found = found.into_iter();
+        Ok(known.into_iter().map(|value| value.or_else(|| found.next()).flatten()).collect())
+    }
+}
