@@ -56,6 +56,9 @@ enum Command {
     /// Run random migration histories on Meridian and PostgreSQL. Exits with 0 when rows and dumps
     /// are equal and the dumps restore.
     Migrations(command::migrations::Migrations),
+    /// Run random transactions on Meridian and PostgreSQL. Exits with 0 when their logical
+    /// replication streams are equal.
+    Streams(command::streams::Streams),
     /// Count the work per transaction and node in simulated clusters of several sizes.
     Scale(command::scale::Scale),
     /// Fuzz the wire protocol of a simulated node. Exits with 1 on a failure.
@@ -74,6 +77,7 @@ fn main() -> ExitCode {
         Command::Compare(compare) => command::compare::run(&compare).map(ExitStatus::from),
         Command::Concurrent(args) => command::concurrent::run(&args).map(ExitStatus::from),
         Command::Migrations(args) => command::migrations::run(&args).map(ExitStatus::from),
+        Command::Streams(args) => command::streams::run(&args).map(ExitStatus::from),
         Command::Scale(scale) => command::scale::run(&scale).map(|()| ExitStatus::Good),
         Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(ExitStatus::from),
     };

@@ -96,6 +96,10 @@ const LONG_TESTS: &[Task] = &[
         BUILD_BOTH,
         "cargo xtask with-server postgres \"$HARNESS\" compare --postgres URL",
     ]),
+    task("compare-streams", "Compare the change streams of random transactions with a temporary PostgreSQL 15", &[
+        BUILD_BOTH,
+        "cargo xtask with-server postgres \"$HARNESS\" streams --postgres CONNINFO",
+    ]),
     task("concurrent", "Compare concurrent sessions with a temporary PostgreSQL 15", &[
         BUILD_BOTH,
         "cargo xtask with-server postgres \"$HARNESS\" concurrent --postgres URL",

@@ -16,7 +16,11 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         "meridian" => Server::meridian_single(&directory)?,
         "demo" => Server::meridian_demo(&directory)?,
         // It only supplies results, so it need not be durable.
-        "postgres" => Server::postgres_of(&postgres_15_bin(), &directory, &["fsync=off"])?,
+        "postgres" => Server::postgres_of(
+            &postgres_15_bin(),
+            &directory,
+            &["fsync=off", "wal_level=logical"],
+        )?,
         _ => return Err(USAGE.into()),
     };
     // Meridian's default collation, which comparisons need on both servers.

@@ -11,7 +11,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.Properties;
 
 /**
- * Runs Debezium's engine and appends each row to a file as "table|id|amount".
+ * Runs Debezium's engine and appends each row to a file as "operation table|id|amount".
  *
  * <p>Arguments: the properties, the file, and a number of streamed rows. After that many, the
  * process halts between two rows of one commit, and appends "halted".
@@ -36,7 +36,8 @@ public final class Consume {
     try {
       JsonNode value = JSON.readTree(event.value());
       JsonNode source = value.get("source");
-      if (!value.get("op").asText().equals("r")) {
+      String operation = value.get("op").asText();
+      if (!operation.equals("r")) {
         long current = source.get("txId").asLong();
         if (--left < 0 && current == transaction) {
           write("halted");
@@ -44,8 +45,9 @@ public final class Consume {
         }
         transaction = current;
       }
-      JsonNode row = value.get("after");
-      write(source.get("table").asText() + "|" + row.get("id") + "|" + row.get("amount"));
+      JsonNode row = value.get(operation.equals("d") ? "before" : "after");
+      String table = source.get("table").asText();
+      write(operation + " " + table + "|" + row.get("id") + "|" + row.get("amount"));
     } catch (IOException error) {
       throw new UncheckedIOException(error);
     }

@@ -14,6 +14,7 @@ pub(crate) mod scale;
 pub(crate) mod scripts;
 pub(crate) mod shapes;
 pub(crate) mod sim;
+pub(crate) mod streams;
 mod watchdog;
 
 use std::path::Path;

@@ -34,6 +34,7 @@ mod plans;
 pub mod prepared;
 mod rules;
 mod session;
+pub mod streams;
 mod tree;
 mod verdict;
 mod writes;

@@ -160,6 +160,15 @@ impl Catalog {
         self.publications.as_ref().map_or(&[], Descriptor::publications)
     }
 
+    /// Returns the ID under which the catalog has its publications, if `other` lists publications too.
+    /// A transaction's own list may have been merged into one with another ID.
+    pub(crate) fn list_like(&self, other: &Descriptor) -> Option<TableId> {
+        let is_list =
+            |it: &Descriptor| matches!(it.definition(), Some(ObjectDefinition::Publications(_)));
+        is_list(other).then_some(())?;
+        self.descriptors.iter().find(|(_, own)| is_list(own)).map(|(id, _)| *id)
+    }
+
     pub(crate) fn has_publications_in(&self, id: TableId) -> bool {
         self.publications.as_ref().is_some_and(|descriptor| descriptor.id == id)
     }

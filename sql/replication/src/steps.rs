@@ -48,11 +48,11 @@ impl Steps {
     /// Adds a note. Those of one transaction must arrive in order.
     pub(crate) fn add(&mut self, place: Place, note: SchemaNote) {
         match note {
-            SchemaNote::Replaced(id, old) => {
-                if let Some(table) = old.as_ref().and_then(Descriptor::relation) {
-                    self.tables.entry(id).or_default().indexes.push(table.primary_id());
+            SchemaNote::Replaced(old) => {
+                if let Some(table) = old.relation() {
+                    self.tables.entry(old.id).or_default().indexes.push(table.primary_id());
                 }
-                self.backward.push((place, Step::Replace(id, old)));
+                self.backward.push((place, Step::Replace(old.id, Some(old))));
             }
             SchemaNote::Truncated(truncation, ids) => {
                 self.backward.push((place, Step::Truncate(truncation, ids)));
@@ -83,10 +83,11 @@ impl Steps {
             let forward = match step {
                 Step::Truncate(truncation, ids) => Step::Truncate(*truncation, ids.clone()),
                 Step::Replace(id, old) => {
-                    let new = catalog.stored(*id).cloned();
-                    let affected = catalog.replace(vec![(*id, old.clone())]);
+                    let id = old.as_ref().and_then(|old| catalog.list_like(old)).unwrap_or(*id);
+                    let new = catalog.stored(id).cloned();
+                    let affected = catalog.replace(vec![(id, old.clone())]);
                     followed.extend(affected.into_iter().filter(|id| catalog.follows(*id)));
-                    Step::Replace(*id, new)
+                    Step::Replace(id, new)
                 }
             };
             steps.push((*place, forward));

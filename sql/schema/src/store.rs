@@ -659,7 +659,7 @@ impl TxnCatalog {
             }
         }
         links::write(txn, old, Some(&table))?;
-        schema_notes::replaced(txn, table.place(), old)?;
+        schema_notes::replaced(txn, self.database, old)?;
         txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
         self.names.retain(|_, id| *id != table.id);
         self.enter(Used::of(table));
@@ -704,7 +704,7 @@ impl TxnCatalog {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
-        schema_notes::replaced(txn, self.place(table.id), Some(table))?;
+        schema_notes::replaced(txn, self.database, Some(table))?;
         self.statistics.drop_table(txn, table)?;
         if let Some(table) = table.relation() {
             crate::schedules::delete_ttl(txn, table)?;

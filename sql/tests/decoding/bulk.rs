@@ -48,7 +48,7 @@ async fn staged_rows_are_sent_only_if_they_are_published() {
 
 #[tokio::test(start_paused = true)]
 async fn a_load_follows_the_truncation_or_the_deletes_of_its_transaction() {
-    let mut world = World::new(&format!("{TABLE}\n{LOAD}")).await;
+    let mut world = World::unrecorded(&format!("{TABLE}\n{LOAD}")).await;
     let truncate = vec!["T t flags 0".to_owned()];
     let text = format!("begin; delete from t where id = 1; truncate t; {LOAD}; commit");
     assert_eq!(world.changes_of(&text).await, [truncate.clone(), inserts(1..=100)].concat());
@@ -61,7 +61,7 @@ async fn a_load_follows_the_truncation_or_the_deletes_of_its_transaction() {
 #[tokio::test(start_paused = true)]
 async fn a_table_may_be_created_loaded_and_changed_in_one_transaction() {
     let mut world =
-        World::new("create publication p for all tables; set ingest_threshold = 40").await;
+        World::unrecorded("create publication p for all tables; set ingest_threshold = 40").await;
     let text = format!(
         "begin; create table t (id int, u int); {LOAD}; alter table t add primary key (id); \
          delete from t where id > 90; commit"
@@ -82,7 +82,7 @@ async fn write_runs_and_range_tombstones_are_single_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn a_large_transaction_spills_and_keeps_its_messages() {
-    let mut world = World::new(
+    let mut world = World::unrecorded(
         "create table t (id int primary key, u int unique, a text, b text, c text, d text); create publication p for all tables
          insert into t select g, g, x, x, x, x from generate_series(1, 300) g, repeat('x', 15000) x",
     )

@@ -9,6 +9,7 @@ mod wire;
 mod bulk;
 mod carry;
 mod model;
+mod numbered;
 mod order;
 mod positions;
 mod recorded;

@@ -101,6 +101,9 @@ fn statement(rng: &TestRng, step: u64) -> String {
         9 => format!("delete from {t}"),
         10 => format!("truncate {t}"),
         11 | 12 => format!("update {t} set v = v + 1 where {column} > {x}"),
+        // A subscriber could not apply these in the order of their rows, unless its key is deferrable.
+        13 if (t, column) != ("c", "u") => format!("update {t} set {column} = {column} + 1"),
+        14 if (t, column) != ("c", "u") => format!("update {t} set {column} = 13 - {column}"),
         13..=17 => format!(
             "update {t} set {column} = -{column}; update {t} set {column} = ({x} - {column}) % 13 + 1"
         ),
@@ -118,8 +121,9 @@ fn statement(rng: &TestRng, step: u64) -> String {
     }
 }
 
-async fn check(seed: u64) {
-    let (rng, mut world) = (TestRng::new(seed), World::new(SETUP).await);
+async fn check(seed: u64, is_recorded: bool) {
+    let (rng, world) = (TestRng::new(seed), World::unrecorded(SETUP).await);
+    let mut world = if is_recorded { world.recording().await } else { world };
     let (mut subscriber, mut applied, mut commits) = (Subscriber::default(), Lsn(0), 0);
     let mut received: BTreeMap<Lsn, Message> = BTreeMap::new();
     // A second stream follows the commits as they happen, so its batches differ.
@@ -198,7 +202,8 @@ async fn check(seed: u64) {
 #[tokio::test(start_paused = true)]
 async fn the_stream_rebuilds_the_tables() {
     for seed in 0..2 {
-        check(seed).await;
+        check(seed, false).await;
+        check(seed, true).await;
     }
 }
 
@@ -206,6 +211,7 @@ async fn the_stream_rebuilds_the_tables() {
 #[ignore = "takes minutes"]
 async fn the_stream_rebuilds_the_tables_for_many_seeds() {
     for seed in 2..50 {
-        check(seed).await;
+        check(seed, false).await;
+        check(seed, true).await;
     }
 }

@@ -1,4 +1,4 @@
-//! The order of rows within a transaction.
+//! The order of the net changes of a transaction that has recorded nothing.
 
 use super::support::World;
 
@@ -8,7 +8,7 @@ const TABLE: &str =
 
 #[tokio::test(start_paused = true)]
 async fn values_are_released_before_they_are_taken() {
-    let mut world = World::new(TABLE).await;
+    let mut world = World::unrecorded(TABLE).await;
     let text = "delete from t where id = 3; update t set u = 3 where id = 2; \
                 update t set u = 2 where id = 1; insert into t values (0, 1)";
     let expected = ["D t K(3|<null>)", "U t N(2|3)", "U t N(1|2)", "I t N(0|1)"];
@@ -17,7 +17,7 @@ async fn values_are_released_before_they_are_taken() {
 
 #[tokio::test(start_paused = true)]
 async fn one_update_of_a_cycle_becomes_a_delete_and_an_insert() {
-    let mut world = World::new(TABLE).await;
+    let mut world = World::unrecorded(TABLE).await;
     let text = "update t set u = -u; update t set u = -u % 3 + 1";
     let expected = ["D t K(3|<null>)", "U t N(2|3)", "U t N(1|2)", "I t N(3|1)"];
     assert_eq!(world.changes_of(text).await, expected);
@@ -25,7 +25,7 @@ async fn one_update_of_a_cycle_becomes_a_delete_and_an_insert() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_net_change_of_a_row_is_sent() {
-    let mut world = World::new(TABLE).await;
+    let mut world = World::unrecorded(TABLE).await;
     let text = "insert into t values (4, 4); delete from t where id in (1, 4); \
                 insert into t values (1, 9); update t set id = 5 where id = 2";
     assert_eq!(world.changes_of(text).await, ["D t K(2|<null>)", "U t N(1|9)", "I t N(5|2)"]);
@@ -35,7 +35,7 @@ async fn only_the_net_change_of_a_row_is_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn expressions_predicates_and_nulls_decide_what_conflicts() {
-    let mut world = World::new(
+    let mut world = World::unrecorded(
         "create table e (id int primary key, a text, live bool); create unique index on e (lower(a)) where live
          create table n (id int primary key, a int unique nulls not distinct, b int unique)
          insert into e values (1, 'X', false), (2, 'x', true); insert into n values (1, 1, 1), (2, null, null)
@@ -52,7 +52,7 @@ async fn expressions_predicates_and_nulls_decide_what_conflicts() {
 
 #[tokio::test(start_paused = true)]
 async fn updates_under_an_exclusion_constraint_cannot_collide() {
-    let mut world = World::new(
+    let mut world = World::unrecorded(
         "create table t (id int primary key, r int4range, exclude using gist (r with &&))
          insert into t values (1, '[1,3)'), (2, '[3,5)'); create publication p for all tables",
     )
@@ -64,7 +64,7 @@ async fn updates_under_an_exclusion_constraint_cannot_collide() {
 
 #[tokio::test(start_paused = true)]
 async fn children_are_deleted_before_and_inserted_after_their_parents() {
-    let mut world = World::new(
+    let mut world = World::unrecorded(
         "create table a (id int primary key); create table b (id int primary key references a on delete cascade)
          insert into a values (1); insert into b values (1); create publication p for all tables",
     )

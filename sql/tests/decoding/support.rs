@@ -58,9 +58,27 @@ pub(crate) struct World {
 impl World {
     /// Runs `setup`, and starts a slot after it.
     pub(crate) async fn new(setup: &str) -> World {
+        World::unrecorded(setup).await.recording().await
+    }
+
+    /// Makes the writers record their changes, and moves the slot's start to the present.
+    pub(crate) async fn recording(mut self) -> World {
+        sql_schema::recording::start(&self.engine.leases, self.engine.database).await.unwrap();
+        self.position = Position::new(self.now().await);
+        self
+    }
+
+    /// Like [`World::new`], for a slot whose writers record nothing, as before cluster version 4.
+    pub(crate) async fn unrecorded(setup: &str) -> World {
+        World::configured(setup, Config::default()).await
+    }
+
+    /// Like [`World::unrecorded`], with other limits for transactions.
+    pub(crate) async fn configured(setup: &str, config: Config) -> World {
         let cluster = LocalCluster::new();
         cluster.server().set_scan_processor(sql::scan_processor());
-        let engine = engine(&cluster, Memory::new(DEFAULT_NODE_BYTES));
+        let db = Db::new(cluster.env.clone(), cluster.clone(), config);
+        let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
         let session = Session::new(engine.clone(), "postgres", "postgres", &[]).unwrap();
         let mut world = World { cluster, engine, session, position: Position::new(Lsn(0)) };
         for line in setup.lines() {
@@ -128,10 +146,7 @@ pub(crate) async fn drain(
             Event::Messages(messages) => all.extend(messages),
             Event::Progress(lsn) | Event::End(lsn) if lsn < reached => panic!("{lsn} goes back"),
             Event::Progress(lsn) => {
-                assert!(
-                    all.last()
-                        .is_none_or(|last| last.kind == MessageKind::Commit && last.lsn <= lsn)
-                );
+                assert!(all.last().is_none_or(|last| last.kind.is_last() && last.lsn <= lsn));
                 reached = lsn;
             }
             Event::End(end) => {
@@ -146,6 +161,7 @@ pub(crate) async fn drain(
 fn check_positions(messages: &[Message]) {
     let own: Vec<_> = messages.iter().filter(|it| it.kind != MessageKind::Schema).collect();
     assert!(own.is_sorted_by(|a, b| a.lsn < b.lsn), "each message has its own LSN");
+    let own: Vec<_> = own.into_iter().filter(|it| it.kind != MessageKind::Standalone).collect();
     for transaction in own.split_inclusive(|message| message.kind == MessageKind::Commit) {
         let (first, last) = (transaction[0], transaction[transaction.len() - 1]);
         assert_eq!((first.kind, last.kind), (MessageKind::Begin, MessageKind::Commit));

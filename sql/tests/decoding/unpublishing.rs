@@ -1,4 +1,4 @@
-//! Transactions that write to a table, and also take it out of a publication.
+//! Transactions that record nothing, write to a table, and also take it out of a publication.
 
 use super::support::{World, run};
 
@@ -12,7 +12,7 @@ const DETACH: &str = "alter table r detach partition part";
 const ATTACH: &str = "alter table r attach partition part for values from (0) to (9)";
 
 async fn changes(transaction: &str) -> Vec<String> {
-    World::new(TABLES).await.changes_of(&format!("begin; {transaction}; commit")).await
+    World::unrecorded(TABLES).await.changes_of(&format!("begin; {transaction}; commit")).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,7 +59,7 @@ async fn the_writes_keep_the_form_of_their_time() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_on_both_sides_of_the_removal_are_refused() {
-    let mut world = World::new(TABLES).await;
+    let mut world = World::unrecorded(TABLES).await;
     for later in ["insert into t values (3)", "truncate t", "delete from t; drop table t"] {
         let text = format!("begin; insert into t values (2); {DROP}; {later}; commit");
         let error = run(&mut world.session, &text).await.unwrap_err();

@@ -47,6 +47,12 @@ pub(crate) enum Parsed {
         flags: u8,
         relations: Vec<u32>,
     },
+    Logical {
+        flags: u8,
+        lsn: u64,
+        prefix: String,
+        content: String,
+    },
 }
 
 fn string(data: &mut &[u8]) -> String {
@@ -98,6 +104,12 @@ pub(crate) fn parse(mut data: &[u8]) -> Parsed {
             let (count, flags) = (data.get_u32(), data.get_u8());
             Parsed::Truncate { flags, relations: (0..count).map(|_| data.get_u32()).collect() }
         }
+        b'M' => {
+            let (flags, lsn, prefix) = (data.get_u8(), data.get_u64(), string(data));
+            let length = data.get_u32() as usize;
+            let content = String::from_utf8(data.copy_to_bytes(length).to_vec()).unwrap();
+            Parsed::Logical { flags, lsn, prefix, content }
+        }
         kind @ (b'I' | b'U' | b'D') => {
             let (relation, mut tuples) = (data.get_u32(), Vec::new());
             while !data.is_empty() {
@@ -140,6 +152,7 @@ pub(crate) fn show<'m>(messages: impl IntoIterator<Item = &'m [u8]>) -> Vec<Stri
             };
             format!("{kind} {}{}", names[&relation], String::from_iter(tuples.iter().map(tuple)))
         }
+        Parsed::Logical { flags, prefix, content, .. } => format!("M {flags} {prefix} {content}"),
         Parsed::Truncate { flags, relations } => {
             let relations = Vec::from_iter(relations.iter().map(|oid| names[oid].as_str()));
             format!("T {} flags {flags}", relations.join(" "))

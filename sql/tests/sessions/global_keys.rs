@@ -268,8 +268,8 @@ async fn a_subscriber_sees_a_value_released_before_another_partition_takes_it() 
     ok(&mut s, "update us set email = 'c'; update eu set email = 'b'").await;
     let changes = "select substring(data from 'public.(..: [A-Z]+)') \
                    from pg_logical_slot_get_changes('s', null, null) where data like 'table%'";
-    assert_eq!(rows(&mut s, changes).await, ["eu: DELETE", "us: UPDATE", "eu: INSERT"]);
-    // Within a partition, both remain updates.
+    assert_eq!(rows(&mut s, changes).await, ["us: UPDATE", "eu: UPDATE"]);
+    // So is a value that one statement passes on within a partition.
     ok(&mut s, "insert into u values (3, 'eu', 'd')").await;
     ok(&mut s, "update eu set email = case id when 1 then 'd' else 'e' end").await;
     assert_eq!(rows(&mut s, changes).await, ["eu: INSERT", "eu: UPDATE", "eu: UPDATE"]);

@@ -1,5 +1,7 @@
 //! Replication slots: their SQL functions, owners, retention and commands.
 
+mod recording;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

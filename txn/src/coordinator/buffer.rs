@@ -68,12 +68,12 @@ pub(crate) struct WriteBuffer {
     withheld: Vec<Bytes>,
     /// The keys whose values no read may return yet (TXN-PROVISIONAL-2).
     pub(super) sealed: Vec<Bytes>,
-    /// See [`super::Txn::last_change`].
-    pub(super) last_change: u64,
     next_mark: u32,
     sequence: u32,
     /// Number of the last write that may have been sent.
     sent: u32,
+    /// See [`super::Txn::last_change`].
+    pub(super) last_change: u64,
     /// Keys and values of the entries and of the undo log.
     bytes: usize,
     max_keys: usize,
@@ -89,10 +89,10 @@ impl WriteBuffer {
             views: Vec::new(),
             withheld: Vec::new(),
             sealed: Vec::new(),
-            last_change: 0,
             next_mark: 0,
             sequence: 0,
             sent: 0,
+            last_change: 0,
             bytes: 0,
             max_keys,
             max_bytes,

@@ -71,7 +71,6 @@ mod loan;
 mod loan_terms;
 mod lock_ahead;
 mod locks;
-mod own_writes;
 mod parallel_commit;
 mod passing;
 mod phase;
@@ -98,6 +97,7 @@ mod stored_locks;
 mod tentative;
 mod wait;
 mod write_time;
+mod written;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

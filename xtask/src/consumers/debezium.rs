@@ -1,6 +1,6 @@
 //! Debezium's engine, which halts in the middle of commits and is started again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -21,7 +21,8 @@ connector.class=io.debezium.connector.postgresql.PostgresConnector
 plugin.name=pgoutput
 publication.name=everything
 publication.autocreate.mode=disabled
-table.include.list=public.accounts,public.transfers
+table.include.list=public.accounts,public.transfers,public.events,public.outbox
+tombstones.on.delete=false
 database.hostname=127.0.0.1
 database.sslmode=require
 converter.schemas.enable=false
@@ -100,24 +101,44 @@ impl Debezium {
     /// Waits until the last row received for each key is the source's, and drops the slot.
     pub(super) fn finish(mut self, source: &Source) -> Result<String> {
         let stored = source.sql(
-            "SELECT 'accounts', * FROM accounts UNION ALL SELECT 'transfers', * FROM transfers",
+            "SELECT 'accounts', * FROM accounts UNION ALL SELECT 'transfers', * FROM transfers \
+             UNION ALL SELECT 'events', * FROM events",
         )?;
         let expected = by_key(&stored);
-        eventually(|| {
+        let events = eventually(|| {
             self.keep_running(u64::from(u32::MAX))?;
             let output = self.output();
             let received = by_key(&output);
             let wrong = expected.iter().filter(|(key, amount)| received.get(*key) != Some(amount));
             expect("missing or outdated rows", &wrong.count().to_string(), "0")?;
-            expect("rows", &received.len().to_string(), &expected.len().to_string())
+            expect("rows", &received.len().to_string(), &expected.len().to_string())?;
+            check_outbox(&output)
         })?;
         self.process = None;
         eventually(|| source.sql(&format!("SELECT pg_drop_replication_slot('{}')", self.slot)))?;
-        Ok(format!("Debezium has all {} rows after {} halts", expected.len(), self.halts()))
+        let (rows, halts) = (expected.len(), self.halts());
+        Ok(format!("Debezium has all {rows} rows and {events} outbox events after {halts} halts"))
     }
 }
 
-/// Returns the last amount for each table and ID.
+/// Returns the last amount for each table and ID, apart from the outbox.
 fn by_key(lines: &str) -> BTreeMap<&str, &str> {
-    lines.lines().filter_map(|line| line.rsplit_once('|')).collect()
+    let rows = lines.lines().map(|line| line.split_once(' ').map_or(line, |(_, row)| row));
+    rows.filter(|row| !row.starts_with("outbox|")).filter_map(|row| row.rsplit_once('|')).collect()
+}
+
+/// Checks that the outbox had an insert and a delete for exactly the streamed events, and returns
+/// their number. An event from the snapshot has neither.
+fn check_outbox(output: &str) -> Result<usize> {
+    let rows = |start: &str| -> BTreeSet<&str> {
+        output.lines().filter_map(|line| line.strip_prefix(start)).collect()
+    };
+    let ids = |start: &str| -> BTreeSet<&str> {
+        rows(start).into_iter().filter_map(|row| row.split('|').next()).collect()
+    };
+    let events = rows("c events|");
+    let wrong = events.symmetric_difference(&rows("c outbox|")).count()
+        + ids("c events|").symmetric_difference(&ids("d outbox|")).count();
+    expect("missing or surplus outbox events", &wrong.to_string(), "0")?;
+    if events.is_empty() { Err("no event was streamed".into()) } else { Ok(events.len()) }
 }

@@ -15,6 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(240);
 const BANK: &str = "
     CREATE TABLE accounts (id int PRIMARY KEY, amount int NOT NULL);
     CREATE TABLE transfers (id bigserial PRIMARY KEY, amount int NOT NULL);
+    CREATE TABLE events (id bigserial PRIMARY KEY, amount int NOT NULL);
+    CREATE TABLE outbox (id bigint PRIMARY KEY, amount int NOT NULL);
     INSERT INTO accounts SELECT id, 1000 FROM generate_series(1, 100) id";
 
 /// A database with the bank's tables, and the publication `everything`.

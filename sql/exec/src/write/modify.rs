@@ -280,6 +280,7 @@ impl Run<'_> {
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
                 let claimed = UniqueKey { table, index, key: after.key.clone() };
                 if is_open && self.claim(&claimed, IfTaken::Fail).await?.is_some() {
+                    self.record_contest(table);
                     let error = self.duplicate(table, index, new);
                     // The statement will not release a key that it wrote itself, so do not defer
                     // the check (WRITE-9).
@@ -288,7 +289,6 @@ impl Run<'_> {
                     }
                     self.shared.pending.contest(after.key.clone(), error)?;
                     self.ctx.changes.note_contested();
-                    self.record_contest(table);
                 } else if position == 0 {
                     moves::record_reuse(&after.key, false, self)?;
                 }

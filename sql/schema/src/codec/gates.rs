@@ -29,6 +29,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion { byte: 23, gate: Gate::Definitions4, is_needed: records_home },
     GatedVersion {
         byte: 23,
+        gate: Gate::ChangeOrder,
+        is_needed: |table| table.relation().is_some_and(|it| it.layout.is_recorded),
+    },
+    GatedVersion {
+        byte: 23,
         gate: Gate::Definitions4,
         is_needed: |table| {
             maintained(table).any(|index| index.canonical_keys || index.stores_include)
@@ -47,11 +52,6 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         byte: 23,
         gate: Gate::Definitions4,
         is_needed: |table| types_in(table).any(has_newer_domain),
-    },
-    GatedVersion {
-        byte: 23,
-        gate: Gate::ChangeOrder,
-        is_needed: |table| table.relation().is_some_and(|it| it.layout.is_recorded),
     },
     GatedVersion {
         byte: 22,

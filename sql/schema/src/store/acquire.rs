@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Descriptor, Object, TableDescriptor, TableId};
-use sql_rows::{OrSql, row};
+use sql_rows::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::{Gate, NodeVersion};
@@ -161,7 +161,7 @@ impl TxnCatalog {
         let wanted = [keys::name(self.database, schema, name), keys::recording(self.database)];
         let found = txn.look_at_many(&wanted, RowLock::UPDATE).await.or_sql()?;
         // The commit depends only on the name, so a new slot aborts no schema change.
-        txn.track_read((wanted[0].clone(), row::after(&wanted[0])));
+        txn.track_read((wanted[0].clone(), sql_rows::row::after(&wanted[0])));
         Ok((found[0].is_some(), found[1].is_some() || txn.last_change() > 0))
     }
 

@@ -97,7 +97,7 @@ impl TxnCatalog {
         if let Some(new) = &new {
             self.name_role(new.owner);
         }
-        super::schema_notes::replaced(txn, self.place(list.id), Some(&list))?;
+        super::schema_notes::replaced(txn, self.database, Some(&list))?;
         self.role_changes.publications.insert(oid, new);
         self.role_changes.publication_list = Some(list.id);
         self.changing.insert(list.id);

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Descriptor, IndexId, TableId};
 use sql_rows::{OrSql, notes};
 use sql_values::error::SqlResult;
@@ -21,8 +21,8 @@ const NO_TABLE: TableId = TableId(1);
 /// A step of a transaction that is no change of a single row.
 #[derive(Clone)]
 pub enum SchemaNote {
-    /// A descriptor is written or dropped. This was its version until then, if it existed.
-    Replaced(TableId, Option<Descriptor>),
+    /// A descriptor is written again or dropped. This was its version until then.
+    Replaced(Descriptor),
     /// A TRUNCATE statement, with its tables.
     Truncated(Truncation, Vec<TableId>),
     /// TRUNCATE deletes all rows of a primary index in which the transaction has written nothing.
@@ -37,8 +37,8 @@ pub enum SchemaNote {
 struct Stored {
     #[prost(uint32, tag = "1")]
     id: u32,
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    descriptor: Option<Bytes>,
+    #[prost(bytes = "bytes", tag = "2")]
+    descriptor: Bytes,
     #[prost(message, optional, tag = "3")]
     truncation: Option<Truncation>,
     #[prost(uint32, repeated, tag = "4")]
@@ -61,8 +61,8 @@ impl SchemaNote {
     pub fn put(self, txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
         let of = |id: TableId| Stored { id: id.0, ..Stored::default() };
         let stored = match self {
-            SchemaNote::Replaced(id, old) => {
-                Stored { descriptor: old.as_ref().map(codec::encode_table), ..of(id) }
+            SchemaNote::Replaced(old) => {
+                Stored { descriptor: codec::encode_table(&old), ..of(old.id) }
             }
             SchemaNote::Truncated(truncation, tables) => Stored {
                 truncation: Some(truncation),
@@ -88,22 +88,20 @@ impl SchemaNote {
             Stored { cleared: Some(index), .. } => SchemaNote::Cleared(id, IndexId(index)),
             Stored { loaded: Some(index), .. } => SchemaNote::Loaded(id, IndexId(index)),
             Stored { is_rewritten: true, .. } => SchemaNote::Rewritten(id),
-            Stored { descriptor, .. } => SchemaNote::Replaced(
-                id,
-                descriptor.as_deref().map(codec::decode_table).transpose()?,
-            ),
+            Stored { descriptor, .. } => SchemaNote::Replaced(codec::decode_table(&descriptor)?),
         })
     }
 }
 
-/// Keeps a descriptor's `old` version for the changes that the transaction has numbered so far.
+/// Keeps a descriptor's `old` version for the changes that the transaction has numbered so far. A new
+/// object has none, and no earlier change can depend on it.
 pub(super) fn replaced(
     txn: &mut Txn,
-    place: QualifiedTableId,
+    database: DatabaseId,
     old: Option<&Descriptor>,
 ) -> SqlResult<()> {
-    if txn.last_change() == 0 {
-        return Ok(());
+    match old.filter(|_| txn.last_change() > 0) {
+        Some(old) => SchemaNote::Replaced(old.clone()).put(txn, database),
+        None => Ok(()),
     }
-    SchemaNote::Replaced(place.id, old.cloned()).put(txn, place.database)
 }
