@@ -74,6 +74,8 @@ pub(crate) struct WriteBuffer {
     sequence: u32,
     /// Number of the last write that may have been sent.
     sent: u32,
+    /// See [`super::Txn::last_change`].
+    pub(super) last_change: u64,
     /// Keys and values of the entries and of the undo log.
     bytes: usize,
     max_keys: usize,
@@ -93,6 +95,7 @@ impl WriteBuffer {
             next_mark: 0,
             sequence: 0,
             sent: 0,
+            last_change: 0,
             bytes: 0,
             max_keys,
             max_bytes,
@@ -126,6 +129,11 @@ impl WriteBuffer {
     /// Like [`WriteBuffer::get`], but ignores the writes numbered above `until`.
     pub(crate) fn get_until(&self, key: &Bytes, until: u32) -> Option<&Option<Bytes>> {
         self.value(key, self.entries.get(key)?, until)
+    }
+
+    /// Like [`WriteBuffer::get_until`], for a value that only the transaction's commit can reveal.
+    pub(super) fn get_sealed(&self, key: &Bytes, until: u32) -> Option<&Option<Bytes>> {
+        self.version(self.entries.get(key)?, until)
     }
 
     /// Like [`WriteBuffer::version`], for a read. Stops one that would reveal a sealed value.

@@ -98,6 +98,7 @@ mod stored_locks;
 mod tentative;
 mod wait;
 mod write_time;
+mod written;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
