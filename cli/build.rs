@@ -60,11 +60,13 @@ fn linker_script() -> String {
         for name in group.lines() {
             // The list omits the hash that follows this marker.
             let hash = if name.ends_with("17h") { "*" } else { "" };
-            script += &format!(".text.{name}{hash}\n");
+            // Profile-guided optimization gives its hot functions the second kind of section.
+            script += &format!(".text.{name}{hash} .text.hot.{name}{hash}\n");
         }
         script += ")\n";
     }
-    script + "} } INSERT BEFORE .text;\n"
+    // The functions that only the compiler's profile found hot follow the listed ones.
+    script + "*(.text.hot.*)\n} } INSERT BEFORE .text;\n"
 }
 
 fn checked_out_commit() -> Option<String> {
