@@ -380,6 +380,10 @@ impl Clock {
     /// Returns a reason to stop if the clock agrees with no majority (CLOCK-3).
     pub fn complaint(&self) -> Option<String> {
         let mut steady = self.steady();
+        // Every turn of the consensus loop checks this.
+        if !steady.peers.has_disagreement() {
+            return None;
+        }
         self.follow(&mut steady);
         steady.peers.complaint(steady.read_at, self.0.max_offset)
     }

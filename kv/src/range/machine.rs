@@ -48,6 +48,17 @@ impl RangeState {
         batch: &mut EngineBatch,
         mutation: &impl Fn(Mutant) -> bool,
     ) -> Result<Outcome, EngineError> {
+        self.apply_known(entry, None, batch, mutation)
+    }
+
+    /// Like [`RangeState::apply`]. The entry's proposer may still have the `command` that it encoded.
+    pub(crate) fn apply_known(
+        &mut self,
+        entry: &Entry,
+        command: Option<Command>,
+        batch: &mut EngineBatch,
+        mutation: &impl Fn(Mutant) -> bool,
+    ) -> Result<Outcome, EngineError> {
         let range = self.descriptor.id();
         assert_eq!(entry.index, self.applied.index + 1, "entries of {range} are applied in order");
         // A configuration change has Raft's payload in `data` and the command in `context`.
@@ -63,7 +74,8 @@ impl RangeState {
         let outcome = match data.is_empty() && !changes_members {
             true => Ok(SideEffects::default()),
             false => {
-                let command = Command::from_entry_data(data)
+                let command = command
+                    .or_else(|| Command::from_entry_data(data))
                     .filter(|command| command.changes_members() == changes_members)
                     .ok_or_else(|| damaged("undecodable log entry", range))?;
                 self.execute(command, batch, mutation)?

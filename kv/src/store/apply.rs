@@ -305,7 +305,7 @@ impl Applier {
             begins_term: task.entries.iter().any(|(entry, _)| entry.data.is_empty()),
         };
         let mut created = Vec::new();
-        for (entry, waiter) in task.entries {
+        for (entry, mut waiter) in task.entries {
             // The engine cannot ingest a change run that other changes of its batch overlap.
             let is_apart = pass.batch.has_change_run()
                 || entry.data.len() >= BYTES_PER_BATCH_MAX && !pass.batch.ops().is_empty();
@@ -315,7 +315,9 @@ impl Applier {
             }
             let state = self.states.get_mut(&range).expect("it was just there");
             let before = state.applied.size.versions();
-            let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;
+            let command = waiter.as_mut().and_then(|waiter| waiter.command.take()).map(|it| *it);
+            let mutation = |bug| self.env.mutation(bug);
+            let outcome = state.apply_known(&entry, command, &mut pass.batch, &mutation)?;
             let is_accepted = outcome.is_ok();
             self.env.observe(|| Event::Applied { entry: &entry, state, is_accepted });
             let gone = before.saturating_sub(state.applied.size.versions());

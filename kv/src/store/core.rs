@@ -80,6 +80,8 @@ const PENDING_BYTES_MAX: usize = 32 << 20;
 /// room for the transactions of its database.
 const SHORT_COMMAND_BYTES: usize = 64 << 10;
 const SHORT_RESERVE_BYTES: usize = 8 << 20;
+/// Room for an entry's version byte, and for the fields of its command that the core fills in.
+const STAMP_BYTES: usize = 32;
 const _: () = assert!(PENDING_BYTES_MAX + SHORT_RESERVE_BYTES + (1 << 20) <= UNCOMMITTED_BYTES_MAX);
 const _: () = assert!(MAX_COMMAND_BYTES <= PENDING_BYTES_MAX);
 /// Ticks between campaigns of a leaderless leaseholder, allowing time for responses.
@@ -531,12 +533,16 @@ impl Core {
         }
         // Only batches may reach followers late. A delayed split prevents elections in the new
         // range, and a delayed lease causes extra requests.
-        let data = command.to_entry_data();
+        let data = command.to_entry_data_in(Vec::with_capacity(bytes + STAMP_BYTES));
         let proposed = match &command.kind {
             Some(CommandKind::ChangeReplicas(next)) => {
                 replica.group.propose_members(data, &next.conf_state(), waiter)
             }
-            _ => replica.group.propose(data, waiter, !is_batch),
+            _ => {
+                // No limit counts this second copy, so only a short command keeps one.
+                waiter.command = (bytes < SHORT_COMMAND_BYTES).then(|| Box::new(command));
+                replica.group.propose(data, waiter, !is_batch)
+            }
         };
         match proposed {
             // Until this entry applies, it may invalidate later batches, so those are not
@@ -733,11 +739,11 @@ impl Core {
         let mut effects = Effects::default();
         let mut snapshots = Vec::new();
         let mut is_turn = false;
-        let now = self.env.clock.now();
         // Votes must report promises from before a restart, but only until those have expired
         // (STORE-LIVENESS-5).
         let before = self.promised_before(None);
-        let promised_before = if now < before { before } else { Timestamp::ZERO };
+        let is_promised = self.env.clock.latest() < before && self.env.clock.now() < before;
+        let promised_before = if is_promised { before } else { Timestamp::ZERO };
         for range in std::mem::take(&mut self.active) {
             if let Some(write) = self.reset(range)? {
                 effects.log.groups.push((range, write));

@@ -29,6 +29,8 @@ pub struct Waiter {
     callbacks: Option<Box<dyn ProposalCallbacks>>,
     /// No earlier entry can make the proposal fail, so commit implies success.
     pub(crate) is_certain: bool,
+    /// The command that the entry encodes, which spares the apply loop the decoding.
+    pub(crate) command: Option<Box<Command>>,
 }
 
 impl Waiter {
@@ -37,7 +39,7 @@ impl Waiter {
         callbacks: Option<Box<dyn ProposalCallbacks>>,
     ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
         let (answer, result) = oneshot::channel();
-        (Waiter { answer: Some(answer), callbacks, is_certain: false }, result)
+        (Waiter { answer: Some(answer), callbacks, is_certain: false, command: None }, result)
     }
 
     /// See [`ProposalCallbacks::required_term`].

@@ -239,9 +239,14 @@ impl Command {
 
     /// The bytes of a log entry.
     pub fn to_entry_data(&self) -> Bytes {
-        let mut out = Vec::with_capacity(1 + self.encoded_len());
+        self.to_entry_data_in(Vec::with_capacity(1 + self.encoded_len()))
+    }
+
+    /// Like [`Command::to_entry_data`], for a caller that can size the empty buffer itself.
+    pub(crate) fn to_entry_data_in(&self, mut out: Vec<u8>) -> Bytes {
         out.push(VERSION);
-        self.encode(&mut out).expect("the buffer grows");
+        // `encode` would first measure every operation again.
+        self.encode_raw(&mut out);
         out.into()
     }
 

@@ -30,6 +30,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// What an engine needs for an operation besides its key and value, approximately.
 const OP_OVERHEAD: usize = 64;
+/// A sync writes whole pages. Without followers, a shorter batch therefore saves less by copying values
+/// than their checksums and lookups cost.
+const WHOLE_BYTES_MAX: usize = 2 << 10;
 
 /// Returns how long the proposer of `bytes` must pause to keep to [`Engine::write_rate`].
 ///
@@ -223,8 +226,10 @@ fn batch_command(
     if env.version.is_active(Gate::WriteRuns) {
         batch.pack();
     }
-    let batch = match env.version.is_active(Gate::CopiedValues) {
-        true => Batch::copying(batch, eval.descriptor.replicas.len() > 1),
+    let has_followers = eval.descriptor.replicas.len() > 1;
+    let saves = has_followers || batch.bytes() > WHOLE_BYTES_MAX;
+    let batch = match saves && env.version.is_active(Gate::CopiedValues) {
+        true => Batch::copying(batch, has_followers),
         false => batch.into(),
     };
     let command = Command {
