@@ -74,10 +74,10 @@ impl BufferedWrites {
     /// True if a nested statement's access to `table` could observe or affect the calling
     /// statement.
     pub fn concerns(&self, table: QualifiedTableId, writes: bool) -> bool {
-        let span = row::table_span(table);
         self.table == Some(table.id)
             || writes && self.reads.contains(&table.id)
-            || self.entries.range(span).next().is_some()
+            || !self.entries.is_empty()
+                && self.entries.range(row::table_span(table)).next().is_some()
     }
 
     /// True after [`BufferedWrites::give`].

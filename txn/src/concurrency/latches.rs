@@ -282,21 +282,24 @@ impl Drop for LatchGuard {
 
 impl Footprint {
     fn of(spans: &[LatchSpan]) -> Self {
-        let of_kind = |write| {
-            let chosen = spans.iter().filter(|span| span.write == write);
-            let mut chosen: Vec<_> =
-                chosen.map(|span| (span.start.clone(), span.end.clone())).collect();
-            chosen.sort_unstable();
-            chosen.dedup_by(|next, last| {
+        let written = spans.iter().filter(|span| span.write).count();
+        let mut reads = Vec::<(Bytes, Bytes)>::with_capacity(spans.len() - written);
+        let mut writes = Vec::with_capacity(written);
+        for LatchSpan { start, end, write } in spans {
+            let list = if *write { &mut writes } else { &mut reads };
+            list.push((start.clone(), end.clone()));
+        }
+        for list in [&mut reads, &mut writes].into_iter().filter(|list| list.len() > 1) {
+            list.sort_unstable();
+            list.dedup_by(|next, last| {
                 let overlaps = next.0 < last.1;
                 if overlaps && last.1 < next.1 {
                     last.1 = next.1.clone();
                 }
                 overlaps
             });
-            chosen
-        };
-        Footprint { reads: of_kind(false), writes: of_kind(true) }
+        }
+        Footprint { reads, writes }
     }
 
     fn conflicts(&self, other: &Footprint) -> bool {

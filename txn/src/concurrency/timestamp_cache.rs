@@ -188,7 +188,21 @@ impl TimestampCache {
     }
 
     /// The latest read of a key.
-    pub fn max(&self, bytes: &[u8]) -> Mark {
+    pub fn max(&self, key: &[u8]) -> Mark {
+        self.latest_read(key, Timestamp::ZERO).mark()
+    }
+
+    /// Returns the lowest timestamp from `since` on at which a transaction's write of a key
+    /// invalidates no read.
+    pub fn first_write(&self, key: &[u8], txn_id: &Bytes, since: Timestamp) -> Timestamp {
+        let read = self.latest_read(key, since);
+        let is_own = read.owner.is_some() && read == Read::new(read.ts, Some(txn_id));
+        // All other reads are below the transaction's own (TIMESTAMP-CACHE-2).
+        since.max(if is_own { read.ts } else { read.ts.next() })
+    }
+
+    /// The latest read of a key. Reads before `since` may be missed.
+    fn latest_read(&self, bytes: &[u8], since: Timestamp) -> Read {
         let key = Key::new(bytes);
         let points = self.points.of(bytes);
         // Evicted reads have lost their owners, so the low-water mark has none (TIMESTAMP-CACHE-2).
@@ -199,12 +213,13 @@ impl TimestampCache {
         drop(points);
         let spans = self.spans();
         max.merge(&Read::new(spans.low_water, None));
-        if let Some((_, interval)) = spans.spans.range(..=&key).next_back()
+        if spans.latest >= since.max(max.ts)
+            && let Some((_, interval)) = spans.spans.range(..=&key).next_back()
             && key < interval.end
         {
             max.merge(&interval.read);
         }
-        max.mark()
+        max
     }
 
     /// Summarises a span: returns the latest reads that fit in `bytes`, and an upper bound for the
@@ -450,5 +465,20 @@ mod tests {
         for (key, ts) in model {
             assert!(cache.max(&key).0 >= ts);
         }
+    }
+
+    #[test]
+    fn a_write_lies_above_all_reads_but_its_own() {
+        let (cache, ts) = (TimestampCache::new(100), Timestamp::from_raw);
+        let [own, other, a, k, z] = ["own", "other", "a", "k", "z"].map(Bytes::from);
+        let first = |since| cache.first_write(&k, &own, ts(since)).raw();
+        cache.add_key(&k, ts(5), Some(&own));
+        assert_eq!([first(1), first(5), first(9)], [5, 5, 9]);
+        cache.add(&a, &z, ts(5), Some(&other));
+        assert_eq!([first(1), first(5), first(6)], [6, 6, 6]);
+        cache.add(&a, &z, ts(7), Some(&own));
+        assert_eq!([first(1), first(8)], [7, 8]);
+        cache.add(&a, &z, ts(8), None);
+        assert_eq!([first(1), first(8), first(10)], [9, 9, 10]);
     }
 }

@@ -124,7 +124,8 @@ impl Txn {
     #[kv::boxed]
     pub async fn begin_nested_statement(&mut self) -> Result<OuterReads, TxnError> {
         if self.try_catch_up().await? {
-            self.state.begin_statement(&self.sender.env);
+            // Catching up has just read the clock.
+            self.state.begin_statement_at(&self.sender.env, self.sender.env.clock.latest());
         }
         Ok(self.reads_so_far())
     }

@@ -191,12 +191,7 @@ impl TxnState {
     }
 
     /// Begins a statement that must see all previously acknowledged commits. Only the remaining
-    /// read set constrains its timestamp.
-    pub(crate) fn begin_statement(&mut self, env: &Env) {
-        self.begin_statement_at(env, env.clock.now());
-    }
-
-    /// As [`TxnState::begin_statement`], with a clock reading that follows the statement's arrival.
+    /// read set constrains its timestamp. The clock reading `now` follows the statement's arrival.
     pub(crate) fn begin_statement_at(&mut self, env: &Env, now: Timestamp) {
         if self.reads.is_empty() {
             self.forward(now);

@@ -1,6 +1,6 @@
 //! One committed version of a key, and how its value is stored.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
@@ -69,7 +69,7 @@ impl Version {
 
     /// Format byte, flags, timestamp, the two other timestamps if they differ from it, payload.
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(self.stored_len());
+        let mut out = Vec::with_capacity(self.stored_len());
         let mut flags = 0;
         if self.value.is_none() {
             flags |= FLAG_TOMBSTONE;
@@ -80,19 +80,18 @@ impl Version {
         if self.changed != self.ts {
             flags |= FLAG_AMENDED;
         }
-        out.put_u8(FORMAT);
-        out.put_u8(flags);
-        out.put_u64(self.ts.raw());
+        out.extend_from_slice(&[FORMAT, flags]);
+        out.extend_from_slice(&self.ts.raw().to_be_bytes());
         if self.local_ts != self.ts {
-            out.put_u64(self.local_ts.raw());
+            out.extend_from_slice(&self.local_ts.raw().to_be_bytes());
         }
         if self.changed != self.ts {
-            out.put_u64(self.changed.raw());
+            out.extend_from_slice(&self.changed.raw().to_be_bytes());
         }
         if let Some(value) = &self.value {
-            out.put_slice(value);
+            out.extend_from_slice(value);
         }
-        out.freeze()
+        out.into()
     }
 
     /// Returns the timestamp of an encoded version, and whether it has a value.

@@ -165,7 +165,8 @@ impl LocalServer for ServerState {
         let (value, mut outcome) = reader.value(key).ok().filter(|(_, it)| it.is_final())?;
         let since = (mode.is_async || txn.stores_locks).then_some(reader.read_ts);
         let lock = (mode.number, mode.strength());
-        self.locks.acquire_since(key, &owned(txn), lock, self.env.clock.now(), since);
+        // The lease check has just read the clock.
+        self.locks.acquire_since(key, &owned(txn), lock, self.env.clock.latest(), since);
         self.reads.add_key(key, reader.read_ts, Some(&txn.id));
         if self.env.tasks.observer().is_some() {
             value.iter().for_each(|value| outcome.rows.push(key, value));

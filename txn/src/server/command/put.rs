@@ -120,13 +120,7 @@ impl Command for Put {
             || evaluation.server.env.mutation(Mutant::WriteUnderReads);
         let above_reads = match is_unread {
             true => Timestamp::ZERO,
-            false => match evaluation.server.reads.max(&self.key) {
-                // All other reads are below this transaction's read.
-                (ts, Some(owner)) if owner == txn.id => ts,
-                // Another transaction may have read at `ts`, and a write there would change its
-                // result.
-                (ts, _) => ts.next(),
-            },
+            false => evaluation.server.reads.first_write(&self.key, &txn.id, evaluation.write_ts),
         };
         let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
         // A write below a range tombstone would be hidden by a deletion that never saw it.
