@@ -56,8 +56,9 @@ pub type RangeEntry = (Bytes, Bytes, Bytes);
 #[derive(Clone)]
 pub struct RangeSnapshot {
     engine: Arc<dyn EngineSnapshot>,
-    start: Bytes,
-    end: Bytes,
+    /// The start and the end of the declared span, in one allocation.
+    bounds: Vec<u8>,
+    start_len: usize,
     spans: Option<Arc<SpanEntries>>,
     write_bound: Option<(RangeId, Timestamp)>,
     /// The range's applied index and the timestamp, if a store has admitted an evaluation.
@@ -67,13 +68,26 @@ pub struct RangeSnapshot {
 impl RangeSnapshot {
     /// Creates a view of a half-open user span, without range tombstones.
     pub fn new(engine: Arc<dyn EngineSnapshot>, start: Bytes, end: Bytes) -> Self {
-        RangeSnapshot { engine, start, end, spans: None, write_bound: None, admitted: None }
+        RangeSnapshot::over(engine, (&start, &end))
+    }
+
+    /// Like [`RangeSnapshot::new`], with borrowed bounds.
+    pub(crate) fn over(engine: Arc<dyn EngineSnapshot>, (start, end): (&[u8], &[u8])) -> Self {
+        let (bounds, start_len) = ([start, end].concat(), start.len());
+        RangeSnapshot { engine, bounds, start_len, spans: None, write_bound: None, admitted: None }
+    }
+
+    fn covers_span(&self, start: &[u8], end: &[u8]) -> bool {
+        let (from, to) = self.bounds.split_at(self.start_len);
+        from <= start && end <= to
     }
 
     /// Declares another span of the same range.
-    pub(crate) fn moved_to(self, (start, end): (&[u8], &[u8])) -> Self {
-        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-        RangeSnapshot { start, end, ..self }
+    pub(crate) fn moved_to(mut self, (start, end): (&[u8], &[u8])) -> Self {
+        self.bounds.clear();
+        self.bounds.extend_from_slice(start);
+        self.bounds.extend_from_slice(end);
+        RangeSnapshot { start_len: start.len(), ..self }
     }
 
     /// Attaches range tombstones. They may predate the engine snapshot if none in this span changed
@@ -103,7 +117,8 @@ impl RangeSnapshot {
 
     /// True iff `key` lies within the declared span, and may therefore be read.
     pub fn covers(&self, key: &[u8]) -> bool {
-        self.start <= key && key < &self.end[..]
+        let (start, end) = self.bounds.split_at(self.start_len);
+        start <= key && key < end
     }
 
     /// Counts the span entries of the entire range.
@@ -120,7 +135,7 @@ impl RangeSnapshot {
         start: &'s [u8],
         end: &[u8],
     ) -> impl Iterator<Item = &'s SpanEntry> + use<'s> {
-        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        assert!(self.covers_span(start, end), "scan of an undeclared span");
         self.spans.as_ref().map(|spans| spans.overlapping(start, end)).into_iter().flatten()
     }
 
@@ -189,7 +204,7 @@ impl RangeSnapshot {
         (start, suffix): (&[u8], &[u8]),
         end: &[u8],
     ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
-        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        assert!(self.covers_span(start, end), "scan of an undeclared span");
         self.entries(keys::engine_key(space, start, suffix)..keys::engine_key(space, end, &[]))
     }
 
@@ -203,7 +218,7 @@ impl RangeSnapshot {
         start: &[u8],
         end: &[u8],
     ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
-        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        assert!(self.covers_span(start, end), "scan of an undeclared span");
         self.entries(keys::engine_span(space, start, end))
     }
 
@@ -217,7 +232,7 @@ impl RangeSnapshot {
         start: &[u8],
         end: &[u8],
     ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
-        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        assert!(self.covers_span(start, end), "scan of an undeclared span");
         self.engine.scan_reverse(keys::engine_span(space, start, end)).map(range_entry)
     }
 
@@ -232,7 +247,7 @@ impl RangeSnapshot {
         reverse: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
-        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        assert!(self.covers_span(start, end), "scan of an undeclared span");
         let mut key = Vec::new();
         let span = keys::engine_span(space, start, end);
         self.engine.visit(span, reverse, &mut |engine_key, value| match keys::user_key(
@@ -254,7 +269,7 @@ impl RangeSnapshot {
         end: &[u8],
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
-        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        assert!(self.covers_span(start, end), "scan of an undeclared span");
         let mut key = Vec::new();
         let span = keys::engine_key(space, start, suffix)..keys::engine_key(space, end, &[]);
         self.engine.visit(span, false, &mut |engine_key, value| match keys::decode_engine_key_into(

@@ -603,10 +603,9 @@ impl StoreHandle {
     /// The second half of [`Ranges::begin`]: the snapshot.
     fn eval(&self, admitted: Admitted, access: &Access<'_>) -> Result<Eval, RangeError> {
         let Admitted { published, hidden, lease, slot } = admitted;
-        let (range, (start, end)) = (published.descriptor.id(), access.span);
-        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        let range = published.descriptor.id();
         // The earlier span entries and bound suffice: writers hold latches until publication.
-        let mut snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
+        let mut snapshot = RangeSnapshot::over(self.engine.snapshot(), access.span)
             .with_spans(published.spans.clone())
             .with_write_bound(range, published.write_bound);
         snapshot.admitted = Some((published.applied_index, access.ts));

@@ -406,6 +406,15 @@ impl ChangeLog {
         self.inner().has_contested_keys = true;
     }
 
+    /// True if [`ChangeLog::into_parts`] would return nothing.
+    pub fn is_empty(&self) -> bool {
+        let Inner { changes, calls, .. } = &*self.inner();
+        changes.is_empty()
+            && calls.fired.is_empty()
+            && calls.shown.is_empty()
+            && calls.begun.is_empty()
+    }
+
     /// Records that the statement has claimed keys without locks (WRITE-2).
     pub(crate) fn note_unlocked(&self) {
         self.inner().has_unlocked_keys = true;

@@ -128,8 +128,10 @@ struct Pending {
 impl Pending {
     /// Returns a key's grants of at least this strength, strongest first.
     fn at_least(&self, key: &Bytes, strength: LockStrength) -> impl Iterator<Item = &Grant> {
-        let slots = (key.clone(), LockStrength::Update)..=(key.clone(), strength);
-        self.grants.range(slots).map(|(_, grant)| grant)
+        // A range with an end would search the map twice.
+        let slots = self.grants.range((key.clone(), LockStrength::Update)..);
+        slots
+            .map_while(move |((of, held), grant)| (of == key && *held <= strength).then_some(grant))
     }
 }
 

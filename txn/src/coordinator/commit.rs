@@ -336,9 +336,8 @@ impl Txn {
             requests.push(request(RequestKind::Restock(restock.clone())));
         }
         // The server unlocks written keys implicitly.
-        let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned();
         let (locked, elsewhere): (Vec<_>, Vec<_>) =
-            locked.partition(|key| is_joint || range.contains_key(key));
+            self.unwritten(keys).cloned().partition(|key| is_joint || range.contains_key(key));
         let mut end = EndTxn { one_phase: true, ..self.end_txn((locked, Vec::new())) };
         let receipt =
             (!is_joint && self.needs_receipt(&range)).then(|| self.sender.new_receipt(&range));
@@ -382,6 +381,15 @@ impl Txn {
             _ => {}
         }
         self.conclude(attempt)
+    }
+
+    /// Returns those of `keys` that the buffer lacks, in one pass over both.
+    fn unwritten<'k>(&self, keys: &'k BTreeSet<Bytes>) -> impl Iterator<Item = &'k Bytes> {
+        let mut written = self.buffer.iter().map(|(key, ..)| key).peekable();
+        keys.iter().filter(move |key| {
+            while written.next_if(|it| it < key).is_some() {}
+            written.next_if(|it| it == key).is_none()
+        })
     }
 
     /// True if a client's commit goes to a node that could fail while the session lives on.

@@ -58,8 +58,8 @@ impl Kind for Batch {
     fn span(batch: &Batch) -> Option<(Bytes, Bytes)> {
         let (start, end) = batch.bulk.as_ref().map(Bulk::span).unzip();
         let first = batch.ops.iter().map(|op| &op.key).chain(start).min()?.clone();
-        let last = |op: &BatchOp| op.span_end().unwrap_or_else(|| op.key.clone());
-        Some((first, batch.ops.iter().map(last).chain(end.cloned()).max()?))
+        let last = batch.ops.iter().map(|op| &op.key).chain(end).max()?.clone();
+        Some((first, batch.ops.iter().filter_map(BatchOp::span_end).fold(last, Ord::max)))
     }
 
     fn check(batch: &Batch, state: &RangeState) -> Result<(), Rejection> {

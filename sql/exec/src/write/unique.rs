@@ -73,9 +73,11 @@ impl Run<'_> {
         key: &UniqueKey<'_>,
         if_taken: IfTaken,
     ) -> SqlResult<Option<Bytes>> {
-        if self.shared.pending.known(&key.key).is_none()
-            && (if_taken == IfTaken::Skip || !self.needs_only_lock(key, if_taken))
-        {
+        let is_unknown = match self.shared.pending.known(&key.key) {
+            Some(None) => return Ok(None),
+            known => known.is_none(),
+        };
+        if is_unknown && (if_taken == IfTaken::Skip || !self.needs_only_lock(key, if_taken)) {
             Box::pin(self.claim_all(vec![vec![key.clone()]], if_taken)).await?;
         }
         self.locked(&key.key).await

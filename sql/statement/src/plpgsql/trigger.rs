@@ -34,12 +34,13 @@ fn record(
     // Generated columns are computed after all BEFORE triggers.
     let is_early = is_new && firing.trigger.timing == Timing::Before;
     let visible = firing.table.columns.iter().zip(row).filter(|(column, _)| !column.hidden);
-    let values = visible.map(|(column, value)| {
+    let mut values = Vec::with_capacity(row.len());
+    values.extend(visible.map(|(column, value)| {
         // As in PostgreSQL, triggers never see a virtual column's value.
         let is_unknown = column.is_virtual || is_early && column.generated.is_some();
         if is_unknown { Datum::Null } else { value.clone() }
-    });
-    ty.row(values.collect())
+    }));
+    ty.row(values)
 }
 
 /// Returns the `ctid` of NEW or OLD.

@@ -142,13 +142,11 @@ impl Command for Put {
                 return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
             }
             // A key gets one version per commit: that of its last write.
-            let newer =
-                evaluation.versions.get(&self.key).is_some_and(|new| new.sequence > self.sequence);
-            if !newer {
-                let (sequence, value) = (self.sequence, self.value.clone());
-                evaluation
-                    .versions
-                    .insert(self.key.clone(), NewVersion { sequence, value, newest });
+            let new = NewVersion { sequence: self.sequence, value: self.value.clone(), newest };
+            if let Some(other) = evaluation.versions.insert(self.key.clone(), new)
+                && other.sequence > self.sequence
+            {
+                evaluation.versions.insert(self.key.clone(), other);
             }
             return Ok(Response::default());
         }

@@ -65,6 +65,9 @@ impl Constraints {
 
     /// Queues a statement's recorded changes.
     pub(crate) fn take(&mut self, log: ChangeLog) {
+        if log.is_empty() {
+            return;
+        }
         let (queued, calls) = log.into_parts();
         let first = self.now.len();
         self.now.extend(queued.map(Arc::new));
