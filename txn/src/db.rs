@@ -159,6 +159,12 @@ impl Db {
         Txn::begin(self.sender.clone(), options)
     }
 
+    /// Returns an ended transaction, which can take the place of one that is lent. It costs no ID,
+    /// clock reading or hold on garbage collection.
+    pub fn placeholder(&self) -> Txn {
+        Txn::placeholder(self.sender.clone())
+    }
+
     /// Subscribes to commits in a non-empty half-open span after `from`, which is a read, commit or
     /// resolved timestamp. Sends nothing.
     pub fn subscribe(&self, span: Range<Bytes>, from: Timestamp, options: FeedOptions) -> Feed {

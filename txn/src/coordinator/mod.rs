@@ -216,6 +216,19 @@ impl Txn {
         }
         observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
         let gc_guard = sender.running.enter(state.read_ts());
+        let mut txn = Txn::new(sender, state, isolation, Phase::Open);
+        (txn.commit.waits, txn.deadline) = (options.commit_wait, options.deadline);
+        txn.gc_guard = Some(gc_guard);
+        txn
+    }
+
+    /// See [`crate::db::Db::placeholder`].
+    pub(crate) fn placeholder(sender: Sender) -> Self {
+        let state = TxnState::at(&sender.env, Bytes::new(), Timestamp::ZERO, 0);
+        Txn::new(sender, state, Isolation::default(), Phase::Ended)
+    }
+
+    fn new(sender: Sender, state: TxnState, isolation: Isolation, phase: Phase) -> Self {
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
         Txn {
@@ -243,11 +256,11 @@ impl Txn {
             inserts: None,
             flushed: false,
             heartbeater: None,
-            phase: Phase::Open,
-            commit: CommitState { waits: options.commit_wait, ..CommitState::default() },
+            phase,
+            commit: CommitState::default(),
             is_marked_as_writer: false,
-            deadline: options.deadline,
-            gc_guard: Some(gc_guard),
+            deadline: None,
+            gc_guard: None,
             sender,
         }
     }
@@ -853,6 +866,9 @@ fn bound(key: Bytes) -> Bytes {
 
 impl Drop for Txn {
     fn drop(&mut self) {
-        self.abandon();
+        // A placeholder has no ID, and has never begun.
+        if !self.id().is_empty() {
+            self.abandon();
+        }
     }
 }

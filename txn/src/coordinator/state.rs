@@ -98,9 +98,13 @@ pub(crate) fn new_id(env: &Env) -> Bytes {
 impl TxnState {
     /// A transaction that begins now.
     pub(crate) fn begin(env: &Env, priority: u32) -> Self {
-        let now = env.clock.now();
+        TxnState::at(env, new_id(env), env.clock.now(), priority)
+    }
+
+    /// A transaction that began when this node's clock read `now`.
+    pub(crate) fn at(env: &Env, id: Bytes, now: Timestamp, priority: u32) -> Self {
         let meta = TxnMeta {
-            id: new_id(env),
+            id,
             anchor: Bytes::new(),
             began: now.raw(),
             min_ts: now.raw(),

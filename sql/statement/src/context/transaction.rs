@@ -226,20 +226,9 @@ impl OpenTxn {
         restarts: u32,
     ) -> Box<OpenTxn> {
         let catalog = TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone());
-        Self::with_catalog(engine, explicit, modes, (time, restarts), catalog)
-    }
-
-    fn with_catalog(
-        engine: &Arc<SqlEngine>,
-        explicit: bool,
-        modes: Modes,
-        (time, restarts): (i64, u32),
-        catalog: TxnCatalog,
-    ) -> Box<OpenTxn> {
-        let Modes { read_only, isolation, deferrable } = modes;
         let options = TxnOptions {
             priority: restarts,
-            isolation: of_txn(isolation),
+            isolation: of_txn(modes.isolation),
             ..TxnOptions::default()
         };
         let mut txn = engine.db.begin(options);
@@ -249,6 +238,16 @@ impl OpenTxn {
         if restarts >= STABLE_AFTER_RESTARTS {
             txn.require_stable_snapshot();
         }
+        Self::new(txn, catalog, explicit, modes, (time, restarts))
+    }
+
+    fn new(
+        txn: Txn,
+        catalog: TxnCatalog,
+        explicit: bool,
+        Modes { read_only, isolation, deferrable }: Modes,
+        (time, restarts): (i64, u32),
+    ) -> Box<OpenTxn> {
         Box::new(OpenTxn {
             txn,
             catalog,
@@ -321,8 +320,8 @@ impl OpenTxn {
 
     /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
-        let catalog = outer.catalog.fork();
-        let mut open = Self::with_catalog(engine, true, outer.modes, (outer.started, 0), catalog);
+        let (txn, catalog) = (engine.db.placeholder(), outer.catalog.fork());
+        let mut open = Self::new(txn, catalog, true, outer.modes, (outer.started, 0));
         open.constraints = outer.constraints.fork();
         open.assignments = outer.assignments.clone();
         open.call_state = outer.call_state.clone();
