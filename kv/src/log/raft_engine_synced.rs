@@ -16,7 +16,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use bytes::{Buf, BufMut};
+use bytes::Buf;
 
 const NAME: &str = "SYNCED";
 const VERSION: u8 = 1;
@@ -66,11 +66,11 @@ impl Synced {
 
     /// Records that everything before `position` is durable.
     pub(super) fn record(&self, queue: Queue, position: Position) {
-        let mut slot = Vec::with_capacity(SLOT_BYTES);
-        slot.put_u8(VERSION);
-        slot.put_u64(position.file);
-        slot.put_u64(position.offset);
-        slot.put_u32(crc32fast::hash(&slot));
+        let mut slot = [VERSION; SLOT_BYTES];
+        slot[1..9].copy_from_slice(&position.file.to_be_bytes());
+        slot[9..BODY_BYTES].copy_from_slice(&position.offset.to_be_bytes());
+        let checksum = crc32fast::hash(&slot[..BODY_BYTES]);
+        slot[BODY_BYTES..].copy_from_slice(&checksum.to_be_bytes());
         // After a failure the slot is old or unreadable. Either is a valid lower bound.
         let _ = self.0.write_all_at(&slot, (queue as usize * SLOT_BYTES) as u64);
     }

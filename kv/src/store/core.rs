@@ -736,6 +736,11 @@ impl Core {
     /// # Errors
     /// Those of the log, when committed entries that have waited there cannot be read.
     pub fn turn(&mut self) -> Result<Option<Effects>, LogError> {
+        // The driver asks until there is nothing to do, so every proposal ends here.
+        if self.active.is_empty() && self.orders.is_empty() {
+            self.publish_apply_load();
+            return Ok(None);
+        }
         let mut effects = Effects::default();
         let mut snapshots = Vec::new();
         let mut is_turn = false;
@@ -870,10 +875,14 @@ impl Core {
             self.order_snapshot(range, &message);
         }
         effects.apply.append(&mut self.orders);
-        self.shared.applying.store(self.applying.bytes, Ordering::Relaxed);
-        self.shared.await_room(!self.waiting.is_empty());
+        self.publish_apply_load();
         let nothing = !is_turn && effects.log.groups.is_empty() && effects.apply.is_empty();
         Ok((!nothing).then_some(effects))
+    }
+
+    fn publish_apply_load(&self) {
+        self.shared.applying.store(self.applying.bytes, Ordering::Relaxed);
+        self.shared.await_room(!self.waiting.is_empty());
     }
 
     /// Records that these turns' log writes are complete, and synced where required.

@@ -51,7 +51,7 @@ use kv::clock::Timestamp;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 use tokio::sync::oneshot;
 
-use super::shards::{SHARDS, ShardSet, Shards};
+use super::shards::{SHARDS, ShardSet, Shards, is_key};
 use crate::api::{LockNumbers, LockStrength, TxnMeta};
 use crate::sync::MutexGuard;
 
@@ -290,10 +290,12 @@ impl LockTable {
 
     /// Returns whether the span has no holders or waiters, and no spilled locks.
     pub fn has_nothing(&self, start: &Bytes, end: &Bytes) -> bool {
+        let is_one = is_key(start, end);
         !self.has_spilled(start, end)
-            && self
-                .shards(start, end)
-                .all(|state| state.keys.range::<Bytes, _>(start..end).next().is_none())
+            && self.shards(start, end).all(|state| match is_one {
+                true => !state.keys.contains_key(start),
+                false => state.keys.range::<Bytes, _>(start..end).next().is_none(),
+            })
     }
 
     /// Joins a key's queue or its readers, at the end or at the request's earlier position
@@ -473,6 +475,11 @@ impl LockTable {
         self.with(key, |state| {
             if let Some(entry) = state.keys.get_mut(key) {
                 entry.release(txn_id);
+                // Most locks have one holder and no waiter.
+                if entry.holders.is_empty() && entry.queue.is_empty() && entry.readers.is_empty() {
+                    state.keys.remove(key);
+                    return;
+                }
                 entry.wake(|waiter| waiter.txn.id == txn_id);
                 state.settle(key);
             }
