@@ -98,9 +98,13 @@ pub(crate) fn new_id(env: &Env) -> Bytes {
 impl TxnState {
     /// A transaction that begins now.
     pub(crate) fn begin(env: &Env, priority: u32) -> Self {
-        let now = env.clock.now();
+        TxnState::at(env, new_id(env), env.clock.now(), priority)
+    }
+
+    /// A transaction that began when this node's clock read `now`.
+    pub(crate) fn at(env: &Env, id: Bytes, now: Timestamp, priority: u32) -> Self {
         let meta = TxnMeta {
-            id: new_id(env),
+            id,
             anchor: Bytes::new(),
             began: now.raw(),
             min_ts: now.raw(),
@@ -191,12 +195,7 @@ impl TxnState {
     }
 
     /// Begins a statement that must see all previously acknowledged commits. Only the remaining
-    /// read set constrains its timestamp.
-    pub(crate) fn begin_statement(&mut self, env: &Env) {
-        self.begin_statement_at(env, env.clock.now());
-    }
-
-    /// As [`TxnState::begin_statement`], with a clock reading that follows the statement's arrival.
+    /// read set constrains its timestamp. The clock reading `now` follows the statement's arrival.
     pub(crate) fn begin_statement_at(&mut self, env: &Env, now: Timestamp) {
         if self.reads.is_empty() {
             self.forward(now);

@@ -121,13 +121,7 @@ impl Command for Put {
             || evaluation.server.env.mutation(Mutant::WriteUnderReads);
         let above_reads = match is_unread {
             true => Timestamp::ZERO,
-            false => match evaluation.server.reads.max(&self.key) {
-                // All other reads are below this transaction's read.
-                (ts, Some(owner)) if owner == txn.id => ts,
-                // Another transaction may have read at `ts`, and a write there would change its
-                // result.
-                (ts, _) => ts.next(),
-            },
+            false => evaluation.server.reads.first_write(&self.key, &txn.id, evaluation.write_ts),
         };
         let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
         // A write below a range tombstone would be hidden by a deletion that never saw it.
@@ -149,13 +143,11 @@ impl Command for Put {
                 return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
             }
             // A key gets one version per commit: that of its last write.
-            let newer =
-                evaluation.versions.get(&self.key).is_some_and(|new| new.sequence > self.sequence);
-            if !newer {
-                let (sequence, value) = (self.sequence, self.value.clone());
-                evaluation
-                    .versions
-                    .insert(self.key.clone(), NewVersion { sequence, value, newest });
+            let new = NewVersion { sequence: self.sequence, value: self.value.clone(), newest };
+            if let Some(other) = evaluation.versions.insert(self.key.clone(), new)
+                && other.sequence > self.sequence
+            {
+                evaluation.versions.insert(self.key.clone(), other);
             }
             return Ok(Response::default());
         }
