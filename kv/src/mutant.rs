@@ -696,9 +696,9 @@ mutants! {
     PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
     /// A transaction's updates are sent in key order (breaks ORDER-1).
     UpdatesInKeyOrder "updates-in-key-order" Replication 5;
-    /// The decoder omits the rows of a new primary index (breaks READER-1).
+    /// The decoder omits the rows of a new primary index (breaks DECODED-COMMIT-1).
     LoadNotDecoded "load-not-decoded" Replication 5;
-    /// The decoder keeps following replaced indexes (breaks READER-2).
+    /// The decoder keeps following replaced indexes (breaks READER-1).
     FeedNotRestarted "feed-not-restarted" Replication 5;
     /// A write does not revoke read leases (breaks READ-LEASE-2).
     WriteSkipsRevocation "write-skips-revocation" Regions 10;

@@ -4,7 +4,7 @@
 //! schema notes, logical messages, and then each table's row notes and rows. The commit therefore
 //! knows how to treat a row when it arrives, even if it comes in many batches.
 //!
-//! - READER-1. The feed covers the tables that were followed just before a commit. If the commit
+//! - DECODED-COMMIT-1. The feed covers the tables that were followed just before a commit. If the commit
 //!   makes a table followed, marks it or replaces its primary index, the reader ignores the feed's
 //!   rows of that table and reads the table's part of the commit separately.
 
@@ -130,7 +130,7 @@ impl Commit {
         let Some(index) = row::index_of_key(&change.key) else {
             return if is_read { self.add_notes(cx, place.id, change) } else { Ok(()) };
         };
-        // The feed may also cover the table's earlier and later primary indexes (READER-2).
+        // The feed may also cover the table's earlier and later primary indexes (READER-1).
         let before = cx.catalog.table_before(&self.earlier, place.id);
         let is_read = is_read && before.is_some_and(|table| table.primary_id() == index);
         self.index = Some((row::index_prefix(place, index), is_read.then_some(place.id)));
@@ -229,7 +229,7 @@ impl Commit {
         })
     }
 
-    /// Reads a table's notes, and the rows of each primary index that it has had (READER-1).
+    /// Reads a table's notes, and the rows of each primary index that it has had (DECODED-COMMIT-1).
     async fn read_table(&mut self, cx: &mut Decoding, id: TableId) -> SqlResult<()> {
         let (table, env) = (cx.engine.database.place(id), cx.engine.env.clone());
         let steps = self.steps.of_table(id).cloned().unwrap_or_default();
@@ -312,7 +312,7 @@ impl Commit {
         Ok(())
     }
 
-    /// Reads a table's part of the commit by its mark, as one change for each row (READER-1).
+    /// Reads a table's part of the commit by its mark, as one change for each row (DECODED-COMMIT-1).
     async fn read_net_changes(&mut self, cx: &mut Decoding, id: TableId) -> SqlResult<()> {
         let (ts, mark) = (self.ts, self.marks.get(&id).cloned());
         // Writes from before the table left a publication are sent by the catalog of their time.

@@ -1,6 +1,6 @@
 //! Follows the catalog and the published tables in one feed, and sends its commits.
 //!
-//! - READER-2. A feed is planned up to the present, with every span that is followed at some time
+//! - READER-1. A feed is planned up to the present, with every span that is followed at some time
 //!   until then. The reader ignores a span's rows at other times. After a later commit that changes
 //!   the followed spans, it plans again from that commit's timestamp.
 
@@ -32,7 +32,7 @@ const MAX_LATER_SPANS: usize = 4_096;
 #[derive(PartialEq, Eq)]
 enum Next {
     Continue,
-    /// The followed spans have changed (READER-2).
+    /// The followed spans have changed (READER-1).
     Restart,
     /// The commit is beyond the requested end.
     Stop,
@@ -94,7 +94,7 @@ impl Reader {
         self.output.end(end).await.map(|()| end)
     }
 
-    /// Returns the spans of a feed from `from` on (READER-2). If the followed spans change before
+    /// Returns the spans of a feed from `from` on (READER-1). If the followed spans change before
     /// `to` or the present, also returns the timestamp up to which the result suffices.
     async fn plan(
         &self,
