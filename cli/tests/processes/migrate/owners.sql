@@ -13,6 +13,9 @@ BEGIN
         EXECUTE 'CREATE DOMAIN pg_temp.regclass AS pg_catalog.regclass CHECK (public.probe())';
     END IF;
     RETURN true;
+-- PostgreSQL 15.20 refuses such a type itself.
+EXCEPTION WHEN insufficient_privilege THEN
+    RETURN true;
 END $$;
 CREATE FUNCTION is_positive(n int) RETURNS boolean IMMUTABLE RETURN n > 0;
 CREATE DOMAIN checked AS int CHECK (is_positive(VALUE));
