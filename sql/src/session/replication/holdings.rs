@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::future::Either;
 use sql_auth::audit::AuditEvent;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_replication::{Decoder, Lsn, Plugin, Position, Request};
+use sql_rows::row;
 use sql_schema::recording;
 use sql_schema::slots::{self, Limits, NewSlot, OwnedSlot, Slot};
 use sql_schema::store::roles_now;
@@ -18,6 +20,7 @@ use sql_statement::context::monitoring::users_of_any;
 use sql_statement::engine::SqlEngine;
 use sql_system::settings::cluster::{MAX_SLOTS, SLOT_RETENTION};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::feed::FeedOptions;
 use txn::version::Gate;
 
 use crate::session::audit::SessionLog;
@@ -29,7 +32,8 @@ pub(super) const DEFAULT_LIMITS: Limits =
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The interval between attempts to take such a slot.
 const AGAIN: Duration = Duration::from_millis(100);
-/// How long a database's first slot waits for the transactions that have begun to write.
+/// How long a new slot waits for the transactions that have begun to write. It exceeds the lag of
+/// the closed timestamp.
 const WRITERS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A slot that the session owns. Dropping the last reference releases it, or removes a temporary one.
@@ -94,6 +98,27 @@ async fn await_writers(cx: &SessionContext<'_>, tables: &[TableId]) -> SqlResult
         awaited.retain(|writer| remaining.contains(writer));
     }
     Ok(())
+}
+
+/// Makes all further writes to the database commit after `start`. A transaction that has begun
+/// earlier, or on a node with a slower clock, could otherwise commit before it and miss the stream.
+async fn exclude_earlier_commits(cx: &SessionContext<'_>, start: Lsn) -> SqlResult<()> {
+    let (data, until) =
+        (row::prefix_span(&row::database_prefix(cx.engine.database)), start.snapshot());
+    let from = until.prev().unwrap_or_default();
+    let mut feed = cx.engine.db.subscribe_spans(vec![data], from, FeedOptions::default());
+    let read = std::pin::pin!(async {
+        while feed.resolved() < until {
+            if feed.catch_up(until).await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    });
+    // If an open transaction or a failure delays the read, the closed timestamp has the same effect.
+    match futures::future::select(read, std::pin::pin!(cx.interrupt.wait(WRITERS_PATIENCE))).await {
+        Either::Left(_) => Ok(()),
+        Either::Right((waited, _)) => waited,
+    }
 }
 
 /// Gives up a slot. A temporary slot stays with its session.
@@ -187,15 +212,19 @@ impl SessionSlots {
         slots::check_name(name)?;
         let tables = recording::start(&engine.leases, engine.database).await?;
         await_writers(cx, &tables).await?;
+        let start = Lsn::current(engine).await?;
         let new = NewSlot {
             name: name.to_owned(),
             database: engine.database,
             presence: engine.presence.clone(),
             plugin,
             is_temporary,
-            position: stored(Position::new(Lsn::current(engine).await?)),
+            position: stored(Position::new(start)),
         };
-        OwnedSlot::create(&engine.leases, new, cx.connection_id, limits(engine)).await
+        let owned =
+            OwnedSlot::create(&engine.leases, new, cx.connection_id, limits(engine)).await?;
+        exclude_earlier_commits(cx, start).await?;
+        Ok(owned)
     }
 
     /// Completes the creation of a slot.

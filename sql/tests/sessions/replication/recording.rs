@@ -87,6 +87,17 @@ async fn an_open_writer_neither_blocks_a_first_slot_nor_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slot_has_the_later_writes_of_a_transaction_that_began_before_it() {
+    let node = engine(&LocalCluster::new());
+    let (mut creator, mut writer) = (with_slot(&node).await, session(&node));
+    ok(&mut creator, "select pg_drop_replication_slot('s')").await;
+    ok(&mut writer, "begin; select from t where a = 7").await;
+    ok(&mut creator, CREATE).await;
+    ok(&mut writer, &format!("{OUTBOX}; commit")).await;
+    assert_eq!(changes(&mut creator).await, EVENT);
+}
+
+#[tokio::test(start_paused = true)]
 async fn statements_on_the_leaseholder_continue_the_numbers_of_their_transaction() {
     let cluster = LocalCluster::new();
     let [gateway, holder] = [db(&cluster), db(&cluster).beside(cluster.server().local_server())]
