@@ -124,10 +124,22 @@ async fn a_transaction_that_spans_the_start_of_recording_sends_its_net_changes_f
     world.ok("begin; insert into t values (5, 5), (4, 4); update t set u = 0 where id = 1").await;
     world.ok("delete from t where id in (2, 5)").await;
     let mut world = world.recording().await;
+    // Like the creation of a slot, this read moves the open transaction past the start.
+    world.peek(PGOUTPUT).await;
     let text = "insert into t values (2, 7); update t set u = 8 where id = 1; delete from t where id = 4; commit";
     let net = ["D t K(2|<null>)", "U t N(1|0)", "I t N(4|4)"];
     let numbered = ["I t N(2|7)", "U t N(1|8)", "D t K(4|<null>)"];
     assert_eq!(world.changes_of(text).await, [net, numbered].concat());
+}
+
+/// PostgreSQL 15's `pgoutput` keeps the old name, so this is not among the recorded cases.
+#[tokio::test(start_paused = true)]
+async fn a_renamed_schema_names_only_the_later_changes() {
+    let mut world =
+        World::new(&format!("{TABLE}\ncreate schema s\nalter table t set schema s")).await;
+    let text = "begin; insert into s.t values (2, 2); alter schema s rename to z; \
+                insert into z.t values (1, 1); commit";
+    assert_eq!(world.changes_of(text).await, ["I s.t N(2|2)", "I z.t N(1|1)"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -154,8 +166,9 @@ async fn commits_with_one_timestamp_each_keep_their_order() {
 async fn a_restarted_statement_sends_its_changes_once() {
     let mut world = World::new(&format!("{TABLE}\n{ROWS}")).await;
     let mut other = world.other_session();
+    world.ok("create sequence runs").await;
     run(&mut other, "begin; update t set id = 4 where id = 3").await.unwrap();
-    world.ok("begin isolation level read committed; create sequence runs").await;
+    world.ok("begin isolation level read committed").await;
     let delete = world.ok(
         "with m as materialized (select pg_logical_emit_message(true, 'm', nextval('runs')::text)) \
          delete from t where u in (1, 3) and (select count(*) from m) > 0",
