@@ -124,7 +124,9 @@ impl Scenario {
             Box::pin(self.consume())
         )?;
         // Whatever the faults allowed, every seed decodes each kind of change.
-        self.retry(&self.expand("DELETE FROM lot; LOAD")).await?;
+        for text in ["TRUNCATE lot", "LOAD", "DELETE FROM lot; LOAD"] {
+            self.retry(&self.expand(text)).await?;
+        }
         for text in
             [self.transfer(), self.swap(), self.expand(CHANGES[1]), self.expand(CHANGES[11])]
         {
