@@ -169,6 +169,8 @@ async fn a_remote_read_of_a_busy_key_waits_for_few_writes() {
                 let before = written.get();
                 node.db().begin(TxnOptions::default()).get(KEY.into()).await.unwrap();
                 most = most.max(written.get() - before);
+                // Once the lease has followed the load, a read takes no simulated time.
+                tokio::time::sleep(Duration::from_millis(1)).await;
             }
             most
         };
