@@ -10,7 +10,6 @@ use sql_plan::{Expr, Node, OnConflict, PolicyCheck, PolicyStage, node};
 use sql_values::error::SqlResult;
 
 use super::Binder;
-use super::leakproof::hides_values;
 use super::policy::ProtectedTable;
 use super::target::Target;
 
@@ -51,18 +50,12 @@ impl Binder<'_> {
         let Some(table) = self.protected_target(target) else { return Ok(of_views) };
         let reads = conflict.is_some_and(|conflict| conflict.index.is_some())
             || returning.into_iter().flatten().any(|expr| !expr.slots().is_empty());
-        let condition = conflict.and_then(|conflict| conflict.condition.as_ref());
-        let may_leak = of_views
-            .iter()
-            .map(|check| &check.condition)
-            .chain(condition)
-            .any(|it| !hides_values(it, self.resolver.functions, self.resolver.catalog));
         let wanted = [
             (true, PolicyStage::Inserted, Insert, Check),
             (reads, PolicyStage::Inserted, Select, Using),
-            (may_leak, PolicyStage::ConflictFound, Select, Using),
+            // Even the outcome of the clause's WHERE would reveal a hidden row's values.
+            (updates, PolicyStage::ConflictFound, Select, Using),
             (updates, PolicyStage::ConflictUpdate, Update, Using),
-            (updates, PolicyStage::ConflictUpdate, Select, Using),
             (updates, PolicyStage::Updated, Update, Check),
             (updates, PolicyStage::Updated, Select, Using),
         ];
