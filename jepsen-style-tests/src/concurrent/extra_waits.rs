@@ -1,5 +1,5 @@
-//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks, and one lock that only
-//! PostgreSQL takes.
+//! Recognises the waits that Meridian has on purpose and PostgreSQL lacks, and two answers that
+//! follow from PostgreSQL's storage.
 //!
 //! Each needs an experiment that shows its cause, so that other waits remain findings.
 
@@ -20,6 +20,8 @@ pub(super) struct ExtraWait<'a> {
     turn: usize,
     /// A blocker had waited itself, perhaps for a row that was then deleted.
     has_blocker_waited: bool,
+    /// Only the wait differs.
+    has_same_answer: bool,
 }
 
 impl<'a> ExtraWait<'a> {
@@ -45,6 +47,7 @@ impl<'a> ExtraWait<'a> {
             at,
             turn,
             has_blocker_waited,
+            has_same_answer: own.answer == theirs.outcomes[at].answer,
         })
     }
 
@@ -57,8 +60,8 @@ impl<'a> ExtraWait<'a> {
         if self.is_for_locked_duplicate(theirs)? {
             return Ok(Some("a locked duplicate"));
         }
-        if self.is_for_reused_key(theirs)? {
-            return Ok(Some("a reused key"));
+        if self.is_for_skipped_row(theirs)? {
+            return Ok(Some("a row that a cursor skips"));
         }
         Ok(self.is_for_absent_key(ours)?.then_some("an absent key"))
     }
@@ -81,21 +84,35 @@ impl<'a> ExtraWait<'a> {
         Ok(!meridian.absent_key_waits(&scanning)?.contains(&(self.at, self.turn)))
     }
 
-    /// A cursor learns that a new row has taken its row's key only once it has that lock. Another
-    /// session must have deleted rows, and the cursor's query must wait on PostgreSQL if it runs now.
-    fn is_for_reused_key(&self, postgres: &mut Postgres) -> Result<bool> {
+    /// A cursor learns that its row was replaced, or written by its own transaction, only once it has
+    /// the key's lock. One of those must be possible, and the cursor's query must wait on PostgreSQL if
+    /// it runs now. If the answers agree, a query of the whole table may do so instead.
+    fn is_for_skipped_row(&self, postgres: &mut Postgres) -> Result<bool> {
         let (earlier, fetch) = (&self.waiting.steps[..self.at], &self.waiting.steps[self.at]);
-        let mut own = earlier.iter().rev().filter(|step| step.session == fetch.session);
-        let query = own.find_map(|step| step.sql.strip_prefix(DECLARE)?.split(';').next());
-        let has_deleted =
-            earlier.iter().any(|step| step.session != fetch.session && step.sql.contains("DELETE"));
-        let Some(query) = query.filter(|_| fetch.verb() == "FETCH" && has_deleted) else {
+        let Some((query, has_written)) = cursor_of(&self.waiting, self.at) else {
             return Ok(false);
         };
-        let mut fresh = self.waiting.clone();
-        fresh.steps[self.at].sql = query.to_owned();
-        let trace = postgres.run(&self.script.setup, &fresh, &[])?;
-        Ok(trace.outcomes[self.at].blockers.contains_key(&self.turn))
+        let has_deleted =
+            earlier.iter().any(|step| step.session != fetch.session && step.sql.contains("DELETE"));
+        if !has_deleted && !has_written {
+            return Ok(false);
+        }
+        let mut queries = vec![query.to_owned()];
+        if self.has_same_answer
+            && let Some(table) = query.split(" FROM ").nth(1).and_then(|it| it.split(' ').next())
+            && let Some((_, clause)) = query.rsplit_once(" FOR ")
+        {
+            queries.push(format!("SELECT FROM {table} t FOR {clause}"));
+        }
+        for query in queries {
+            let mut fresh = self.waiting.clone();
+            fresh.steps[self.at].sql = query;
+            let trace = postgres.run(&self.script.setup, &fresh, &[])?;
+            if trace.outcomes[self.at].blockers.contains_key(&self.turn) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// DO NOTHING waits for a transaction that has locked the existing row, which may have buffered
@@ -119,6 +136,59 @@ impl<'a> ExtraWait<'a> {
         }
         Ok(false)
     }
+}
+
+/// If the step at `at` is a FETCH, returns its cursor's query, and whether its session has updated or
+/// deleted rows since the DECLARE.
+fn cursor_of(schedule: &Schedule, at: usize) -> Option<(&str, bool)> {
+    let fetch = Some(&schedule.steps[at]).filter(|step| step.verb() == "FETCH")?;
+    let mut has_written = false;
+    for step in schedule.steps[..at].iter().rev().filter(|step| step.session == fetch.session) {
+        if let Some(declared) = step.sql.strip_prefix(DECLARE) {
+            return Some((declared.split(';').next()?, has_written));
+        }
+        has_written |= step.sql.contains(" SET ") || step.sql.contains("DELETE");
+    }
+    None
+}
+
+/// A locking cursor skips a row that its own transaction has since written. Under FOR KEY SHARE,
+/// PostgreSQL misses that write if another transaction has updated the row first. Returns true if
+/// the step at `at` is such a FETCH. PostgreSQL must then answer like Meridian without that update.
+pub(super) fn misses_own_write(
+    script: &Script,
+    at: usize,
+    ours: &Trace,
+    postgres: &mut Postgres,
+) -> Result<bool> {
+    let cursor = cursor_of(&script.schedule, at);
+    if !cursor.is_some_and(|(query, has_written)| has_written && query.contains("KEY SHARE")) {
+        return Ok(false);
+    }
+    Ok(!decisive_updates(script, at, ours, postgres)?.is_empty())
+}
+
+/// Returns the other sessions' updates without any one of which PostgreSQL answers the step at `at`
+/// like Meridian.
+fn decisive_updates(
+    script: &Script,
+    at: usize,
+    ours: &Trace,
+    postgres: &mut Postgres,
+) -> Result<Vec<usize>> {
+    let (steps, mut found) = (&script.schedule.steps, Vec::new());
+    for (update, step) in steps[..at].iter().enumerate() {
+        if step.session == steps[at].session || !step.sql.contains(" SET ") {
+            continue;
+        }
+        let mut without = script.schedule.clone();
+        without.steps[update].sql = "SELECT".into();
+        let theirs = postgres.run(&script.setup, &without, &[])?;
+        if theirs.outcomes[at].answer == ours.outcomes[at].answer {
+            found.push(update);
+        }
+    }
+    Ok(found)
 }
 
 /// Returns a step up to `last` that has failed after its referential action waited, where PostgreSQL
@@ -173,20 +243,9 @@ pub(super) fn meets_repeated_check(
     if !steps[at].avoids_waits() || !steps[at].sql.contains("FOR UPDATE") {
         return Ok(false);
     }
-    let mut holders = Vec::new();
-    for (update, step) in steps[..at].iter().enumerate() {
-        if step.session == steps[at].session || !step.sql.contains(" SET ") {
-            continue;
-        }
-        let mut without = script.schedule.clone();
-        without.steps[update].sql = "SELECT".into();
-        let theirs = postgres.run(&script.setup, &without, &[])?;
-        if theirs.outcomes[at].answer == ours.outcomes[at].answer {
-            if holders.contains(&step.session) {
-                return Ok(true);
-            }
-            holders.push(step.session);
-        }
-    }
-    Ok(false)
+    let updates = decisive_updates(script, at, ours, postgres)?;
+    let is_repeated = |one: &usize| {
+        updates.iter().any(|other| other != one && steps[*other].session == steps[*one].session)
+    };
+    Ok(updates.iter().any(is_repeated))
 }

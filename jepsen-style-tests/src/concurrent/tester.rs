@@ -7,7 +7,7 @@ use anyhow::Result;
 use kv::mutant::Mutant;
 
 use super::checks::{ORPHAN, TWO_HOLDERS};
-use super::extra_waits::{ExtraWait, failing_action, meets_repeated_check};
+use super::extra_waits::{ExtraWait, failing_action, meets_repeated_check, misses_own_write};
 use super::meridian::Meridian;
 use super::postgres::Postgres;
 use super::script::{Schedule, Script};
@@ -138,6 +138,11 @@ impl Tester {
                     if meets_repeated_check(&script, at, &ours, postgres)? =>
                 {
                     (at, "a repeated foreign key check".to_owned())
+                }
+                (Verdict::Differs(Problem { step: Some(at), kind, .. }), _)
+                    if kind == "other rows" && misses_own_write(&script, at, &ours, postgres)? =>
+                {
+                    (at, "an own write that PostgreSQL misses".to_owned())
                 }
                 (Verdict::Differs(problem), theirs) => {
                     let step = problem.step.filter(|_| !self.is_strict);
