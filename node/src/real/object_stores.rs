@@ -8,13 +8,27 @@ use bytes::Bytes;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, Error, ObjectStoreExt, RetryConfig};
+use object_store::{ClientOptions, Error, ObjectStoreExt, RetryConfig, RetryError};
 use sql::object_store::{
     Credentials, Download, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
+    busy,
 };
 
 /// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The errors with status 400 that a correct request can get: it was slow, was damaged on its way,
+/// or needs a renewal of its credentials.
+const PASSING_CODES: [&str; 8] = [
+    "RequestTimeout",
+    "IncompleteBody",
+    "BadDigest",
+    "XAmzContentSHA256Mismatch",
+    "ExpiredToken",
+    "TokenRefreshRequired",
+    "Throttling",
+    "IDPCommunicationError",
+];
 
 /// Returns the node's access to real locations.
 pub fn object_stores() -> Arc<dyn ObjectStores> {
@@ -125,10 +139,32 @@ impl Store {
         relative.split('/').fold(self.root.clone(), |path, part| path.join(part))
     }
 
-    fn error(&self, error: Error) -> StoreError {
+    fn error(&self, error: &Error, is_deletion: bool) -> StoreError {
+        let message = self.describe(error);
+        // The library reports every 409 as `AlreadyExists`, although no request is conditional.
+        if self.directory.is_some()
+            || !matches!(error, Error::Generic { .. } | Error::AlreadyExists { .. })
+        {
+            return permanent(message);
+        }
+        let answer = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>());
+        let body = answer.and_then(RetryError::body).unwrap_or_default();
+        let has_code = |code: &str| body.contains(&format!("<Code>{code}</Code>"));
+        match answer.and_then(RetryError::status).map(|status| status.as_u16()) {
+            // A server may answer thus whenever it is asked to delete a protected file.
+            Some(409 | 500) if is_deletion && !has_code("OperationAborted") => {
+                StoreError { message, is_transient: true }
+            }
+            Some(408 | 409 | 429 | 500 | 502..=504) => busy(&message),
+            Some(400) if !PASSING_CODES.into_iter().any(has_code) => permanent(message),
+            Some(405 | 411 | 413 | 501) => permanent(message),
+            _ => StoreError { message, is_transient: true },
+        }
+    }
+
+    fn describe(&self, error: &Error) -> String {
         let mut message = error.to_string();
-        let first: &dyn std::error::Error = &error;
-        let cause = std::iter::successors(Some(first), |error| (*error).source()).last();
+        let cause = causes(error).last();
         if let Some(cause) = cause.map(ToString::to_string).filter(|text| !message.contains(text)) {
             message = format!("{message}: {cause}");
         }
@@ -136,11 +172,14 @@ impl Store {
         if let Some(end) = message.find("</Message>") {
             message.truncate(end);
         }
-        StoreError {
-            message: self.secrets.iter().fold(message, |text, secret| text.replace(secret, "***")),
-            is_transient: self.directory.is_none() && matches!(error, Error::Generic { .. }),
-        }
+        self.secrets.iter().fold(message, |text, secret| text.replace(secret, "***"))
     }
+}
+
+/// Returns an error and its sources.
+fn causes(error: &Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(first), |error| (*error).source())
 }
 
 /// Creates a directory that only the node's user can read, and makes its name durable.
@@ -160,7 +199,7 @@ impl ObjectStore for Store {
                 created.await.map_err(permanent)?.map_err(permanent)?;
             }
             let written = self.inner.put(&self.path(path), contents.into()).await;
-            written.map(drop).map_err(|error| self.error(error))
+            written.map(drop).map_err(|error| self.error(&error, false))
         })
     }
 
@@ -172,14 +211,14 @@ impl ObjectStore for Store {
                 Err(Error::NotFound { .. }) => Ok(Download::Missing),
                 Err(error) => Err(error),
             };
-            contents.map_err(|error| self.error(error))
+            contents.map_err(|error| self.error(&error, false))
         })
     }
 
     fn list<'a>(&'a self, directory: &'a str) -> Request<'a, Vec<(String, Option<u64>)>> {
         Box::pin(async move {
             let found = self.inner.list_with_delimiter(Some(&self.path(directory))).await;
-            let found = found.map_err(|error| self.error(error))?;
+            let found = found.map_err(|error| self.error(&error, false))?;
             let files = found.objects.into_iter().map(|file| (file.location, Some(file.size)));
             let all = files.chain(found.common_prefixes.into_iter().map(|path| (path, None)));
             Ok(all.filter_map(|(path, size)| Some((path.filename()?.to_owned(), size))).collect())
@@ -190,7 +229,7 @@ impl ObjectStore for Store {
         Box::pin(async move {
             match self.inner.delete(&self.path(path)).await {
                 Ok(()) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.error(error)),
+                Err(error) => return Err(self.error(&error, true)),
             }
             if let (Some(root), Some((parent, _))) = (&self.directory, path.rsplit_once('/'))
                 && parent.contains('/')

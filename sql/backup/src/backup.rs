@@ -27,7 +27,8 @@ use txn::{Mutant, Timestamp, garbage};
 use crate::data_file::Writer;
 use crate::encryption::Cipher;
 use crate::manifest::{File, FileList, Header, Manifest, checksum, manifest_path, pending_path};
-use crate::repository::{JOB_RETRIES, Repository, STATEMENT_RETRIES, tuning};
+use crate::repository::{Repository, tuning};
+use crate::retries::Retries;
 use crate::source::Source;
 use crate::state::{CHECKPOINT_FILES, JobState, chain_key};
 use crate::task::{self, Task};
@@ -136,7 +137,7 @@ fn fingerprint(state: &JobState<'_>) -> Bytes {
 }
 
 async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
-    let (engine, mut output) = (state.engine, new_output(state, JOB_RETRIES)?);
+    let (engine, mut output) = (state.engine, new_output(state, Retries::Long)?);
     let team = Team::new(&engine.db, &engine.env);
     loop {
         let spans = spans::resumed(&output.header.spans, state.job.progress.next.as_ref());
@@ -150,7 +151,7 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
             return Box::pin(output.checkpoint(state, None)).await;
         };
         let round = state.round(Work::Backup, fingerprint(state), parts);
-        for result in team.run(&round, &mut Exporter { state, retry_for: JOB_RETRIES }).await? {
+        for result in team.run(&round, &mut Exporter { state, retries: Retries::Long }).await? {
             output.done.files.extend(codec::decode::<FileList>(&result)?.files);
         }
         output.done.files.sort_by(|a, b| a.first_key.cmp(&b.first_key));
@@ -164,13 +165,13 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
 /// Writes the files of parts. Those of a repeated or late part are in no list, and so unused.
 struct Exporter<'a> {
     state: &'a JobState<'a>,
-    retry_for: Duration,
+    retries: Retries,
 }
 
 impl Worker for Exporter<'_> {
     fn work<'a>(&'a mut self, part: &'a Part) -> BoxFuture<'a, SqlResult<Bytes>> {
         Box::pin(async move {
-            let mut output = new_output(self.state, self.retry_for)?;
+            let mut output = new_output(self.state, self.retries)?;
             let all = &self.state.header()?.spans;
             // Files must not overlap, so one ends where the keys of another part follow.
             let adjoin = |left: &division::Span, right: &division::Span| {
@@ -192,19 +193,19 @@ impl Worker for Exporter<'_> {
 pub(crate) async fn help(state: &JobState<'_>, helper: &Helper) -> SqlResult<()> {
     let marker = pending_path(&state.header()?.id);
     if helper.round.arguments != fingerprint(state)
-        || !state.repository(STATEMENT_RETRIES)?.exists(&marker).await?
+        || !state.repository(Retries::Short)?.exists(&marker).await?
     {
         return Ok(());
     }
     // The runner must not wait long for a node that has lost access to the store.
-    helper.run(&mut Exporter { state, retry_for: STATEMENT_RETRIES }).await
+    helper.run(&mut Exporter { state, retries: Retries::Short }).await
 }
 
-fn new_output(state: &JobState<'_>, retry_for: Duration) -> SqlResult<Output> {
+fn new_output(state: &JobState<'_>, retries: Retries) -> SqlResult<Output> {
     let (header, tuning) = (state.header()?.clone(), tuning(state.engine));
     let is_full = header.ancestors.is_empty();
     Ok(Output {
-        repository: state.repository(retry_for)?,
+        repository: state.repository(retries)?,
         cipher: state.access.cipher(),
         header,
         // A restore holds one file of every increment in memory.
@@ -251,7 +252,7 @@ async fn copy(
 
 /// Writes the manifest of the backup whose data files are complete.
 pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
-    let (header, repository) = (state.header()?, state.repository(JOB_RETRIES)?);
+    let (header, repository) = (state.header()?, state.repository(Retries::Long)?);
     let env = &state.engine.env;
     let mut list = state.take_files(txn).await?;
     // Another runner that has ended the job has also deleted the list.
@@ -293,7 +294,7 @@ async fn spans_of_next(engine: &SqlEngine, header: &Header) -> SqlResult<Vec<Ran
 
 /// Expires old backups, and makes the finished one the base of the next incremental one.
 pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
-    let (header, repository) = (state.header()?, state.repository(JOB_RETRIES)?);
+    let (header, repository) = (state.header()?, state.repository(Retries::Long)?);
     if let Some(keep) = state.plan.keep {
         let (rule, mut problems) = ((keep, None), Vec::new());
         let scope = Some(&header.scope);
@@ -318,7 +319,7 @@ pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<(
 /// Deletes a failed backup's data if it can. The marker stays, so expiry removes what is left.
 pub(crate) async fn revert(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
     if !state.job.progress.is_through
-        && let Ok(repository) = state.repository(STATEMENT_RETRIES)
+        && let Ok(repository) = state.repository(Retries::Short)
         && let Err(error) = repository.delete_data(&state.header()?.id, &[]).await
     {
         tracing::warn!(%error, "cannot delete the files of a failed backup");

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::errors::refused;
 use crate::manifest::{manifest_path, pending_path};
-use crate::repository::STATEMENT_RETRIES;
+use crate::retries::Retries;
 use crate::state::JobState;
 use crate::{backup, restore, restore_rows};
 
@@ -25,7 +25,7 @@ pub async fn can_run_here(engine: &SqlEngine, key: JobKey) -> bool {
     if state.plan.node == engine.env.node_id.0 {
         return true;
     }
-    let Ok(repository) = state.repository(STATEMENT_RETRIES) else { return false };
+    let Ok(repository) = state.repository(Retries::Short) else { return false };
     matches!(repository.exists(&pending_path(&header.id)).await, Ok(true))
         || matches!(repository.exists(&manifest_path(&header.id)).await, Ok(true))
 }

@@ -9,6 +9,8 @@
 
 mod errors;
 mod location;
+pub mod retries;
+
 pub mod memory;
 mod spans;
 mod task;

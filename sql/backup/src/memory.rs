@@ -23,6 +23,8 @@ pub struct MemoryState {
     pub latency_ms: u64,
     /// The store refuses to delete or overwrite a file.
     pub is_write_once: bool,
+    /// Every request whose path contains the text fails with the error.
+    pub outage: Option<(&'static str, StoreError)>,
 }
 
 /// A simulated store. Clones share its state.
@@ -67,6 +69,10 @@ impl Client {
         Box::pin(async move {
             self.env.clock.sleep(Duration::from_millis(latency)).await;
             let mut state = self.store.state();
+            if let Some((_, error)) = state.outage.as_ref().filter(|(text, _)| path.contains(*text))
+            {
+                return Err(error.clone());
+            }
             let fails = self.env.rng.below(100) < state.failure_percent;
             let applies = !fails || self.env.rng.below(2) == 0;
             let result = applies.then(|| apply(&mut state, format!("{}/{path}", self.root)));

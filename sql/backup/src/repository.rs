@@ -13,12 +13,8 @@ use txn::Env;
 use crate::data_file::MAX_FILE_BYTES;
 use crate::errors::{damaged, invalid, missing};
 use crate::manifest::{File, MAX_MANIFEST_BYTES, Manifest, checksum, is_id, manifest_path};
+use crate::retries::{self, Retries, RetryLimit};
 use crate::{location, spans};
-
-/// How long a statement retries a request. A wrong endpoint should be reported soon.
-pub(crate) const STATEMENT_RETRIES: Duration = Duration::from_secs(3);
-/// How long a job retries a request.
-pub(crate) const JOB_RETRIES: Duration = Duration::from_secs(300);
 
 pub(crate) fn tuning(engine: &SqlEngine) -> Tuning {
     engine.object_stores.get().map(|stores| stores.tuning()).unwrap_or_default()
@@ -31,11 +27,11 @@ pub(crate) struct Repository {
     pub(crate) name: String,
     pub(crate) is_directory: bool,
     store: Arc<dyn ObjectStore>,
-    retry_for: Duration,
+    limit: RetryLimit,
 }
 
 impl Repository {
-    pub(crate) fn open(engine: &SqlEngine, text: &str, retry_for: Duration) -> SqlResult<Self> {
+    pub(crate) fn open(engine: &SqlEngine, text: &str, retries: Retries) -> SqlResult<Self> {
         let location = location::parse(text)?;
         let stores = engine.object_stores.get();
         let stores = stores.ok_or_else(|| SqlError::unsupported("backup storage on this node"))?;
@@ -44,25 +40,42 @@ impl Repository {
             name: location::display(&location),
             is_directory: matches!(location, Location::Directory(_)),
             store: stores.open(&location).map_err(|error| invalid(error.message))?,
-            retry_for,
+            limit: RetryLimit::new(retries),
         })
     }
 
     async fn retry<'a, T>(
         &self,
-        (verb, path): (&str, &str),
+        action: (&str, &str),
         send: impl Fn() -> Request<'a, T>,
     ) -> SqlResult<T> {
+        self.repeat(Duration::MAX, send).await.map_err(|error| self.failure(action, &error))
+    }
+
+    fn failure(&self, (verb, path): (&str, &str), error: &StoreError) -> SqlError {
+        let text = format!("cannot {verb} \"{path}\" in {}: {}", self.name, error.message);
+        SqlError::new(SqlState::IO_ERROR, text)
+    }
+
+    /// Repeats a request within the limit, or for only `unless_busy` if the store is not busy.
+    async fn repeat<'a, T>(
+        &self,
+        unless_busy: Duration,
+        send: impl Fn() -> Request<'a, T>,
+    ) -> Result<T, StoreError> {
         let clock = &self.env.clock;
-        let (deadline, mut pause) = (clock.monotonic() + self.retry_for, Duration::from_millis(50));
+        let (begun, mut pause) = (clock.monotonic(), Duration::from_millis(50));
         loop {
-            let error = match send().await {
+            let result = send().await;
+            self.limit.observe(&result);
+            let error = match result {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
-            if !error.is_transient || clock.monotonic() >= deadline {
-                let text = format!("cannot {verb} \"{path}\" in {}: {}", self.name, error.message);
-                return Err(SqlError::new(SqlState::IO_ERROR, text));
+            let cap = if retries::is_busy(&error) { Duration::MAX } else { unless_busy };
+            let waited = clock.monotonic().saturating_sub(begun);
+            if !error.is_transient || waited >= self.limit.get().min(cap) {
+                return Err(error);
             }
             clock.sleep(pause).await;
             pause = (2 * pause).min(Duration::from_secs(10));
@@ -84,9 +97,9 @@ impl Repository {
         match self.store.get(path, 0).await {
             Ok(Download::Missing) => Err(error),
             Ok(_) => Ok(()),
-            Err(other) => {
-                Err(StoreError { is_transient: error.is_transient || other.is_transient, ..error })
-            }
+            // The write may be such a repetition, so its refusal is not final yet.
+            Err(other) if other.is_transient && !error.is_transient => Err(other),
+            Err(_) => Err(error),
         }
     }
 
@@ -98,10 +111,18 @@ impl Repository {
         Ok(self.get(path, 0).await? != Download::Missing)
     }
 
-    /// Gives up soon even in a job, because some servers refuse a deletion with a generic error.
+    /// Gives up soon on a store that still serves reads and is not busy, because some servers refuse
+    /// a deletion with a generic error.
     pub(crate) async fn delete(&self, path: &str) -> SqlResult<()> {
-        let impatient = Repository { retry_for: STATEMENT_RETRIES, ..self.clone() };
-        impatient.retry(("delete", path), || self.store.delete(path)).await
+        let send = || self.store.delete(path);
+        let mut result = self.repeat(retries::SHORT, send).await;
+        // The read waits for the end of an outage.
+        if result.as_ref().is_err_and(|error| error.is_transient && !retries::is_busy(error))
+            && self.exists(path).await.is_ok()
+        {
+            result = self.repeat(retries::SHORT, send).await;
+        }
+        result.map_err(|error| self.failure(("delete", path), &error))
     }
 
     /// Lists the backup IDs in a directory, and ignores all other names.

@@ -16,8 +16,8 @@ use txn::version::Gate;
 use crate::errors::{listed, notice, refused};
 use crate::placement::{Placement, read_image};
 use crate::recomputation::{self, Recomputations};
-use crate::repository::JOB_RETRIES;
 use crate::restore_rows::source;
+use crate::retries::Retries;
 use crate::source::Source;
 use crate::state::{JobState, RestorePlan};
 use crate::{large_objects, plain_oids, sequences};
@@ -88,7 +88,7 @@ pub(crate) async fn complete(
     plan: &RestorePlan,
     cx: &mut StatementContext<'_>,
 ) -> SqlResult<()> {
-    let source = source(state, plan, JOB_RETRIES).await?;
+    let source = source(state, plan, Retries::Long).await?;
     let mut image = read_image(&source, plan).await?;
     Box::pin(sequences::advance(&source, &mut image, plan)).await?;
     cx.open.txn.catch_up().await.or_sql()?;

@@ -2,8 +2,6 @@
 //!
 //! A repeated part writes equal rows, which the leaseholders accept. A late one is fenced.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -22,7 +20,8 @@ use txn::rows::Rows;
 use crate::large_objects;
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
-use crate::repository::{JOB_RETRIES, STATEMENT_RETRIES, tuning};
+use crate::repository::tuning;
+use crate::retries::Retries;
 use crate::source::Source;
 use crate::spans::{self, Span};
 use crate::state::{JobState, RestorePlan};
@@ -33,11 +32,11 @@ const FILES_PER_NODE: usize = 128;
 pub(crate) async fn source<'e>(
     state: &JobState<'e>,
     plan: &RestorePlan,
-    retry_for: Duration,
+    retries: Retries,
 ) -> SqlResult<Source<'e>> {
     let (engine, at) = (state.engine, Timestamp::from_raw(plan.at));
     let Some(header) = &state.plan.header else { return Ok(Source::cluster(engine, at).await) };
-    let repository = state.repository(retry_for)?;
+    let repository = state.repository(retries)?;
     Source::backup(engine, repository, state.access.cipher(), &header.id, at).await
 }
 
@@ -197,8 +196,8 @@ pub(crate) async fn transfer(
     helper: Option<&Helper>,
 ) -> SqlResult<()> {
     // The runner must not wait long for a node that has lost access to the store.
-    let retry_for = if helper.is_some() { STATEMENT_RETRIES } else { JOB_RETRIES };
-    let (engine, source) = (state.engine, source(state, plan, retry_for).await?);
+    let retries = if helper.is_some() { Retries::Short } else { Retries::Long };
+    let (engine, source) = (state.engine, source(state, plan, retries).await?);
     let image = read_image(&source, plan).await?;
     let roles = roles_now(&engine.db).await?.unwrap_or_default();
     // Late writes of a helper or a replaced runner must not undo changes made after the publication.

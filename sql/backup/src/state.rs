@@ -21,6 +21,7 @@ use txn::{Timestamp, garbage};
 use crate::encryption::Cipher;
 use crate::manifest::{FileList, Header, Scope, checksum};
 use crate::repository::Repository;
+use crate::retries::Retries;
 use crate::spans::Span;
 
 /// How long a job without checkpoints, such as a paused one, holds back garbage collection.
@@ -267,8 +268,8 @@ impl<'e> JobState<'e> {
         self.plan.header.as_ref().ok_or_else(|| SqlError::internal("the job has no backup"))
     }
 
-    pub(crate) fn repository(&self, retry_for: Duration) -> SqlResult<Repository> {
-        Repository::open(self.engine, &self.access.location, retry_for)
+    pub(crate) fn repository(&self, retries: Retries) -> SqlResult<Repository> {
+        Repository::open(self.engine, &self.access.location, retries)
     }
 
     pub(crate) fn put_plan(&self, txn: &mut Txn) -> SqlResult<()> {

@@ -8,6 +8,7 @@ mod always_installed;
 mod as_of;
 mod authority;
 mod backup_chains;
+mod backup_outages;
 mod backups;
 mod buckets;
 mod budgets;

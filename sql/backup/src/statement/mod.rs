@@ -22,7 +22,8 @@ use crate::errors::{invalid, refused, warning};
 use crate::maintenance;
 use crate::manifest::{Header, Manifest, manifest_path};
 pub use crate::recomputation::Recomputations;
-use crate::repository::{Repository, STATEMENT_RETRIES};
+use crate::repository::Repository;
+use crate::retries::Retries;
 use crate::state::{Access, JobState, Plan};
 pub use restore::start_copy;
 
@@ -84,11 +85,13 @@ pub struct Execution<'c> {
 }
 
 impl<'c> Execution<'c> {
-    /// Checks the statement, and creates its job in the context's transaction.
+    /// Checks the statement, and creates its job in the context's transaction. `has_succeeded` means
+    /// that the same statement has worked before, so an unreachable store is no wrong address.
     pub async fn start(
         cx: &mut StatementContext<'_>,
         command: &'c BackupCommand,
         as_of: Option<Timestamp>,
+        has_succeeded: bool,
     ) -> SqlResult<Self> {
         cx.current_role = cx.current_role().await?;
         cx.current_role.check_superuser(&format!("run {}", command.action.name()))?;
@@ -97,7 +100,8 @@ impl<'c> Execution<'c> {
         }
         let engine = cx.session.engine;
         check_gate(engine)?;
-        let repository = Repository::open(engine, &command.location.0, STATEMENT_RETRIES)?;
+        let retries = if has_succeeded { Retries::Long } else { Retries::LongOnceReached };
+        let repository = Repository::open(engine, &command.location.0, retries)?;
         let mut execution = Execution { command, repository, job: None, notices: Vec::new() };
         match command.action {
             BackupAction::Full | BackupAction::Incremental => {

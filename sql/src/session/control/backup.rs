@@ -20,8 +20,17 @@ impl Run for BackupCommand {
         }
         session.find_schema_of_user().await?;
         let as_of = as_of::evaluate(session, self.as_of.as_deref()).await?;
-        let mut execution =
-            Box::pin(Execution::start(&mut session.statement_context()?, self, as_of)).await?;
+        let has_succeeded = match session.fence {
+            Some(fence) => Box::pin(fence.has_succeeded_before(&session.engine)).await?,
+            None => false,
+        };
+        let mut execution = Box::pin(Execution::start(
+            &mut session.statement_context()?,
+            self,
+            as_of,
+            has_succeeded,
+        ))
+        .await?;
         if execution.has_job() {
             // A schedule's session does not wait for the job, and discards the result.
             let is_scheduled = session.fence.is_some();

@@ -40,6 +40,23 @@ impl Fence {
         Fence { key: job.key(), runner: job.runner, attempt: run_of(job).attempts }
     }
 
+    /// Returns whether one of the schedule's remembered runs has succeeded.
+    pub(in crate::session) async fn has_succeeded_before(
+        self,
+        engine: &SqlEngine,
+    ) -> SqlResult<bool> {
+        let mut txn = engine.db.begin(TxnOptions::default());
+        let Some(job) = jobs::read_in(&mut txn, self.key).await.or_sql()? else { return Ok(false) };
+        let schedule = schedules::get(&mut txn, job.database, &run_of(&job).schedule).await?;
+        for id in schedule.map(|schedule| schedule.runs).unwrap_or_default().into_iter().rev() {
+            let run = jobs::read_in(&mut txn, JobKey { id, ..self.key }).await.or_sql()?;
+            if run.is_some_and(|run| run.status() == Status::Succeeded) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Adds the mark to the transaction that the session is about to commit (SCHEDULED-1,
     /// SCHEDULED-2).
     pub(in crate::session) async fn mark(self, session: &mut Session) -> SqlResult<()> {

@@ -1,0 +1,108 @@
+//! Backups, restores and their schedules outlast a store's outage, but not a wrong address.
+
+use std::time::Duration;
+
+use sql::error::SqlResult;
+use sql::object_store::{MemoryStore, StoreError, busy};
+use sql::session::{Session, resume_jobs};
+use tokio::time::Instant;
+
+use super::backups::{TABLE, kinds, new_cluster};
+use super::{first, ok, pause, run};
+
+fn no_answer() -> StoreError {
+    StoreError { message: "connection refused".into(), is_transient: true }
+}
+
+/// Runs a statement while requests for some paths fail. Returns its result and its duration.
+async fn during_outage(
+    (store, session): (&MemoryStore, &mut Session),
+    outage: (&'static str, StoreError),
+    seconds: u64,
+    text: &str,
+) -> (SqlResult<Vec<String>>, u64) {
+    let begun = Instant::now();
+    store.state().outage = Some(outage);
+    let statement = Box::pin(async { (run(session, text).await, begun.elapsed().as_secs()) });
+    let recovery = async {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        store.state().outage = None;
+    };
+    futures::future::join(statement, recovery).await.0
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_statement_waits_for_a_store_that_is_busy_or_has_answered() {
+    let store = MemoryStore::default();
+    let (_engine, mut root) = new_cluster(&store);
+    ok(&mut root, TABLE).await;
+    ok(&mut root, "backup into '/b'").await;
+    // Each statement begins with another request than the one that gets no answer.
+    for (text, later_path) in [
+        ("backup into latest in '/b'", "pending/"),
+        ("backup into '/b'", "pending/"),
+        ("show backups in '/b'", "manifests/"),
+        ("verify backup in '/b'", ".data"),
+        ("restore database defaultdb from latest in '/b' with new_db_name = r", ".data"),
+    ] {
+        for outage in [("", busy("503")), (later_path, no_answer())] {
+            ok(&mut root, "drop database if exists r").await;
+            let (result, seconds) = during_outage((&store, &mut root), outage, 20, text).await;
+            assert!(result.is_ok() && seconds >= 20, "{text}: {result:?} after {seconds} s");
+        }
+    }
+    for outage in [(".data", busy("503")), (".data", no_answer())] {
+        ok(&mut root, "backup into '/b'").await;
+        let expire = "expire backups in '/b' with keep = 1";
+        let (result, seconds) = during_outage((&store, &mut root), outage, 20, expire).await;
+        assert!(result.is_ok() && seconds >= 20, "{result:?} after {seconds} s");
+        assert_eq!(kinds(&mut root, "verify backup in '/b'").await, ["full"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_address_or_key_fails_soon_and_a_busy_store_at_last() {
+    let store = MemoryStore::default();
+    let (_engine, mut root) = new_cluster(&store);
+    let denied = StoreError { message: "access denied".into(), is_transient: false };
+    for (text, failure, expected) in [
+        ("backup into '/b'", denied.clone(), 0..1),
+        ("restore from '/b'", denied, 0..1),
+        ("backup into '/b'", no_answer(), 3..5),
+        ("restore from '/b'", no_answer(), 3..5),
+        ("backup into '/b'", busy("503"), 300..311),
+    ] {
+        let (outage, length) = (("", failure.clone()), expected.end);
+        let (result, seconds) = during_outage((&store, &mut root), outage, length, text).await;
+        let error = result.expect_err(text);
+        assert!(error.state.as_str() == "58030" && error.message.ends_with(&failure.message));
+        assert!(expected.contains(&seconds), "{error} after {seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_schedule_that_has_succeeded_waits_for_an_unreachable_store() {
+    let store = MemoryStore::default();
+    let (engine, mut root) = new_cluster(&store);
+    resume_jobs(&engine);
+    store.state().outage = Some(("", no_answer()));
+    ok(&mut root, "create schedule s recurring '*/30 * * * * *' as backup into '/b'").await;
+    let shows = async |root: &mut Session, text: &str| {
+        for _ in 0..45 {
+            if first(root, "show schedule s").await.contains(text) {
+                return;
+            }
+            pause(1_000).await;
+        }
+        panic!("not {text}: {}", first(root, "show schedule s").await);
+    };
+    shows(&mut root, "connection refused").await;
+    store.state().outage = None;
+    shows(&mut root, "succeeded").await;
+    store.state().outage = Some(("", no_answer()));
+    shows(&mut root, "running").await;
+    pause(20_000).await;
+    assert!(first(&mut root, "show schedule s").await.contains("running"));
+    store.state().outage = None;
+    shows(&mut root, "succeeded").await;
+}
