@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use percent_encoding::percent_decode_str;
 
 use crate::backup::start;
-use crate::harness::free;
+use crate::harness::{Node, free, meridian};
 use crate::restores::{error, sql_in};
 
 type Files = BTreeMap<String, Vec<u8>>;
@@ -180,4 +180,30 @@ fn passing_errors_are_retried_and_lasting_ones_are_reported() {
     let wrong = format!("SET statement_timeout = '1min'; SHOW BACKUPS IN {}", location_at(&unused));
     let refusal = error(&node, &wrong);
     assert!(refusal.contains("58030") && refusal.contains("refused"), "{refusal}");
+}
+
+#[test]
+fn instance_credentials_use_the_proxy_of_the_environment() {
+    let (mock, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
+    mock.intercept(|_, target| {
+        let body = match target.split_once("/latest/")?.1 {
+            "api/token" => "token",
+            "meta-data/iam/security-credentials/" => "role",
+            _ => {
+                r#"{"AccessKeyId": "id", "SecretAccessKey": "zzz", "Token": "token",
+                    "Expiration": "2999-01-01T00:00:00Z"}"#
+            }
+        };
+        Some((200, body.to_owned()))
+    });
+    let ([sql, rpc, unused], url) = (free(), format!("http://{}", mock.address));
+    let mut command = meridian(&[]);
+    // An inherited variable could lead to a real source of credentials.
+    command.env_clear().env("AWS_METADATA_ENDPOINT", &url).env("AWS_PROXY_URL", &url);
+    let node = launch::Node::new(command, launch::Role::Single, &directory.path().join("store"));
+    let node = Node::launch(node, &sql, &rpc);
+    // Nothing listens at the endpoint, so only the proxy can answer.
+    let location = format!("'s3://bucket/p?AWS_ENDPOINT=http://{unused}&AUTH=instance'");
+    let backup = node.sql(&format!("BACKUP INTO {location}"));
+    assert_eq!(node.sql(&format!("VERIFY BACKUP IN {location}")), backup);
 }

@@ -2,20 +2,19 @@
 
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, Error, ObjectStoreExt, RetryConfig, RetryError};
+use object_store::{ClientConfigKey, Error, ObjectStoreExt, RetryConfig, RetryError};
 use sql::object_store::{
     Credentials, Download, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
     busy,
 };
 
 /// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: &str = "120s";
 
 /// The errors with status 400 that a correct request can get: it was slow, was damaged on its way,
 /// or needs a renewal of its credentials.
@@ -95,6 +94,20 @@ fn authenticate(credentials: &Credentials) -> Result<(AmazonS3Builder, Vec<Strin
     Ok((builder, token.into_iter().chain([secret]).collect()))
 }
 
+/// Returns whether the proxy or the source of the credentials needs TLS.
+fn has_tls_peer(builder: &AmazonS3Builder) -> bool {
+    let urls = [
+        AmazonS3ConfigKey::Client(ClientConfigKey::ProxyUrl),
+        AmazonS3ConfigKey::ContainerCredentialsFullUri,
+        AmazonS3ConfigKey::MetadataEndpoint,
+    ];
+    builder.get_config_value(&AmazonS3ConfigKey::WebIdentityTokenFile).is_some()
+        || urls
+            .iter()
+            .filter_map(|key| builder.get_config_value(key))
+            .any(|url| url.starts_with("https:"))
+}
+
 fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
     // The HTTP client uses the process's default provider. An error means that it is already set.
     let _ = Arc::unwrap_or_clone(super::pki::provider()).install_default();
@@ -105,7 +118,11 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
         }
         builder = builder.with_region(region);
     }
-    let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    // Options are set one by one, because instance credentials bring those of the environment.
+    let client = AmazonS3ConfigKey::Client;
+    let timeout = variable("AWS_TIMEOUT").filter(|_| location.credentials == Credentials::Instance);
+    let timeout = timeout.as_deref().unwrap_or(REQUEST_TIMEOUT);
+    builder = builder.with_config(client(ClientConfigKey::Timeout), timeout);
     let default = || ["AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter().find_map(variable);
     if let Some(endpoint) = location.endpoint.clone().or_else(default) {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte);
@@ -114,12 +131,15 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
             .filter(|url| matches!(url.scheme(), "http" | "https"))
             .ok_or_else(|| permanent("AWS_ENDPOINT must have the form http[s]://HOST[:PORT]"))?;
         let is_http = url.scheme() == "http";
-        options = options.with_allow_http(is_http).with_no_system_certificates(is_http);
-        builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, url);
+        if is_http && !has_tls_peer(&builder) {
+            builder = builder.with_config(client(ClientConfigKey::NoSystemCertificates), "true");
+        }
+        builder = builder
+            .with_config(client(ClientConfigKey::AllowHttp), is_http.to_string())
+            .with_config(AmazonS3ConfigKey::S3Endpoint, url);
     }
     let builder = builder
         .with_bucket_name(&location.bucket)
-        .with_client_options(options)
         .with_disable_bulk_delete(true)
         // A bucket with Object Lock refuses uploads without a checksum.
         .with_checksum_algorithm(Checksum::SHA256)
