@@ -53,6 +53,7 @@ pub mod catalog {
 pub mod object_store {
     pub use sql_backup::memory::MemoryStore;
     pub use sql_backup::retries::busy;
+    pub use sql_backup::upload_target;
     pub use sql_statement::object_store::*;
 }
 

@@ -52,6 +52,34 @@ fn backups_in_a_relative_directory_are_listed_verified_restored_and_expired() {
 }
 
 #[test]
+fn expiry_deletes_unfinished_uploads_unless_they_may_still_be_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, root) = (start(directory.path(), &[]), directory.path().join("b#1"));
+    let run =
+        |flags: &[&str]| backup(&node, directory.path(), &[flags, &["b#1"]].concat()).unwrap();
+    let (first, second) = (run(&["create"]), run(&["create"]));
+    let expired = first.split('\t').next().unwrap();
+    let [old, recent] = ["2001", "2999"].map(|year| format!("{year}0101-000000.000-000000000000"));
+    let uploads = |id: &str| {
+        [format!("data/{id}/0.data#1"), format!("manifests/{id}#2"), format!("pending/{id}#10")]
+    };
+    let unwanted = [uploads(expired), uploads(&old)].concat();
+    let wanted = [&uploads(&recent)[..], &["manifests/notes#1".to_owned()]].concat();
+    for path in unwanted.iter().chain(&wanted).map(|path| root.join(path)) {
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "half").unwrap();
+    }
+    assert_eq!(run(&["expire", "--keep", "1"]), first);
+    let exists = |path: &&String| root.join(path).exists();
+    assert_eq!(
+        Vec::from_iter(unwanted.iter().chain(&wanted).filter(exists)),
+        Vec::from_iter(&wanted)
+    );
+    assert!(!root.join("data").join(expired).exists() && !root.join("data").join(old).exists());
+    assert_eq!(run(&["verify"]), second);
+}
+
+#[test]
 fn an_increment_whose_history_was_collected_becomes_a_full_backup() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path(), &["--gc-age", "5s"]);

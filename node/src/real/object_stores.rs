@@ -1,5 +1,6 @@
 //! Backup locations in the file system and in S3-compatible stores.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use object_store::path::Path;
 use object_store::{ClientConfigKey, Error, ObjectStoreExt, RetryConfig, RetryError};
 use sql::object_store::{
     Credentials, Download, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
-    busy,
+    busy, upload_target,
 };
 
 /// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
@@ -210,13 +211,47 @@ fn create_private(directory: &std::path::Path) -> std::io::Result<()> {
     parents.try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
 }
 
+/// Lists the unfinished uploads in a directory, which the library hides.
+fn list_uploads(directory: &std::path::Path) -> std::io::Result<Vec<(String, Option<u64>)>> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut uploads = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        // An upload that has ended meanwhile has no metadata.
+        if let Ok(name) = entry.file_name().into_string()
+            && upload_target(&name).is_some()
+            && let Some(file) = entry.metadata().ok().filter(std::fs::Metadata::is_file)
+        {
+            uploads.push((name, Some(file.len())));
+        }
+    }
+    Ok(uploads)
+}
+
+/// Deletes an unfinished upload, whose name the library refuses.
+fn delete_upload(path: &std::path::Path) -> std::io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Runs a file operation on a thread that may block.
+async fn blocking<T: Send + 'static>(
+    operation: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T, StoreError> {
+    tokio::task::spawn_blocking(operation).await.map_err(permanent)?.map_err(permanent)
+}
+
 impl ObjectStore for Store {
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> Request<'a, ()> {
         Box::pin(async move {
             if let (Some(root), Some((top, _))) = (&self.directory, path.split_once('/')) {
                 let directory = std::path::Path::new(root).join(top);
-                let created = tokio::task::spawn_blocking(move || create_private(&directory));
-                created.await.map_err(permanent)?.map_err(permanent)?;
+                blocking(move || create_private(&directory)).await?;
             }
             let written = self.inner.put(&self.path(path), contents.into()).await;
             written.map(drop).map_err(|error| self.error(&error, false))
@@ -241,22 +276,33 @@ impl ObjectStore for Store {
             let found = found.map_err(|error| self.error(&error, false))?;
             let files = found.objects.into_iter().map(|file| (file.location, Some(file.size)));
             let all = files.chain(found.common_prefixes.into_iter().map(|path| (path, None)));
-            Ok(all.filter_map(|(path, size)| Some((path.filename()?.to_owned(), size))).collect())
+            let mut entries: Vec<_> =
+                all.filter_map(|(path, size)| Some((path.filename()?.to_owned(), size))).collect();
+            if let Some(root) = &self.directory {
+                let directory = std::path::Path::new(root).join(directory);
+                entries.extend(blocking(move || list_uploads(&directory)).await?);
+            }
+            Ok(entries)
         })
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> Request<'a, ()> {
         Box::pin(async move {
-            match self.inner.delete(&self.path(path)).await {
-                Ok(()) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.error(&error, true)),
+            if let (Some(root), Some(_)) = (&self.directory, upload_target(path)) {
+                let upload = std::path::Path::new(root).join(path);
+                blocking(move || delete_upload(&upload)).await?;
+            } else {
+                match self.inner.delete(&self.path(path)).await {
+                    Ok(()) | Err(Error::NotFound { .. }) => {}
+                    Err(error) => return Err(self.error(&error, true)),
+                }
             }
             if let (Some(root), Some((parent, _))) = (&self.directory, path.rsplit_once('/'))
                 && parent.contains('/')
             {
                 // This succeeds only for the last file of a backup.
                 let parent = std::path::Path::new(root).join(parent);
-                let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir(parent)).await;
+                let _ = blocking(move || std::fs::remove_dir(parent)).await;
             }
             Ok(())
         })

@@ -52,3 +52,5 @@ mod restore;
 
 pub mod job;
 pub mod statement;
+
+pub use manifest::upload_target;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::Timestamp;
 
 use crate::data_file::Reader;
 use crate::errors::{notice, warning};
@@ -120,7 +119,9 @@ pub(crate) async fn expire(
         }
     }
     manifests.retain(|manifest| !spared.contains(manifest.header.chain()));
-    if let Err(error) = remove_markers(repository, now, &in_use).await {
+    let oldest = id_prefix(now.saturating_sub(ABANDONED_AFTER));
+    let is_abandoned = |id: &str| id < oldest.as_str() && in_use.iter().all(|used| used.id != id);
+    if let Err(error) = remove_markers(repository, &is_abandoned).await {
         warnings.push(warning(error.message));
     }
     // The oldest chain goes first, because a bucket may still lock newer files. Within a chain the
@@ -137,18 +138,20 @@ pub(crate) async fn expire(
             warnings.push(warning(error.message));
         }
     }
+    let has_ended = |id: &str| is_abandoned(id) || manifests.iter().any(|it| it.header.id == id);
+    if let Err(error) = repository.delete_uploads(&has_ended).await {
+        warnings.push(warning(error.message));
+    }
     Ok(manifests)
 }
 
 /// Deletes old markers, and the data of those whose backups were never finished.
 async fn remove_markers(
     repository: &Repository,
-    now: Timestamp,
-    in_use: &[Header],
+    is_abandoned: &(dyn Fn(&str) -> bool + Sync),
 ) -> SqlResult<()> {
-    let oldest = id_prefix(now.saturating_sub(ABANDONED_AFTER));
     for id in repository.ids_in("pending").await? {
-        if id < oldest && in_use.iter().all(|used| used.id != id) {
+        if is_abandoned(&id) {
             if !repository.exists(&manifest_path(&id)).await? {
                 repository.delete_data(&id, &[]).await?;
             }

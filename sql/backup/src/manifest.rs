@@ -137,6 +137,12 @@ pub(crate) fn is_id(text: &str) -> bool {
     text.len() == ID_PATTERN.len() && text.bytes().zip(ID_PATTERN.bytes()).all(fits)
 }
 
+/// Returns the file that an unfinished upload was to become. A directory stores it as `FILE#NUMBER`.
+pub fn upload_target(name: &str) -> Option<&str> {
+    let (target, number) = name.split_once('#')?;
+    (!number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())).then_some(target)
+}
+
 pub(crate) fn manifest_path(id: &str) -> String {
     format!("manifests/{id}")
 }

@@ -12,7 +12,9 @@ use txn::Env;
 
 use crate::data_file::MAX_FILE_BYTES;
 use crate::errors::{damaged, invalid, missing};
-use crate::manifest::{File, MAX_MANIFEST_BYTES, Manifest, checksum, is_id, manifest_path};
+use crate::manifest::{
+    File, MAX_MANIFEST_BYTES, Manifest, checksum, is_id, manifest_path, upload_target,
+};
 use crate::retries::{self, Retries, RetryLimit};
 use crate::{location, spans};
 
@@ -235,6 +237,46 @@ impl Repository {
         }
         for path in dropped.keys() {
             self.delete(path).await?;
+        }
+        self.delete_data_uploads(id).await
+    }
+
+    /// Deletes the unfinished uploads of the backups that nobody writes any more.
+    pub(crate) async fn delete_uploads(
+        &self,
+        has_ended: &(dyn Fn(&str) -> bool + Sync),
+    ) -> SqlResult<()> {
+        // A bucket keeps nothing of a failed upload.
+        if !self.is_directory {
+            return Ok(());
+        }
+        for directory in ["manifests", "pending"] {
+            self.delete_uploads_in(directory, &|file| is_id(file) && has_ended(file)).await?;
+        }
+        for id in self.ids_in("data").await? {
+            if has_ended(&id) {
+                self.delete_data_uploads(&id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete_data_uploads(&self, id: &str) -> SqlResult<()> {
+        if !self.is_directory {
+            return Ok(());
+        }
+        self.delete_uploads_in(&format!("data/{id}"), &|file| file.ends_with(".data")).await
+    }
+
+    async fn delete_uploads_in(
+        &self,
+        directory: &str,
+        is_unwanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> SqlResult<()> {
+        for (name, size) in self.retry(("list", directory), || self.store.list(directory)).await? {
+            if size.is_some() && upload_target(&name).is_some_and(is_unwanted) {
+                self.delete(&format!("{directory}/{name}")).await?;
+            }
         }
         Ok(())
     }
