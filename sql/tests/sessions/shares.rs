@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use sql::object_store::{MemoryStore, busy};
 use sql::session::{Session, SqlEngine, login, resume_jobs};
 use txn_testing::LocalCluster;
 
-use super::{engine, ok, pause, run, session, state};
+use super::backups::{attach, kinds};
+use super::{crashable, engine, first, ok, pause, run, session, state};
 
 /// Creates a role that may create schedules, and logs it in.
 async fn user(engine: &Arc<SqlEngine>, name: &str, number: u32) -> Session {
@@ -46,6 +48,28 @@ async fn slow_schedules_delay_neither_other_roles_nor_superusers() {
     ok(&mut root, &schedules("root", 1, quick)).await;
     pause(14_000).await;
     assert_eq!(ok(&mut root, "select count(distinct who) from t").await[0], "2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_schedules_of_superusers_delay_neither_a_backup_nor_its_takeover() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let ((doomed, life), survivor) = (crashable(&cluster), attach(engine(&cluster), &store));
+    resume_jobs(&attach(doomed.clone(), &store));
+    let mut root = session(&survivor);
+    ok(&mut root, &schedules("slow", 16, "'*/5 * * * * *' as select pg_sleep(3600)")).await;
+    pause(14_000).await;
+    store.state().outage = Some(("", busy("503")));
+    ok(&mut root, "create schedule b recurring '*/5 * * * * *' as /* all */ Backup into '/b'")
+        .await;
+    pause(14_000).await;
+    assert!(first(&mut root, "show schedule b").await.contains("running"));
+    ok(&mut root, "pause schedule b").await;
+    resume_jobs(&survivor);
+    pause(14_000).await;
+    life.crash();
+    store.state().outage = None;
+    pause(40_000).await;
+    assert_eq!(kinds(&mut root, "show backups in '/b'").await, ["full"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -95,7 +95,7 @@ async fn start_due(
         let table = schedule.ttl_table.map(|table| (schedule.database, table));
         let share = match table {
             Some(table) => earlier.get(&table).copied(),
-            None => Some(Share::of(roles, schedule.owner, false)),
+            None => Some(Share::of(roles, schedule.owner, false, &schedule.description)),
         };
         let claimed = match share.filter(|share| slots.take(*share).is_none()) {
             Some(full) => Ok(Claim::NoRoom(full)),
@@ -131,7 +131,8 @@ async fn claim(
         return Ok(Claim::NotDue);
     };
     schedules::resolve(&mut txn, &mut schedule).await?;
-    let share = Share::of(roles, schedule.owner, schedule.ttl_table.is_some());
+    let share =
+        Share::of(roles, schedule.owner, schedule.ttl_table.is_some(), &schedule.description);
     let Some(slot) = slots.take(share) else { return Ok(Claim::NoRoom(share)) };
     let job = schedules::start_run(&mut txn, schedule, engine.now(), name).await?;
     txn.commit().await.or_sql()?;
@@ -158,7 +159,10 @@ pub(super) async fn adopt_runs(
             others.push(key);
             continue;
         };
-        if let Some(slot) = slots.take(Share::of(&roles, job.role, scheduled.ttl_table.is_some())) {
+        let statement = job.description.strip_prefix(&format!("{}: ", scheduled.schedule));
+        let is_ttl = scheduled.ttl_table.is_some();
+        let share = Share::of(&roles, job.role, is_ttl, statement.unwrap_or_default());
+        if let Some(slot) = slots.take(share) {
             engine.env.tasks.spawn("job", Box::pin(run(engine.clone(), key, slot)));
         }
     }

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::roles::Roles;
 
-/// The runs of superusers' statements. No other run can take these slots.
+/// The runs of superusers' backups, and as many of their other statements. No other run can take
+/// these slots.
 const RESERVED_RUNS: usize = 8;
 /// The runs of all other schedules together.
 const SHARED_RUNS: usize = 16;
@@ -15,15 +16,20 @@ const RUNS_PER_ROLE: usize = 4;
 /// The slots that a run competes for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Share {
+    Backup,
     Reserved,
     Role(u32),
 }
 
 impl Share {
-    /// Classifies a run. A TTL run is never reserved, because other roles' rows and triggers decide
-    /// how long it takes.
-    pub(super) fn of(roles: &Roles, owner: u32, is_ttl: bool) -> Share {
+    /// Classifies a run by its owner and its statement, whose text begins with its first word. A TTL
+    /// run is never reserved, because other roles' rows and triggers decide how long it takes.
+    pub(super) fn of(roles: &Roles, owner: u32, is_ttl: bool, statement: &str) -> Share {
+        let first_word = statement.split(|c: char| !c.is_ascii_alphabetic()).next();
         match !is_ttl && roles.authority(owner).is_superuser {
+            true if first_word.is_some_and(|word| word.eq_ignore_ascii_case("backup")) => {
+                Share::Backup
+            }
             true => Share::Reserved,
             false => Share::Role(owner),
         }
@@ -48,7 +54,7 @@ impl Slots {
         let own = counts.get(&share).copied().unwrap_or(0);
         let shared: usize = counts.range(Share::Role(0)..).map(|(_, count)| count).sum();
         let has_room = match share {
-            Share::Reserved => own < RESERVED_RUNS,
+            Share::Backup | Share::Reserved => own < RESERVED_RUNS,
             Share::Role(_) => own < RUNS_PER_ROLE && shared < SHARED_RUNS,
         };
         has_room.then(|| {
