@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".meridian.node.v1")
         .extern_path(".meridian.kv.v1", "::kv::rpc")
+        .extern_path(".meridian.setup.v1.DrainClientsReply", "crate::drain::Progress")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -236,6 +236,11 @@ pub(crate) enum NodeCommand {
         /// Fail if the node is not safe to stop after this long.
         #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
         wait: Duration,
+        /// Move the clients away first: fail the readiness check, give connection pools this long
+        /// to leave, then close the remaining sessions between transactions. Choose a time above
+        /// the pools' connection lifetime. It does not count towards --wait.
+        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+        client_wait: Option<Duration>,
         /// Move the leases without waiting, for example to stop the whole cluster.
         #[arg(long)]
         force: bool,

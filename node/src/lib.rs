@@ -17,6 +17,8 @@ pub mod liveness;
 pub mod pg;
 mod settings;
 
+pub mod drain;
+
 pub mod node;
 pub mod sessions;
 

@@ -27,6 +27,7 @@ use txn::garbage::{Collector, GarbageConfig};
 use txn::server::Server;
 use txn::zone_config::Listener;
 
+use crate::drain::ClientDrain;
 use crate::inbound::Inbound;
 use crate::pg::CancelTable;
 use crate::settings;
@@ -107,6 +108,7 @@ pub struct Node {
     limit_cache: Arc<dyn Fn(usize) + Send + Sync>,
     inbound: Arc<dyn Inbound>,
     cancels: CancelTable,
+    client_drain: ClientDrain,
     audit: AuditLog,
 }
 
@@ -253,6 +255,7 @@ impl Node {
             cancels: cancels.clone(),
             reports: db.reports().clone(),
         });
+        let client_drain = ClientDrain::register(db.reports(), env.clock.clone(), cancels.clone());
         let cancels = cancels.forwarding(env.transport.clone());
         Ok(Node {
             env,
@@ -262,6 +265,7 @@ impl Node {
             limit_cache,
             inbound,
             cancels,
+            client_drain,
             audit: config.audit,
         })
     }
@@ -304,7 +308,8 @@ impl Node {
 
     /// Returns the reason why the node is not ready for clients, if any.
     pub fn unavailable_reason(&self) -> Option<String> {
-        self.store.unavailable_reason()
+        let draining = || "the node is draining: its clients move to other nodes".to_owned();
+        self.store.unavailable_reason().or_else(|| self.client_drain.is_active().then(draining))
     }
 
     /// Returns the node's environment.

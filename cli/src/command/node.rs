@@ -5,9 +5,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use node::drain::{Progress, Step};
 use node::real::pki::Connector;
 use node::real::rpc::Address;
-use node::real::setup::{Change, NodeInfo, change_node, check_removal, check_stop, node_infos};
+use node::real::setup::{
+    Change, NodeInfo, change_node, check_removal, check_stop, drain_clients, node_infos,
+};
 use tokio::runtime::Runtime;
 
 use super::table::{align, size};
@@ -16,6 +19,9 @@ use crate::args::{Node, NodeCommand};
 
 /// Interval between progress checks.
 const POLL: Duration = Duration::from_millis(500);
+/// Interval between the steps of a client drain, each of which the audit log records. The node ends
+/// a diversion that is not renewed.
+const RENEWAL: Duration = Duration::from_secs(3);
 /// How often a decommission that makes no progress asks for the reason.
 const STUCK: Duration = Duration::from_secs(5);
 
@@ -41,12 +47,20 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
                 change_node(address, number.node, Change::Stay, tls).await?;
                 eprintln!("n{} stays", number.node);
             }
-            NodeCommand::Drain { number, force: true, .. } => {
-                change_node(address, number.node, Change::Drain, tls).await?;
-                eprintln!("n{} is draining; stopping it may make ranges unavailable", number.node);
-            }
-            NodeCommand::Drain { number, wait, .. } => {
-                drain(address, number.node, wait, tls).await?
+            NodeCommand::Drain { number, wait, client_wait, force } => {
+                let mut drain = Drain {
+                    address,
+                    node: number.node,
+                    tls,
+                    force,
+                    begun: Instant::now(),
+                    wait,
+                    reasons: Reasons::default(),
+                };
+                if let Some(time) = client_wait {
+                    drain.move_clients(time).await?;
+                }
+                drain.move_leases().await?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -66,36 +80,112 @@ impl Reasons {
     }
 }
 
-/// Moves a node's leases away once its ranges can do without it. Only a restart ends a drain, so
-/// the check comes first. It is repeated afterwards, because another drain may have run meanwhile.
-async fn drain(
+/// A run of `node drain`.
+struct Drain<'a> {
     address: Address,
     node: u64,
+    tls: Option<&'a Connector>,
+    force: bool,
+    begun: Instant,
+    /// The time after `begun` at which an obstacle fails the command.
     wait: Duration,
-    tls: Option<&Connector>,
-) -> anyhow::Result<()> {
-    let (begun, mut reasons) = (Instant::now(), Reasons::default());
-    let warnings = loop {
-        let mut obstacles = check_stop(address, node, tls).await?;
-        if obstacles.waiting.is_empty() || obstacles.is_draining {
+    reasons: Reasons,
+}
+
+impl Drain<'_> {
+    /// Shows the obstacles and pauses, or fails if the time is up.
+    async fn wait_for(&mut self, obstacles: Vec<String>, pause: Duration) -> anyhow::Result<()> {
+        if self.begun.elapsed() >= self.wait {
+            let (node, obstacles) = (self.node, obstacles.join("; "));
+            bail!("n{node} is not safe to stop: {obstacles}. Try again later, or use --force");
+        }
+        self.reasons.show(obstacles);
+        tokio::time::sleep(pause).await;
+        Ok(())
+    }
+
+    async fn step(&self, step: Step) -> anyhow::Result<Progress> {
+        Ok(drain_clients(self.address, self.node, step, self.force, self.tls).await?)
+    }
+
+    /// Returns why the node's ranges cannot do without it, if they cannot.
+    async fn obstacles(&self) -> anyhow::Result<Option<Vec<String>>> {
+        if self.force {
+            return Ok(None);
+        }
+        let obstacles = check_stop(self.address, self.node, self.tls).await?;
+        // An earlier drain has passed the check, and only `move_leases` can complete it.
+        Ok((!obstacles.is_draining && !obstacles.waiting.is_empty()).then_some(obstacles.waiting))
+    }
+
+    /// Gives the clients `time` to leave, and then closes their sessions. Only a restart ends the
+    /// closing, so the check of the ranges precedes each of the two steps.
+    async fn move_clients(&mut self, time: Duration) -> anyhow::Result<()> {
+        let node = self.node;
+        while let Some(obstacles) = self.obstacles().await? {
+            self.wait_for(obstacles, POLL).await?;
+        }
+        let mut progress = self.step(Step::Divert).await?;
+        if !progress.is_closing {
+            eprintln!("n{node} fails its readiness check: its clients have {time:?} to leave");
+            let diverted = Instant::now();
+            // Even without sessions: a load balancer may not have noticed the drain yet.
+            while diverted.elapsed() < time {
+                tokio::time::sleep(time.saturating_sub(diverted.elapsed()).min(RENEWAL)).await;
+                progress = self.step(Step::Divert).await?;
+            }
+            self.wait = self.wait.saturating_add(diverted.elapsed());
+            while let Some(obstacles) = self.obstacles().await? {
+                self.wait_for(obstacles, POLL).await?;
+                progress = self.step(Step::Divert).await?;
+            }
+            if progress.sessions > 0 {
+                eprintln!("warning: closing {} that stayed on n{node}", sessions(progress));
+            }
+        }
+        progress = self.step(Step::Close).await?;
+        // Idle sessions are about to end, and are no obstacle even with `--wait 0s`.
+        if progress.sessions > 0 {
+            tokio::time::sleep(POLL).await;
+            progress = self.step(Step::Close).await?;
+        }
+        while !self.force && progress.sessions > 0 {
+            let obstacle = format!("n{node} has {} in a transaction", sessions(progress));
+            self.wait_for(vec![obstacle], RENEWAL).await?;
+            progress = self.step(Step::Close).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the node's leases away once its ranges can do without it. Only a restart ends a drain,
+    /// so the check comes first. It is repeated afterwards, because another drain may have run
+    /// meanwhile.
+    async fn move_leases(&mut self) -> anyhow::Result<()> {
+        let Drain { address, node, tls, .. } = *self;
+        if self.force {
             change_node(address, node, Change::Drain, tls).await?;
-            obstacles = check_stop(address, node, tls).await?;
+            eprintln!("n{node} is draining; stopping it may make ranges unavailable");
+            return Ok(());
         }
-        if obstacles.waiting.is_empty() {
-            break obstacles.warnings;
-        }
-        if begun.elapsed() >= wait {
-            bail!(
-                "n{node} is not safe to stop: {}. Try again later, or use --force",
-                obstacles.waiting.join("; ")
-            );
-        }
-        reasons.show(obstacles.waiting);
-        tokio::time::sleep(POLL).await;
-    };
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    eprintln!("others serve what n{node} has served: it may be stopped");
-    Ok(())
+        let warnings = loop {
+            let mut obstacles = check_stop(address, node, tls).await?;
+            if obstacles.waiting.is_empty() || obstacles.is_draining {
+                change_node(address, node, Change::Drain, tls).await?;
+                obstacles = check_stop(address, node, tls).await?;
+            }
+            if obstacles.waiting.is_empty() {
+                break obstacles.warnings;
+            }
+            self.wait_for(obstacles.waiting, POLL).await?;
+        };
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        eprintln!("others serve what n{node} has served: it may be stopped");
+        Ok(())
+    }
+}
+
+fn sessions(progress: Progress) -> String {
+    format!("{} session{}", progress.sessions, if progress.sessions == 1 { "" } else { "s" })
 }
 
 /// Returns once every replica of `node` has a node to move to, and fails after `wait`.

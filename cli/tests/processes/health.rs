@@ -1,6 +1,15 @@
-//! Status output, health checks and logs while nodes are down.
+//! Status output, health checks and logs while nodes are down or drained.
 
-use crate::harness::{Cluster, Node, eventually, free, health, readiness, run, text, wait_until};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use node::drain::Step;
+use node::real::setup::drain_clients;
+
+use crate::harness::{
+    Cluster, Node, connect, eventually, free, health, readiness, run, text, wait_until,
+};
 
 /// Runs `meridian node` through the first node. Returns its success and all its output.
 fn admin(cluster: &Cluster, command: &str) -> (bool, String) {
@@ -88,6 +97,7 @@ fn haproxy(cluster: &Cluster) -> Node {
     let ([address], path) = (free(), cluster.store(0).with_file_name("haproxy.cfg"));
     let mut config = include_str!("../../packaging/haproxy.cfg")
         .replace("bind :26257", &format!("bind {address}"))
+        .replace("inter 1s", "inter 250ms")
         .replace("default-server check-ssl", "#");
     for (index, sql) in cluster.sql_addresses().iter().enumerate() {
         let (_, port) = cluster.http_address(index).rsplit_once(':').unwrap();
@@ -127,4 +137,86 @@ fn haproxy_sends_clients_to_the_leaseholder() {
     let first = await_routing(&cluster);
     cluster.kill(first);
     assert_ne!(await_routing(&cluster), first);
+}
+
+/// Plays one connection of a pool with a short lifetime. Returns its number of commits.
+async fn pooled_client(address: String, is_done: Arc<AtomicBool>) -> usize {
+    let mut commits = 0;
+    while !is_done.load(Ordering::Relaxed) {
+        let (client, opened) = (connect(&address).await.expect("connects"), Instant::now());
+        while opened.elapsed() < Duration::from_millis(500) {
+            client.batch_execute("BEGIN; INSERT INTO t VALUES (gen_random_uuid())").await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            client.batch_execute("COMMIT").await.unwrap();
+            commits += 1;
+        }
+    }
+    commits
+}
+
+#[test]
+fn a_client_drain_hides_a_restart_from_a_pool_behind_haproxy() {
+    let mut cluster = Cluster::temporary();
+    await_started(&cluster);
+    cluster.node(0).sql("CREATE TABLE t (id uuid PRIMARY KEY)");
+    let (proxy, runtime) = (haproxy(&cluster), tokio::runtime::Runtime::new().unwrap());
+    // HAProxy takes all servers for healthy until it has checked them.
+    let index = eventually("the proxy chooses the leaseholder", || {
+        let holds = |index: &usize| {
+            health(cluster.http_address(*index), "lease=app").is_some_and(|(code, _)| code == 200)
+        };
+        let port = |via: &Node| via.try_sql("SELECT inet_server_port()").stdout;
+        (0..3).find(holds).filter(|index| port(&proxy) == port(cluster.node(*index)))
+    });
+    let status = admin(&cluster, "status").1;
+    let line = status.lines().find(|line| line.contains(&cluster.rpc_addresses()[index]));
+    let (id, is_done) =
+        (line.unwrap().split(' ').next().unwrap(), Arc::new(AtomicBool::new(false)));
+    let pool = [(); 2].map(|()| runtime.spawn(pooled_client(proxy.sql.clone(), is_done.clone())));
+    let direct = runtime.block_on(connect(&cluster.sql_addresses()[index])).unwrap();
+    let execute = |text| runtime.block_on(direct.batch_execute(text));
+    execute("BEGIN; INSERT INTO t VALUES (gen_random_uuid())").unwrap();
+
+    // A transaction that stays open keeps the node from being declared safe to stop.
+    std::thread::scope(|scope| {
+        let line = format!(
+            "node drain {id} --client-wait 5s --insecure --rpc-addr {}",
+            cluster.rpc_addresses()[(index + 1) % 3]
+        );
+        let drain = scope.spawn(move || run(&Vec::from_iter(line.split(' '))));
+        wait_until("the node refuses sessions", || {
+            std::thread::sleep(Duration::from_millis(500));
+            text(&cluster.node(index).try_sql("SELECT 1").stderr).contains("shutting down")
+        });
+        let (code, why) = readiness(cluster.http_address(index)).unwrap();
+        assert!(code == 503 && why.contains("its clients move"), "{why}");
+        let (drained, printed) = admin(&cluster, &format!("drain {id} --client-wait 1h --wait 0s"));
+        assert!(!drained && printed.contains("1 session in a transaction"), "{printed}");
+        assert!(!drain.is_finished());
+        execute("COMMIT").unwrap();
+        let printed = text(&drain.join().unwrap().stderr);
+        assert!(printed.contains("it may be stopped"), "{printed}");
+    });
+    assert!(execute("SELECT 1").is_err());
+    assert_eq!(cluster.end(index), Some(0));
+    cluster.restart(index);
+    await_replicated(&cluster);
+    is_done.store(true, Ordering::Relaxed);
+    let commits: usize = pool.map(|client| runtime.block_on(client).unwrap()).iter().sum();
+    assert_eq!(cluster.node(index).sql("SELECT count(*) FROM t"), format!("{}\n", commits + 1));
+
+    // The last ready node keeps its clients.
+    let address = cluster.rpc_addresses()[0].parse().unwrap();
+    let divert = |id| runtime.block_on(drain_clients(address, id, Step::Divert, false, None));
+    divert(1).unwrap();
+    divert(2).unwrap();
+    let refusal = divert(3).unwrap_err().message;
+    assert!(refusal.contains("no other node is ready"), "{refusal}");
+    assert!(divert(9).unwrap_err().message.contains("n9 is not a member"));
+    assert!(
+        !runtime
+            .block_on(drain_clients(address, 3, Step::Cancel, false, None))
+            .unwrap()
+            .was_draining
+    );
 }

@@ -89,12 +89,17 @@ impl Signal {
     }
 
     /// Completes when it is raised.
-    pub async fn wait(&self) {
+    pub fn wait(&self) -> impl Future<Output = ()> {
+        self.wait_or(None)
+    }
+
+    /// Also completes when `flag` is set. Whoever sets it must wake this signal's waiters.
+    async fn wait_or(&self, flag: Option<&AtomicBool>) {
         loop {
             let mut changed = pin!(self.changed.notified());
             // Register before checking, so that a concurrent raise is not missed.
             changed.as_mut().enable();
-            if self.is_raised() {
+            if self.is_raised() || flag.is_some_and(|flag| flag.load(Ordering::SeqCst)) {
                 return;
             }
             changed.await;
@@ -115,6 +120,8 @@ struct State {
     /// This node's pids start after this value.
     before: u32,
     last_pid: u32,
+    /// Shared with all connections.
+    is_closing: Arc<AtomicBool>,
     connections: BTreeMap<u32, Entry>,
 }
 
@@ -130,6 +137,20 @@ pub struct Signals {
     pub cancel: Arc<Signal>,
     /// Closes the connection after the current statement.
     pub end: Arc<Signal>,
+    /// Closes the connection once it is outside of a transaction.
+    is_closing: Arc<AtomicBool>,
+}
+
+impl Signals {
+    /// Returns whether the connection must end. `is_idle` means that it is between transactions.
+    pub(super) fn must_end(&self, is_idle: bool) -> bool {
+        self.end.is_raised() || is_idle && self.is_closing.load(Ordering::SeqCst)
+    }
+
+    /// Completes when [`Self::must_end`] holds.
+    pub(super) fn ended(&self, is_idle: bool) -> impl Future<Output = ()> {
+        self.end.wait_or(is_idle.then_some(&*self.is_closing))
+    }
 }
 
 /// The handle through which other sessions cancel or terminate a connection.
@@ -205,8 +226,9 @@ impl CancelTable {
             key.extend(self.rng.next_u64().to_be_bytes());
         }
         key.truncate(key_bytes);
-        let signals = Signals::default();
+        let (cancel, end) = (Arc::default(), Arc::default());
         let mut state = self.lock();
+        let signals = Signals { cancel, end, is_closing: state.is_closing.clone() };
         // The loop ends because there are far fewer connections than pids.
         let mut pid = state.last_pid;
         loop {
@@ -240,6 +262,19 @@ impl CancelTable {
     /// Closes every connection after its current statement.
     pub fn end(&self) {
         self.lock().connections.values().for_each(|entry| entry.signals.end.raise());
+    }
+
+    /// Closes every connection, present or future, as soon as it is between transactions (PG-8).
+    pub fn close_when_idle(&self) {
+        let state = self.lock();
+        if !state.is_closing.swap(true, Ordering::SeqCst) {
+            state.connections.values().for_each(|entry| entry.signals.end.changed.notify_waiters());
+        }
+    }
+
+    /// Returns whether [`Self::close_when_idle`] has been called.
+    pub fn is_closing(&self) -> bool {
+        self.lock().is_closing.load(Ordering::SeqCst)
     }
 
     /// How many connections there are.

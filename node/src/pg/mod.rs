@@ -24,6 +24,8 @@
 //! - PG-7. An implicit transaction commits at Sync, or with its last statement if Sync has already
 //!   arrived. ReadyForQuery follows the commit. Nothing commits if the client disconnects without
 //!   Sync.
+//! - PG-8. A drain closes a session only after a ReadyForQuery outside of a transaction, and runs
+//!   none of its later messages. A change stream is closed at once, because it never ends.
 //!
 //! The stream is a TCP socket or a TLS session in production, and an in-memory duplex in
 //! simulation. The listener negotiates TLS, so an SSLRequest that arrives here is declined.

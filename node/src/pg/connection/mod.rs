@@ -452,22 +452,23 @@ where
     }
 
     async fn read_or_stop(&mut self) -> Result<Option<super::codec::Frame>, End> {
-        let end = &self.registration.signals.end;
+        let signals = &self.registration.signals;
+        let is_idle = self.ready && self.session.status() == sql::session::TxnStatus::Idle;
         // Terminate busy clients too, but first handle a pending Sync: its reply acknowledges the
         // commit.
         let is_owed = !self.ready && self.wire.reader.next_is(b'S');
-        if is_owed || !end.is_raised() {
+        if is_owed || !signals.must_end(is_idle) {
             tokio::select! {
                 biased;
                 frame = self.wire.reader.frame() => {
                     // The signal may have been raised before this frame arrived.
                     let frame = frame?;
                     let is_sync = frame.as_ref().is_some_and(|frame| frame.tag == b'S');
-                    if !end.is_raised() || is_sync && !self.ready {
+                    if !signals.must_end(is_idle) || is_sync && !self.ready {
                         return Ok(frame);
                     }
                 }
-                () = end.wait() => {}
+                () = signals.ended(is_idle) => {}
             }
         }
         Err(End::Fatal(SqlError::new(

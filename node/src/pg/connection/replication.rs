@@ -61,7 +61,7 @@ where
             let has_room = self.wire.writer.out.len() <= MAX_OUTPUT_BYTES;
             tokio::select! {
                 biased;
-                () = signals.end.wait() => {
+                () = signals.ended(true) => {
                     let text = "terminating connection due to administrator command";
                     return Err(End::Fatal(SqlError::new(SqlState::ADMIN_SHUTDOWN, text)));
                 }

@@ -42,6 +42,12 @@ impl<F: SessionFactory> Server<F> {
         if startup.is_replication {
             attempt.note("replication", "database");
         }
+        if self.cancels.is_closing() {
+            // On this code, libpq tries the next host of its list.
+            let error =
+                SqlError::new(SqlState::CANNOT_CONNECT_NOW, "the database system is shutting down");
+            return Err(End::Fatal(error.detail("The node is draining its clients.")));
+        }
         let (clock, limit) = (&self.clock, self.limits.startup);
         if let Some(authenticator) = &self.authenticator {
             authenticate(authenticator, wire, arrival, &startup, attempt, (clock, limit)).await?;

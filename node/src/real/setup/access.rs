@@ -80,7 +80,7 @@ pub struct Access {
     member: Option<Arc<(Authenticator, Node)>>,
     /// Set on a member of a secure cluster.
     pub(super) revocations: Option<Revocations>,
-    /// A member's reports, for debug bundles.
+    /// A member's reports, for debug bundles and drains.
     pub(super) reports: Option<Reports>,
 }
 

@@ -10,10 +10,11 @@ pub use kv::rpc::{Obstacles, UpgradeStatus};
 use tonic::Status;
 
 use super::client::{
-    diagnose, nodes, request_credentials, request_isolation, request_token, too_old,
+    diagnose, nodes, request_credentials, request_drain, request_isolation, request_token, too_old,
 };
 pub use super::proto::credentials_request::Revoke;
-use super::proto::{CredentialsReply, CredentialsRequest, DiagnoseReply};
+use super::proto::{CredentialsReply, CredentialsRequest, DiagnoseReply, DrainClientsRequest};
+use crate::drain::{Progress, Step};
 use crate::real::RealTime;
 use crate::real::pki::{Connector, Token};
 use crate::real::rpc::Address;
@@ -71,6 +72,19 @@ pub async fn change_node(
     };
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
     nodes(address, request, tls).await.map(drop).map_err(|why| rpc_error(address, &why))
+}
+
+/// Takes a step in moving the clients of `node` away, through the node at `address`. Without
+/// `force`, a drain begins only if another node is ready for them.
+pub async fn drain_clients(
+    address: Address,
+    node: u64,
+    step: Step,
+    force: bool,
+    tls: Option<&Connector>,
+) -> Result<Progress, AdminError> {
+    let request = DrainClientsRequest { node_id: node, step: step as i32, force };
+    request_drain(address, request, tls).await.map_err(|why| rpc_error(address, &why))
 }
 
 /// Asks the node at `address` for a join token that lasts `ttl`.

@@ -13,9 +13,11 @@ use super::Membership;
 use super::access::with_login;
 use super::proto::setup_client::SetupClient;
 use super::proto::{
-    CredentialsReply, CredentialsRequest, DiagnoseReply, DiagnoseRequest, EnrollReply,
-    EnrollRequest, InitRequest, IsolationRequest, ProbeReply, ProbeRequest, TokenRequest,
+    CredentialsReply, CredentialsRequest, DiagnoseReply, DiagnoseRequest, DrainClientsRequest,
+    EnrollReply, EnrollRequest, InitRequest, IsolationRequest, ProbeReply, ProbeRequest,
+    TokenRequest,
 };
+use crate::drain::Progress;
 use crate::real::pki::Connector;
 use crate::real::rpc::{self, Address};
 
@@ -147,6 +149,22 @@ pub(super) async fn request_isolation(
     let mut client = connect(address, INIT_TIMEOUT, tls).await?;
     let request = with_login(IsolationRequest { level: level.to_owned() }, tls);
     explained(address, newer(client.set_isolation(request).await), tls).await.map(drop)
+}
+
+/// Asks a member to pass a step of a client drain on.
+pub(super) async fn request_drain(
+    address: Address,
+    request: DrainClientsRequest,
+    tls: Option<&Connector>,
+) -> Result<Progress, Status> {
+    let mut client = connect(address, INIT_TIMEOUT, tls).await?;
+    match client.drain_clients(with_login(request, tls)).await {
+        Err(why) if why.code() == Code::Unimplemented => Err(Status::failed_precondition(
+            "it runs an earlier release, which cannot drain clients: give the --rpc-addr of an \
+             upgraded node, or omit --client-wait",
+        )),
+        result => explained(address, result, tls).await,
+    }
 }
 
 /// The answer to a request that an earlier binary does not know.

@@ -31,6 +31,7 @@ pub(super) mod bundle;
 pub mod check;
 mod client;
 mod credentials;
+mod drain;
 mod file;
 mod founders;
 mod join;
@@ -58,7 +59,7 @@ pub use admin::{
     AdminError, Change, Condition, NodeInfo, Obstacles, UpgradeStatus, change_node, check_removal,
     check_stop, create_token, diagnostics, finalize_upgrade, node_infos, upgrade_status,
 };
-pub use admin::{Revoke, credentials, set_isolation};
+pub use admin::{Revoke, credentials, drain_clients, set_isolation};
 pub use client::{InitError, init, request_init};
 pub use file::{StoreFile, StoreState};
 pub use secrets::StoreSecrets;

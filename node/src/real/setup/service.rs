@@ -10,14 +10,15 @@ use tonic::{Request, Response, Status};
 
 use super::access::{Access, Action, Right};
 use super::bundle::collect;
-use super::credentials;
 use super::proto::credentials_request::Revoke;
 use super::proto::setup_server::Setup;
 use super::proto::{
     CredentialsReply, CredentialsRequest, DiagnoseReply, DiagnoseRequest, DiagnosticFile,
-    EnrollReply, EnrollRequest, InitReply, InitRequest, IsolationReply, IsolationRequest,
-    ProbeReply, ProbeRequest, TokenReply, TokenRequest,
+    DrainClientsRequest, EnrollReply, EnrollRequest, InitReply, InitRequest, IsolationReply,
+    IsolationRequest, ProbeReply, ProbeRequest, TokenReply, TokenRequest,
 };
+use super::{credentials, drain};
+use crate::drain::{Progress, Step};
 use crate::real::isolation;
 use crate::real::pki::NodeTls;
 use crate::real::revocation::Revocations;
@@ -103,6 +104,18 @@ impl<H: SetupHandler> Setup for SetupService<H> {
             Ok(Response::new(DiagnoseReply { nodes, files }))
         };
         self.access.guard(Action::new(Right::Inspect, "bundle"), request, serve).await
+    }
+
+    async fn drain_clients(&self, request: Request<DrainClientsRequest>) -> Reply<Progress> {
+        let wanted = *request.get_ref();
+        let is_close = wanted.step == Step::Close as i32;
+        let command = if is_close { "close-clients" } else { "divert-clients" };
+        let action = Action::new(Right::Administer, command).on(NodeId(wanted.node_id));
+        let serve = |_| async move {
+            let reports = self.access.reports.as_ref().ok_or_else(waiting)?;
+            Box::pin(drain::serve(reports, wanted)).await.map(Response::new)
+        };
+        self.access.guard(action, request, serve).await
     }
 
     async fn create_token(&self, request: Request<TokenRequest>) -> Reply<TokenReply> {

@@ -3,6 +3,7 @@
 mod client;
 mod conversations;
 mod disconnect;
+mod drain;
 mod fake;
 mod faults;
 mod hostile;
