@@ -1,20 +1,34 @@
 //! Backup locations in the file system and in S3-compatible stores.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, Error, ObjectStoreExt, RetryConfig};
+use object_store::{ClientConfigKey, Error, ObjectStoreExt, RetryConfig, RetryError};
 use sql::object_store::{
     Credentials, Download, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
+    busy, upload_target,
 };
 
 /// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: &str = "120s";
+
+/// The errors with status 400 that a correct request can get: it was slow, was damaged on its way,
+/// or needs a renewal of its credentials.
+const PASSING_CODES: [&str; 8] = [
+    "RequestTimeout",
+    "IncompleteBody",
+    "BadDigest",
+    "XAmzContentSHA256Mismatch",
+    "ExpiredToken",
+    "TokenRefreshRequired",
+    "Throttling",
+    "IDPCommunicationError",
+];
 
 /// Returns the node's access to real locations.
 pub fn object_stores() -> Arc<dyn ObjectStores> {
@@ -81,6 +95,20 @@ fn authenticate(credentials: &Credentials) -> Result<(AmazonS3Builder, Vec<Strin
     Ok((builder, token.into_iter().chain([secret]).collect()))
 }
 
+/// Returns whether the proxy or the source of the credentials needs TLS.
+fn has_tls_peer(builder: &AmazonS3Builder) -> bool {
+    let urls = [
+        AmazonS3ConfigKey::Client(ClientConfigKey::ProxyUrl),
+        AmazonS3ConfigKey::ContainerCredentialsFullUri,
+        AmazonS3ConfigKey::MetadataEndpoint,
+    ];
+    builder.get_config_value(&AmazonS3ConfigKey::WebIdentityTokenFile).is_some()
+        || urls
+            .iter()
+            .filter_map(|key| builder.get_config_value(key))
+            .any(|url| url.starts_with("https:"))
+}
+
 fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
     // The HTTP client uses the process's default provider. An error means that it is already set.
     let _ = Arc::unwrap_or_clone(super::pki::provider()).install_default();
@@ -91,7 +119,11 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
         }
         builder = builder.with_region(region);
     }
-    let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    // Options are set one by one, because instance credentials bring those of the environment.
+    let client = AmazonS3ConfigKey::Client;
+    let timeout = variable("AWS_TIMEOUT").filter(|_| location.credentials == Credentials::Instance);
+    let timeout = timeout.as_deref().unwrap_or(REQUEST_TIMEOUT);
+    builder = builder.with_config(client(ClientConfigKey::Timeout), timeout);
     let default = || ["AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter().find_map(variable);
     if let Some(endpoint) = location.endpoint.clone().or_else(default) {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte);
@@ -100,12 +132,15 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
             .filter(|url| matches!(url.scheme(), "http" | "https"))
             .ok_or_else(|| permanent("AWS_ENDPOINT must have the form http[s]://HOST[:PORT]"))?;
         let is_http = url.scheme() == "http";
-        options = options.with_allow_http(is_http).with_no_system_certificates(is_http);
-        builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, url);
+        if is_http && !has_tls_peer(&builder) {
+            builder = builder.with_config(client(ClientConfigKey::NoSystemCertificates), "true");
+        }
+        builder = builder
+            .with_config(client(ClientConfigKey::AllowHttp), is_http.to_string())
+            .with_config(AmazonS3ConfigKey::S3Endpoint, url);
     }
     let builder = builder
         .with_bucket_name(&location.bucket)
-        .with_client_options(options)
         .with_disable_bulk_delete(true)
         // A bucket with Object Lock refuses uploads without a checksum.
         .with_checksum_algorithm(Checksum::SHA256)
@@ -125,10 +160,32 @@ impl Store {
         relative.split('/').fold(self.root.clone(), |path, part| path.join(part))
     }
 
-    fn error(&self, error: Error) -> StoreError {
+    fn error(&self, error: &Error, is_deletion: bool) -> StoreError {
+        let message = self.describe(error);
+        // The library reports every 409 as `AlreadyExists`, although no request is conditional.
+        if self.directory.is_some()
+            || !matches!(error, Error::Generic { .. } | Error::AlreadyExists { .. })
+        {
+            return permanent(message);
+        }
+        let answer = causes(error).find_map(|cause| cause.downcast_ref::<RetryError>());
+        let body = answer.and_then(RetryError::body).unwrap_or_default();
+        let has_code = |code: &str| body.contains(&format!("<Code>{code}</Code>"));
+        match answer.and_then(RetryError::status).map(|status| status.as_u16()) {
+            // A server may answer thus whenever it is asked to delete a protected file.
+            Some(409 | 500) if is_deletion && !has_code("OperationAborted") => {
+                StoreError { message, is_transient: true }
+            }
+            Some(408 | 409 | 429 | 500 | 502..=504) => busy(&message),
+            Some(400) if !PASSING_CODES.into_iter().any(has_code) => permanent(message),
+            Some(405 | 411 | 413 | 501) => permanent(message),
+            _ => StoreError { message, is_transient: true },
+        }
+    }
+
+    fn describe(&self, error: &Error) -> String {
         let mut message = error.to_string();
-        let first: &dyn std::error::Error = &error;
-        let cause = std::iter::successors(Some(first), |error| (*error).source()).last();
+        let cause = causes(error).last();
         if let Some(cause) = cause.map(ToString::to_string).filter(|text| !message.contains(text)) {
             message = format!("{message}: {cause}");
         }
@@ -136,11 +193,14 @@ impl Store {
         if let Some(end) = message.find("</Message>") {
             message.truncate(end);
         }
-        StoreError {
-            message: self.secrets.iter().fold(message, |text, secret| text.replace(secret, "***")),
-            is_transient: self.directory.is_none() && matches!(error, Error::Generic { .. }),
-        }
+        self.secrets.iter().fold(message, |text, secret| text.replace(secret, "***"))
     }
+}
+
+/// Returns an error and its sources.
+fn causes(error: &Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first: &(dyn std::error::Error + 'static) = error;
+    std::iter::successors(Some(first), |error| (*error).source())
 }
 
 /// Creates a directory that only the node's user can read, and makes its name durable.
@@ -151,16 +211,50 @@ fn create_private(directory: &std::path::Path) -> std::io::Result<()> {
     parents.try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
 }
 
+/// Lists the unfinished uploads in a directory, which the library hides.
+fn list_uploads(directory: &std::path::Path) -> std::io::Result<Vec<(String, Option<u64>)>> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut uploads = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        // An upload that has ended meanwhile has no metadata.
+        if let Ok(name) = entry.file_name().into_string()
+            && upload_target(&name).is_some()
+            && let Some(file) = entry.metadata().ok().filter(std::fs::Metadata::is_file)
+        {
+            uploads.push((name, Some(file.len())));
+        }
+    }
+    Ok(uploads)
+}
+
+/// Deletes an unfinished upload, whose name the library refuses.
+fn delete_upload(path: &std::path::Path) -> std::io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Runs a file operation on a thread that may block.
+async fn blocking<T: Send + 'static>(
+    operation: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T, StoreError> {
+    tokio::task::spawn_blocking(operation).await.map_err(permanent)?.map_err(permanent)
+}
+
 impl ObjectStore for Store {
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> Request<'a, ()> {
         Box::pin(async move {
             if let (Some(root), Some((top, _))) = (&self.directory, path.split_once('/')) {
                 let directory = std::path::Path::new(root).join(top);
-                let created = tokio::task::spawn_blocking(move || create_private(&directory));
-                created.await.map_err(permanent)?.map_err(permanent)?;
+                blocking(move || create_private(&directory)).await?;
             }
             let written = self.inner.put(&self.path(path), contents.into()).await;
-            written.map(drop).map_err(|error| self.error(error))
+            written.map(drop).map_err(|error| self.error(&error, false))
         })
     }
 
@@ -172,32 +266,43 @@ impl ObjectStore for Store {
                 Err(Error::NotFound { .. }) => Ok(Download::Missing),
                 Err(error) => Err(error),
             };
-            contents.map_err(|error| self.error(error))
+            contents.map_err(|error| self.error(&error, false))
         })
     }
 
     fn list<'a>(&'a self, directory: &'a str) -> Request<'a, Vec<(String, Option<u64>)>> {
         Box::pin(async move {
             let found = self.inner.list_with_delimiter(Some(&self.path(directory))).await;
-            let found = found.map_err(|error| self.error(error))?;
+            let found = found.map_err(|error| self.error(&error, false))?;
             let files = found.objects.into_iter().map(|file| (file.location, Some(file.size)));
             let all = files.chain(found.common_prefixes.into_iter().map(|path| (path, None)));
-            Ok(all.filter_map(|(path, size)| Some((path.filename()?.to_owned(), size))).collect())
+            let mut entries: Vec<_> =
+                all.filter_map(|(path, size)| Some((path.filename()?.to_owned(), size))).collect();
+            if let Some(root) = &self.directory {
+                let directory = std::path::Path::new(root).join(directory);
+                entries.extend(blocking(move || list_uploads(&directory)).await?);
+            }
+            Ok(entries)
         })
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> Request<'a, ()> {
         Box::pin(async move {
-            match self.inner.delete(&self.path(path)).await {
-                Ok(()) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.error(error)),
+            if let (Some(root), Some(_)) = (&self.directory, upload_target(path)) {
+                let upload = std::path::Path::new(root).join(path);
+                blocking(move || delete_upload(&upload)).await?;
+            } else {
+                match self.inner.delete(&self.path(path)).await {
+                    Ok(()) | Err(Error::NotFound { .. }) => {}
+                    Err(error) => return Err(self.error(&error, true)),
+                }
             }
             if let (Some(root), Some((parent, _))) = (&self.directory, path.rsplit_once('/'))
                 && parent.contains('/')
             {
                 // This succeeds only for the last file of a backup.
                 let parent = std::path::Path::new(root).join(parent);
-                let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir(parent)).await;
+                let _ = blocking(move || std::fs::remove_dir(parent)).await;
             }
             Ok(())
         })

@@ -9,6 +9,8 @@
 
 mod errors;
 mod location;
+pub mod retries;
+
 pub mod memory;
 mod spans;
 mod task;
@@ -50,3 +52,5 @@ mod restore;
 
 pub mod job;
 pub mod statement;
+
+pub use manifest::upload_target;
