@@ -38,7 +38,7 @@ const KEEPALIVE: Duration = Duration::from_secs(3);
 pub(crate) type Row = Vec<Option<String>>;
 
 /// A column of a result.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Column {
     /// The column name.
     pub name: String,

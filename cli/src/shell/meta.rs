@@ -77,6 +77,7 @@ fn dispatch(
             let status = shell.interrupt.run_program(&mut files::program(command))?;
             ensure!(status.success(), "the command failed: {status}");
         }
+        "sf" | "sf+" | "sv" | "sv+" => return describe::definition::show(shell, name, rest),
         _ if describe::is_command(name) => return describe::run(shell, name, rest),
         _ => {
             let Some(usage) = help::usage(short_name(name)) else {

@@ -49,6 +49,8 @@ fn commands_work_in_scripts() {
     copy(&shell);
     scripts(&shell);
     descriptions(&shell);
+    publications(&shell);
+    definitions(&shell);
 }
 
 fn formats(shell: &Shell<'_>) {
@@ -142,4 +144,54 @@ fn descriptions(shell: &Shell<'_>) {
         assert!(output.contains(expected), "{command}: {output}");
     }
     shell.fails("\\d+ _*", "no relation matches");
+}
+
+/// The expected text is psql 15's, without spaces at the ends of lines.
+fn publications(shell: &Shell<'_>) {
+    shell.fails("\\dRp+", "no publication matches");
+    shell.node.sql(
+        "CREATE PUBLICATION parts FOR TABLE t (b, a) WHERE (a > 1), p WITH (publish = 'insert');
+        CREATE PUBLICATION whole FOR TABLES IN SCHEMA s",
+    );
+    shell.prints("\\dRp w*", "whole\troot\tf\tt\tt\tt\tt\tf\n");
+    let head = " Owner | All tables | Inserts | Updates | Deletes | Truncates | Via root
+-------+------------+---------+---------+---------+-----------+----------";
+    let expected = format!(
+        r#"                            Publication parts
+{head}
+ root  | f          | t       | f       | f       | f         | f
+Tables:
+    "public.p"
+    "public.t" (a, b) WHERE (a > 1)
+
+                            Publication whole
+{head}
+ root  | f          | t       | t       | t       | t         | f
+Tables from schemas:
+    "s"
+
+"#
+    );
+    shell.prints("\\pset format table\n\\dRp+", &expected);
+}
+
+/// The expected text is psql 15's.
+fn definitions(shell: &Shell<'_>) {
+    shell.node.sql(
+        "CREATE FUNCTION twice(t text) RETURNS text LANGUAGE sql AS 'SELECT t\n|| t';
+        CREATE VIEW w WITH (security_barrier) AS SELECT a FROM t WITH LOCAL CHECK OPTION",
+    );
+    let numbered = "        CREATE OR REPLACE FUNCTION public.twice(t text)
+         RETURNS text
+         LANGUAGE sql
+1       AS $function$SELECT t
+2       || t$function$
+";
+    shell.prints("\\sf+ twice (text)", numbered);
+    shell.fails("\\sf twice", "more than one function");
+    shell.fails("\\sf it's", "does not exist");
+    let view = "CREATE OR REPLACE VIEW public.w\n WITH (security_barrier='true') AS\n SELECT t.a\n   \
+        FROM t\n WITH LOCAL CHECK OPTION\n";
+    shell.prints("\\sv w", view);
+    shell.fails("\\sv t", "t is not a view");
 }

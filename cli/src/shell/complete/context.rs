@@ -26,6 +26,7 @@ pub(super) enum Names {
     Functions(Option<String>),
     Databases,
     Roles,
+    Publications,
     Settings,
     ClusterSettings,
 }
@@ -48,6 +49,7 @@ pub(super) fn analyze(line: &str, cursor: usize) -> (usize, Vec<Vec<Names>>) {
             ["c" | "connect" | "l"] => Some(Names::Databases),
             ["c" | "connect", _] | ["du" | "password"] => Some(Names::Roles),
             ["dn"] => Some(Names::Schemas("")),
+            ["dRp" | "dRp+"] => Some(Names::Publications),
             ["di"] => Some(Names::Indexes),
             ["h" | "help", ..] => Some(Names::Keywords),
             ["pset"] => Some(Names::Words(pset::NAMES)),
@@ -90,7 +92,10 @@ pub(super) fn analyze(line: &str, cursor: usize) -> (usize, Vec<Vec<Names>>) {
     }
     let groups = match command {
         Some(command) if command.starts_with("df") => in_schema(Names::Functions),
-        Some(command) if command.starts_with(['d', 'z']) => in_schema(Names::Relations),
+        Some(command) if command.starts_with("sf") => in_schema(Names::Functions),
+        Some(command) if command.starts_with(['d', 'z']) || command.starts_with("sv") => {
+            in_schema(Names::Relations)
+        }
         _ if before.is_empty() => vec![vec![Names::Keywords]],
         _ if expects_relation(&before) || follows("analyze vacuum exists") => {
             in_schema(Names::Relations)

@@ -80,6 +80,7 @@ impl SqlCompleter {
             ),
             Names::Databases => "quote_ident(datname) FROM pg_database WHERE datallowconn".into(),
             Names::Roles => "quote_ident(rolname) FROM pg_roles".into(),
+            Names::Publications => "quote_ident(pubname) FROM pg_publication".into(),
             Names::Settings => "lower(name) FROM pg_settings".into(),
             Names::ClusterSettings => return self.first_column("SHOW CLUSTER SETTINGS".into()),
         };
@@ -129,7 +130,7 @@ impl Completer for SqlCompleter {
             }
         }
         let suggest = |mut value: String| {
-            if line.starts_with("\\df") {
+            if line.starts_with("\\df") || line.starts_with("\\sf") {
                 value.truncate(value.trim_end_matches('(').len());
             }
             let append_whitespace = !value.ends_with(['.', '(', '/']) && cursor == line.len();

@@ -1,8 +1,10 @@
 //! The `\d` family and `\l`, which read PostgreSQL's catalogs.
 
 pub(super) mod brief;
+pub(super) mod definition;
 mod lists;
 mod pattern;
+mod publication;
 mod relation;
 
 use super::Shell;
@@ -26,7 +28,8 @@ fn kinds(name: &str) -> Option<String> {
 }
 
 pub(super) fn is_command(name: &str) -> bool {
-    lists::find(base_name(name)).is_some() || kinds(base_name(name)).is_some()
+    let base = base_name(name);
+    base == "dRp" || lists::find(base).is_some() || kinds(base).is_some()
 }
 
 /// Runs a command. Returns false after reporting a failure.
@@ -37,6 +40,9 @@ pub(super) fn run(shell: &mut Shell<'_>, name: &str, arguments: &str) -> anyhow:
     let (base, is_verbose) = (base_name(name), name.contains('+'));
     if let ("d", Some(pattern)) = (base, &pattern) {
         return relation::show(shell, pattern, &words[0], is_verbose);
+    }
+    if base == "dRp" {
+        return publication::show(shell, pattern.as_ref(), is_verbose);
     }
     let list =
         lists::find(base).unwrap_or(if base == "di" { &lists::INDEXES } else { &lists::RELATIONS });
