@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv::engine::{DiskSpace, Engine, EngineStats};
+use kv::placement::Locality;
 use kv::service::{HealthMonitor, HealthReport};
 use kv::store::stats::{self, RangeHealth};
 use sql::session::SqlEngine;
@@ -109,9 +110,23 @@ impl Monitor {
         loop {
             env.clock.pace(COPY_PERIOD).await;
             let now = self.unix_now();
-            for node in peer_history::watched(&client.nodes(), env.node_id) {
-                let seconds = self.peers().missing(node, now).to_string();
-                let answer = client.ask(node, reports::SERIES, seconds.into(), COPY_TIMEOUT).await;
+            let nodes: Vec<_> = {
+                let known = self.node.store().nodes();
+                let locality = |id| known.get(id).map(|node| Locality::known(&node.locality));
+                client
+                    .nodes()
+                    .into_iter()
+                    .map(|id| (id, locality(id).unwrap_or_default()))
+                    .collect()
+            };
+            // All at once, so that dead nodes do not delay the copies of the others.
+            let (watched, mut calls) = (peer_history::watched(&nodes, env.node_id), Vec::new());
+            for node in &watched {
+                let seconds = self.peers().missing(*node, now).to_string();
+                calls.push(client.ask(*node, reports::SERIES, seconds.into(), COPY_TIMEOUT));
+            }
+            let answers = futures::future::join_all(calls).await;
+            for (node, answer) in watched.into_iter().zip(answers) {
                 let points = answer.ok().and_then(|json| serde_json::from_slice(&json).ok());
                 if let Some(serde_json::Value::Array(points)) = points {
                     self.peers().add(node, &points);
