@@ -66,14 +66,14 @@ function segments(values, gap) {
 }
 
 /**
- * Returns a line's colour class. Where only some nodes have lines, their own colours could repeat.
+ * Returns a line's classes. A node has its own colour, and dots if an earlier line has that too.
  * @param {Line[]} lines
  * @param {number} index
  */
 function colorOf(lines, index) {
-  const { id } = lines[index];
-  if (id === null) return 'median';
-  return nodeColor(lines.at(-1)?.id === null ? index + 1 : id);
+  const colors = lines.map(({ id }) => (id === null ? 'median' : nodeColor(id)));
+  const repeats = colors.slice(0, index).filter((color) => color === colors[index]).length;
+  return repeats ? `${colors[index]} repeat-${Math.min(repeats, 2)}` : colors[index];
 }
 
 /**

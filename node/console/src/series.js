@@ -2,7 +2,7 @@
 
 /** The server divides a period into this many points, but samples only every two seconds. */
 const POINTS = 150;
-/** More lines than colours cannot be told apart. */
+/** More lines cannot be told apart. */
 const MAX_LINES = 8;
 /** With more nodes, a chart shows this many of the highest, and the median. */
 const HIGHEST = 5;

@@ -46,7 +46,7 @@ const STATUS_TONES = {
   unreachable: 'critical',
 };
 
-const NODE_COLORS = 8;
+const NODE_COLORS = 12;
 
 /** @param {string} name */
 export const icon = (name) =>

@@ -245,6 +245,20 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await see('[aria-label="Requests served per second"] .legend', 'Median');
     assert.equal(await page.locator('.plot').first().locator('.line').count(), 6);
     await capture('large-nodes');
+    /** @param {string} selector */
+    const colorOf = (selector) =>
+      page
+        .locator(selector, { hasText: /^n42$/ })
+        .first()
+        .evaluate((label) => getComputedStyle(label, '::before').backgroundColor);
+    const legend = '[aria-label="Requests served per second"] .legend .node';
+    assert.equal(await colorOf(legend), await colorOf('td .node'));
+    for (const width of [1200, 1300, 1520]) {
+      await page.setViewportSize({ ...DESKTOP, width });
+      const hidden = await page.locator('.table').evaluate((it) => it.scrollWidth - it.clientWidth);
+      assert.equal(hidden, 0, `the last column is cut off at ${width} pixels`);
+    }
+    await page.setViewportSize(DESKTOP);
     await visit('Latency');
     await see('tbody tr:first-child .badge.warning', '50 ms');
     await capture('large-latency');
