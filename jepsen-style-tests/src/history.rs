@@ -13,12 +13,17 @@
 //! - HARNESS-HISTORY-4. A process never reappears after `info`, since its operation may still
 //!   apply. As in Jepsen, its worker continues under the old number plus the concurrency.
 
+mod statements;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use crate::value::{self, Name, Value};
+
+use statements::Statements;
+pub use statements::{Statement, abridged};
 
 /// The source of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -202,6 +207,7 @@ enum ProcessState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     ops: Vec<Op>,
+    statements: Statements,
 }
 
 impl History {
@@ -230,7 +236,7 @@ impl History {
                 _ => return broken("the process is busy, idle or dead"),
             };
         }
-        Ok(History { ops })
+        Ok(History { ops, statements: Statements::default() })
     }
 
     /// Parses op maps in EDN or JSON, as a sequence or one list. Client threads' clocks differ
@@ -289,6 +295,7 @@ impl History {
 #[derive(Debug)]
 pub struct Recorder {
     ops: Vec<Op>,
+    statements: Statements,
     workers: Vec<Worker>,
     counts: Counts,
 }
@@ -298,14 +305,22 @@ struct Worker {
     process: u64,
     /// The function and the arguments of the open operation.
     open: Option<(Name, Value)>,
+    /// The index of its last invocation.
+    invoked: u64,
 }
 
 impl Recorder {
     /// Creates a recorder for `concurrency` workers, each with at most one open operation.
     pub fn new(concurrency: usize) -> Self {
-        let workers =
-            (0..concurrency as u64).map(|process| Worker { process, open: None }).collect();
-        Recorder { ops: Vec::new(), workers, counts: Counts::default() }
+        let workers = (0..concurrency as u64)
+            .map(|process| Worker { process, open: None, invoked: 0 })
+            .collect();
+        Recorder {
+            ops: Vec::new(),
+            statements: Statements::default(),
+            workers,
+            counts: Counts::default(),
+        }
     }
 
     /// The worker's operation begins.
@@ -320,7 +335,13 @@ impl Recorder {
             "worker {worker} does one operation at a time"
         );
         self.workers[worker].open = Some((f.clone(), value.clone()));
+        self.workers[worker].invoked = self.ops.len() as u64;
         self.push(Process::Client(self.workers[worker].process), now, Kind::Invoke, f, value, None);
+    }
+
+    /// Records the SQL that the worker's open operation has sent.
+    pub fn sent(&mut self, worker: usize, statements: Vec<Statement>) {
+        self.statements.add(self.workers[worker].invoked, statements);
     }
 
     /// The worker's operation took effect; `value` is arguments and results.
@@ -366,7 +387,7 @@ impl Recorder {
                 self.info(worker, now, "the test ended");
             }
         }
-        History { ops: self.ops }
+        History { ops: self.ops, statements: self.statements }
     }
 
     fn complete(

@@ -3,7 +3,10 @@
 //! Lines use integer arithmetic, so they are identical on all machines. Only CPU time is
 //! nondeterministic; leave it at zero to compare lines.
 
+mod causes;
 mod cycle;
+mod example;
+mod finding;
 mod page;
 mod plot;
 mod timeline;
@@ -204,6 +207,15 @@ impl fmt::Display for Grouped {
 /// Escapes text for HTML.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
+/// Escapes the control characters of a user's text.
+pub(crate) fn printable(text: &str) -> String {
+    let shown = |sign: char| match sign.is_control() {
+        true => sign.escape_debug().to_string(),
+        false => sign.to_string(),
+    };
+    text.chars().map(shown).collect()
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::activity::{self, Activity, spawn_client};
 use crate::availability::Availability;
 use crate::client::{Answer, ClientOp, Workload};
 use crate::generator::{Generator, GeneratorConfig};
-use crate::history::{Counts, History, Recorder};
+use crate::history::{Counts, History, Recorder, Statement};
 use crate::nemesis::Action;
 use crate::rng::SeedRng;
 
@@ -69,6 +69,14 @@ pub trait DbClient {
         at: NodeId,
         op: &'a ClientOp,
     ) -> LocalBoxFuture<'a, Result<Answer, Failure>>;
+
+    /// Makes a SQL client record its statements, with times since `start`.
+    fn record_sql(&self, _start: Instant) {}
+
+    /// Returns the statements that it has recorded since the last call.
+    fn take_sql(&self) -> Vec<Statement> {
+        Vec::new()
+    }
 }
 
 /// One client of one workload.
@@ -133,6 +141,7 @@ impl Worker {
         let result = result.unwrap_or_else(given_up);
         let now = self.start.elapsed();
         let mut recorder = self.recorder.borrow_mut();
+        recorder.sent(self.number, self.client.take_sql());
         match &result {
             Ok(answer) => recorder.ok(self.number, now, op.ok_value(answer)),
             Err(Failure::Fail(why)) => recorder.fail(self.number, now, why),
@@ -196,6 +205,8 @@ pub struct Pace {
     pub crowd: usize,
     /// Clients with a home node are witnesses ([`Worker::is_witness`]) and ignore `haste`.
     pub has_witnesses: bool,
+    /// The histories get the SQL of their operations.
+    pub records_sql: bool,
 }
 
 impl Pace {
@@ -301,6 +312,10 @@ impl Loads {
         let rng = SeedRng::stream(self.seed, &format!("way {purpose}"), stream);
         let is_witness = self.pace.has_witnesses && stays(number);
         let haste = if is_witness { 1 } else { self.pace.haste.max(1) };
+        let client = (self.client)(format!("{} {number}", load.workload.name()), rng);
+        if self.pace.records_sql {
+            client.record_sql(self.start);
+        }
         Worker {
             number,
             is_witness,
@@ -308,7 +323,7 @@ impl Loads {
             recorder: load.recorder.clone(),
             availability: self.availability.clone(),
             rng: SeedRng::stream(self.seed, &purpose, stream),
-            client: (self.client)(format!("{} {number}", load.workload.name()), rng),
+            client,
             start: self.start,
             think: clients_of(load.workload).1 / haste,
         }

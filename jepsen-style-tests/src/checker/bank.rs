@@ -12,23 +12,53 @@
 
 use std::collections::BTreeMap;
 
-use super::Verdict;
-use crate::history::{History, Kind, Op};
+use super::{Rule, Verdict, Violation};
+use crate::history::{Call, History, Kind, Op};
 use crate::value::Value;
+
+const WRONG_TOTAL: Rule = Rule {
+    name: "wrong-total",
+    definition: "The accounts do not sum to their initial total. If later reads agree, an update \
+        was lost or a transfer committed in part. Otherwise a read mixed two states.",
+};
+const WRONG_ACCOUNTS: Rule = Rule {
+    name: "wrong-accounts",
+    definition: "A read does not show each account exactly once, with a balance.",
+};
+const OVERDRAFT: Rule = Rule {
+    name: "negative-balance",
+    definition: "An account is overdrawn, although each transfer checks its funds.",
+};
+
+/// The most violations that get the transfers before them. Each costs a pass over the history.
+const MAX_EXPLAINED: usize = 8;
 
 /// Checks a history of `accounts` accounts, numbered from zero, that sum to `total`. Returns
 /// unknown unless a read follows the last transfer, since a late loss would go unseen.
-pub fn check(history: &History, accounts: u64, total: i64) -> Verdict {
+pub fn check(history: &History, accounts: u64, total: i64) -> Verdict<Violation> {
     let mut violations = Vec::new();
     let mut last_transfer = 0;
     let mut last_read = None;
-    for call in history.calls() {
+    // The invocation of the previous read, unless that read was wrong.
+    let (calls, mut right_since, mut explained) = (history.calls(), Some(0), 0);
+    for call in &calls {
         match (&*call.invoke.f, call.outcome(), call.completion) {
-            ("read", Kind::Ok, Some(read)) => {
-                last_read = last_read.max(Some(call.invoke.index));
-                violations.extend(broken(read, accounts, total));
+            (f @ ("read" | "total"), Kind::Ok, Some(read)) => {
+                let mut found = if f == "read" {
+                    last_read = last_read.max(Some(call.invoke.index));
+                    broken(read, accounts, total)
+                } else {
+                    wrong_total(read, total)
+                };
+                if let (Some(violation), Some(since)) = (&mut found, right_since)
+                    && explained < MAX_EXPLAINED
+                {
+                    violation.entries.splice(..0, transfers_between(&calls, since, read.index));
+                    explained += 1;
+                }
+                right_since = found.is_none().then_some(call.invoke.index);
+                violations.extend(found);
             }
-            ("total", Kind::Ok, Some(read)) => violations.extend(wrong_total(read, total)),
             ("read" | "total", _, _) => {}
             // An indeterminate transfer may finish at any time, so use its invocation.
             ("transfer", outcome, completion) => {
@@ -47,44 +77,64 @@ pub fn check(history: &History, accounts: u64, total: i64) -> Verdict {
     Verdict::of(violations).and(silent)
 }
 
+/// Returns the transfers that may have committed between a right read and a wrong one.
+fn transfers_between(calls: &[Call<'_>], since: u64, until: u64) -> Vec<u64> {
+    let is_between = |call: &&Call<'_>| {
+        call.invoke.f == "transfer"
+            && call.outcome() != Kind::Fail
+            && call.invoke.index < until
+            && call.completion.is_none_or(|end| end.index > since)
+    };
+    calls.iter().filter(is_between).map(|call| call.invoke.index).collect()
+}
+
 /// Checks a sum computed by the database (BANK-2).
-fn wrong_total(read: &Op, total: i64) -> Option<String> {
+fn wrong_total(read: &Op, total: i64) -> Option<Violation> {
     let right = read.value == Value::Int(total);
-    (!right).then(|| format!("bank: the sum is not {total}: {}", read.to_value().edn()))
+    let text = || format!("bank: the sum is not {total}: {}", read.to_value().edn());
+    (!right).then(|| WRONG_TOTAL.broken([read.index], text()))
 }
 
 /// The first rule that a read shows broken.
-fn broken(read: &Op, accounts: u64, total: i64) -> Option<String> {
-    let report_violation = |what: String| Some(format!("bank: {what}: {}", read.to_value().edn()));
+fn broken(read: &Op, accounts: u64, total: i64) -> Option<Violation> {
+    let report_violation = |rule: &'static Rule, what: String| {
+        Some(rule.broken([read.index], format!("bank: {what}: {}", read.to_value().edn())))
+    };
     let Value::Map(rows) = &read.value else {
-        return report_violation("a read returned no accounts".into());
+        return report_violation(&WRONG_ACCOUNTS, "a read returned no accounts".into());
     };
     let mut balances = BTreeMap::new();
     for (account, balance) in rows {
         let account = account.as_int().unwrap_or(-1);
         if !(0..accounts as i64).contains(&account) {
-            return report_violation("a read returned an account that does not exist".into());
+            return report_violation(
+                &WRONG_ACCOUNTS,
+                "a read returned an account that does not exist".into(),
+            );
         }
         let Some(balance) = balance.as_int() else {
-            return report_violation(format!("account {account} has no balance"));
+            return report_violation(&WRONG_ACCOUNTS, format!("account {account} has no balance"));
         };
         if balances.insert(account, balance).is_some() {
-            return report_violation(format!("account {account} was returned twice"));
+            return report_violation(
+                &WRONG_ACCOUNTS,
+                format!("account {account} was returned twice"),
+            );
         }
     }
     if balances.len() as u64 != accounts {
-        return report_violation(format!(
-            "{} of {accounts} accounts were returned",
-            balances.len()
-        ));
+        return report_violation(
+            &WRONG_ACCOUNTS,
+            format!("{} of {accounts} accounts were returned", balances.len()),
+        );
     }
     let sum: i64 = balances.values().sum();
     if sum != total {
-        return report_violation(format!("the accounts hold {sum}, not {total}"));
+        return report_violation(&WRONG_TOTAL, format!("the accounts hold {sum}, not {total}"));
     }
     let (poorest, balance) = balances.iter().min_by_key(|(_, balance)| **balance)?;
     if *balance < 0 {
-        return report_violation(format!("account {poorest} holds {balance}"));
+        return report_violation(&OVERDRAFT, format!("account {poorest} holds {balance}"));
     }
     None
 }
@@ -99,7 +149,7 @@ mod tests {
 
     const NOW: Duration = Duration::ZERO;
 
-    fn verdict(rows: &[(u64, Option<i64>)]) -> Verdict {
+    fn verdict(rows: &[(u64, Option<i64>)]) -> Verdict<Violation> {
         let mut recorder = Recorder::new(1);
         transfer(&mut recorder);
         read(&mut recorder, rows);
@@ -129,7 +179,7 @@ mod tests {
     fn every_rule_is_checked() {
         let found = |rows: &[(u64, Option<i64>)], what: &str| {
             let verdict = verdict(rows);
-            assert!(verdict.violations().iter().any(|v| v.contains(what)), "{verdict}");
+            assert!(verdict.violations().iter().any(|v| v.text.contains(what)), "{verdict}");
         };
         found(&[(0, Some(95)), (1, Some(100))], "hold 195, not 200");
         found(&[(0, Some(-5)), (1, Some(205))], "account 0 holds -5");

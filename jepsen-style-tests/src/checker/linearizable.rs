@@ -11,11 +11,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::Verdict;
 use super::register::{Action, Event, events_by_key};
 use super::search::{Outcome, search};
+use super::{Rule, Verdict};
 use crate::history::History;
 
+/// The violation that this checker finds.
+pub const NOT_LINEARIZABLE: Rule = Rule {
+    name: "not-linearizable",
+    definition: "No order of a key's operations both respects real time and explains their results. \
+        The operation marked broken cannot follow those that fit.",
+};
 /// Step limit per key. A valid history of 400 operations takes a few thousand steps.
 pub const DEFAULT_BUDGET: u64 = 1_000_000;
 /// Number of operations shown before a violation.

@@ -10,12 +10,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Verdict;
+use super::{Rule, Verdict, Violation};
 use crate::history::{Call, History, Kind};
 use crate::value::Value;
 
+const SHARED: Rule = Rule {
+    name: "shared-lock",
+    definition: "Two transactions held the same exclusive lock at once, and both committed.",
+};
+const IGNORED: Rule = Rule {
+    name: "ignored-lock",
+    definition: "A write to a row began and ended while another transaction held its lock.",
+};
+
 /// Judges the operations that began at `from` or later.
-pub fn check(history: &History, from: Duration) -> Verdict {
+pub fn check(history: &History, from: Duration) -> Verdict<Violation> {
     let mut held: BTreeMap<i64, Vec<Times>> = BTreeMap::new();
     let mut written: BTreeMap<i64, Vec<Times>> = BTreeMap::new();
     for call in history.calls() {
@@ -41,9 +50,12 @@ pub fn check(history: &History, from: Duration) -> Verdict {
         for write in written.remove(&lock).unwrap_or_default() {
             let is_within = |held: &&Times| held.0 <= write.0 && write.1 <= held.1;
             if let Some(held) = times.iter().find(is_within) {
-                violations.push(format!(
-                    "locks: entry {} wrote row {lock} while that of entry {} was locked",
-                    write.2, held.2
+                violations.push(IGNORED.broken(
+                    [held.2, write.2],
+                    format!(
+                        "locks: entry {} wrote row {lock} while that of entry {} was locked",
+                        write.2, held.2
+                    ),
                 ));
             }
         }
@@ -53,9 +65,12 @@ pub fn check(history: &History, from: Duration) -> Verdict {
         for next in times {
             if next.0 < last.1 {
                 let together = Duration::from_nanos(last.1.min(next.1) - next.0);
-                violations.push(format!(
-                    "locks: entries {} and {} held lock {lock} together for {together:?}",
-                    last.2, next.2
+                violations.push(SHARED.broken(
+                    [last.2, next.2],
+                    format!(
+                        "locks: entries {} and {} held lock {lock} together for {together:?}",
+                        last.2, next.2
+                    ),
                 ));
             }
             if next.1 > last.1 {
@@ -90,7 +105,7 @@ mod tests {
     use crate::history::Recorder;
 
     /// Holders of one lock, by the milliseconds of lock and commit; all end at 100.
-    fn verdict(holders: &[(u64, u64)], from: u64) -> Verdict {
+    fn verdict(holders: &[(u64, u64)], from: u64) -> Verdict<Violation> {
         let ms = Duration::from_millis;
         let mut recorder = Recorder::new(holders.len());
         let hold = ClientOp::Hold { lock: 1, pause: ms(1) };

@@ -6,8 +6,22 @@
 
 use std::collections::BTreeMap;
 
-use super::Verdict;
+use super::{Rule, Verdict, Violation};
 use crate::history::{History, Kind, Op};
+
+const REPEATED: Rule = Rule {
+    name: "lost-increment",
+    definition: "Two increments of a counter returned the same value, so one overwrote the other.",
+};
+const FALLING: Rule = Rule {
+    name: "falling-counter",
+    definition: "An increment returned less than one that had ended before it began.",
+};
+const EXCESS: Rule = Rule {
+    name: "extra-increment",
+    definition: "A counter exceeds the number of increments that may have happened: one was \
+        applied twice, or after it had failed.",
+};
 
 /// The observed increments of a counter.
 #[derive(Default)]
@@ -19,7 +33,7 @@ struct Counter<'a> {
 }
 
 /// Judges a history of counters that began at zero.
-pub fn check(history: &History) -> Verdict {
+pub fn check(history: &History) -> Verdict<Violation> {
     let mut counters: BTreeMap<i64, Counter<'_>> = BTreeMap::new();
     for call in history.calls() {
         let strange = || format!("no increment: {}", call.invoke.to_value().edn());
@@ -43,26 +57,33 @@ pub fn check(history: &History) -> Verdict {
     let mut violations = Vec::new();
     for (counter, Counter { mut known, possible }) in counters {
         known.sort_by_key(|(_, ok, value)| (*value, ok.index));
-        let mut report_violation =
-            |what: String| violations.push(format!("counter {counter}: {what}"));
+        let mut report_violation = |rule: &'static Rule, entries: Vec<u64>, what: String| {
+            violations.push(rule.broken(entries, format!("counter {counter}: {what}")));
+        };
         // Earliest completion among the increments that returned a higher value.
         let mut ended = u64::MAX;
         for (place, (invoke, ok, value)) in known.iter().enumerate().rev() {
             if let Some((_, other, _)) = known.get(place + 1).filter(|(.., next)| next == value) {
-                report_violation(format!(
-                    "{value} was returned by the entries {} and {}",
-                    ok.index, other.index
-                ));
+                report_violation(
+                    &REPEATED,
+                    vec![ok.index, other.index],
+                    format!("{value} was returned by the entries {} and {}", ok.index, other.index),
+                );
             } else if ended < invoke.index {
-                report_violation(format!(
-                    "entry {} returned {value}, after entry {ended} had more",
-                    ok.index
-                ));
+                report_violation(
+                    &FALLING,
+                    vec![ended, ok.index],
+                    format!("entry {} returned {value}, after entry {ended} had more", ok.index),
+                );
             }
             ended = ended.min(ok.index);
         }
-        if let Some((.., last)) = known.last().filter(|(.., last)| *last > possible) {
-            report_violation(format!("it is {last} after {possible} increments at most"));
+        if let Some((_, ok, last)) = known.last().filter(|(.., last)| *last > possible) {
+            report_violation(
+                &EXCESS,
+                vec![ok.index],
+                format!("it is {last} after {possible} increments at most"),
+            );
         }
     }
     Verdict::of(violations)
@@ -77,7 +98,7 @@ mod tests {
     use crate::history::Recorder;
 
     /// Increments one after another; `None` is unknown.
-    fn verdict(values: &[Option<i64>]) -> Verdict {
+    fn verdict(values: &[Option<i64>]) -> Verdict<Violation> {
         let now = Duration::ZERO;
         let mut recorder = Recorder::new(1);
         for value in values {
@@ -100,7 +121,10 @@ mod tests {
             (&[Some(1), Some(3)], "it is 3 after 2"),
         ] {
             let verdict = verdict(values);
-            assert!(verdict.violations().iter().any(|found| found.contains(what)), "{verdict}");
+            assert!(
+                verdict.violations().iter().any(|found| found.text.contains(what)),
+                "{verdict}"
+            );
         }
         assert!(matches!(verdict(&[None]), Verdict::Unknown(_)));
     }

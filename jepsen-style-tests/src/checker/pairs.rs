@@ -13,9 +13,24 @@
 
 use std::collections::BTreeMap;
 
-use super::Verdict;
+use super::{Rule, Verdict, Violation};
 use crate::history::{Call, History, Kind};
 use crate::value::Value;
+
+const SKEW: Rule = Rule {
+    name: "write-skew",
+    definition: "A pair of rows sums to neither 0 nor 100. Each transaction keeps that rule \
+        alone, so two of them read the pair and then wrote different rows.",
+};
+const WRONG_WRITE: Rule = Rule {
+    name: "wrong-write",
+    definition: "A transaction wrote a value that does not follow from what it read.",
+};
+const LOST: Rule = Rule {
+    name: "lost-write",
+    definition: "A pair's committed writes cannot be arranged to lead from its first values to \
+        its last.",
+};
 
 /// The values of every pair before the first operation.
 pub const INITIAL: (i64, i64) = (100, 0);
@@ -28,12 +43,14 @@ struct Pair {
     balance: BTreeMap<Values, i64>,
     unknown: i64,
     last_write: u64,
+    /// The last two operations that changed it, which are the likely cause of a wrong sum.
+    writers: [Option<u64>; 2],
     /// Begin and result of the latest read.
     last_read: Option<(u64, Values)>,
 }
 
 /// Checks a pairs history. Returns unknown unless every pair was read after its last write.
-pub fn check(history: &History) -> Verdict {
+pub fn check(history: &History) -> Verdict<Violation> {
     let mut violations = Vec::new();
     let mut pairs: BTreeMap<i64, Pair> = BTreeMap::new();
     for call in history.calls() {
@@ -49,17 +66,21 @@ pub fn check(history: &History) -> Verdict {
                     return Verdict::Unknown(format!("no values in {}", op()));
                 };
                 if !matches!(seen.0 + seen.1, 0 | 100) {
-                    violations.push(format!("pair {number}: sum {}: {}", seen.0 + seen.1, op()));
+                    let entries = pair.writers.into_iter().flatten().chain([completion.index]);
+                    let text = format!("pair {number}: sum {}: {}", seen.0 + seen.1, op());
+                    violations.push(SKEW.broken(entries, text));
                 }
                 if writes {
                     match after(&completion.f, &completion.value, seen) {
                         Some(Some(then)) => {
                             *pair.balance.entry(seen).or_default() -= 1;
                             *pair.balance.entry(then).or_default() += 1;
+                            pair.writers = [pair.writers[1], Some(completion.index)];
                         }
                         Some(None) => {}
                         None => {
-                            violations.push(format!("pair {number}: invariant violated: {}", op()))
+                            let text = format!("pair {number}: invariant violated: {}", op());
+                            violations.push(WRONG_WRITE.broken([completion.index], text));
                         }
                     }
                 } else {
@@ -81,7 +102,7 @@ pub fn check(history: &History) -> Verdict {
 
 impl Pair {
     /// Checks that the writes form one walk (PAIRS-3).
-    fn check_walk(mut self, number: i64) -> Verdict {
+    fn check_walk(mut self, number: i64) -> Verdict<Violation> {
         let (end, silent) = match self.last_read {
             Some((read, values)) if read >= self.last_write => (Some(values), Verdict::Valid),
             _ => {
@@ -109,7 +130,7 @@ impl Pair {
             let (count, what) = (balance.abs(), if *balance < 0 { "left" } else { "entered" });
             text += &format!("\n  {values:?} was {what} {count} times too often");
         }
-        Verdict::Invalid(vec![text]).and(silent)
+        Verdict::Invalid(vec![LOST.broken([], text)]).and(silent)
     }
 }
 
@@ -159,7 +180,7 @@ mod tests {
     }
     use PairOp::*;
 
-    fn verdict(script: &[PairOp]) -> Verdict {
+    fn verdict(script: &[PairOp]) -> Verdict<Violation> {
         let mut recorder = Recorder::new(1);
         let (pair, mode, pause) = (3, ReadMode::Plain, NOW);
         for does in script {
@@ -188,7 +209,7 @@ mod tests {
 
     fn found(script: &[PairOp], what: &str) {
         let verdict = verdict(script);
-        assert!(verdict.violations().iter().any(|v| v.contains(what)), "{verdict}");
+        assert!(verdict.violations().iter().any(|v| v.text.contains(what)), "{verdict}");
     }
 
     #[test]

@@ -6,11 +6,17 @@
 
 use std::collections::BTreeMap;
 
-use super::Verdict;
+use super::{Rule, Verdict, Violation};
 use crate::history::{History, Kind};
 
+const TWICE: Rule = Rule {
+    name: "conflicting-claims",
+    definition: "Several transactions claimed one key, although a search or a constraint should \
+        have shown each the claim of the other.",
+};
+
 /// Judges a history of claims.
-pub fn check(history: &History) -> Verdict {
+pub fn check(history: &History) -> Verdict<Violation> {
     let mut claims: BTreeMap<i64, Vec<u64>> = BTreeMap::new();
     for call in history.calls() {
         let key = call.invoke.value.get("key").and_then(|key| key.as_int());
@@ -25,7 +31,10 @@ pub fn check(history: &History) -> Verdict {
         return Verdict::Unknown("nothing was claimed".into());
     }
     let twice = claims.into_iter().filter(|(_, entries)| entries.len() > 1);
-    let describe = |(key, entries)| format!("key {key} was claimed by the entries {entries:?}");
+    let describe = |(key, entries): (i64, Vec<u64>)| {
+        let text = format!("key {key} was claimed by the entries {entries:?}");
+        TWICE.broken(entries, text)
+    };
     Verdict::of(twice.map(describe).collect())
 }
 

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::Verdict;
+use super::{Rule, Verdict, Violation};
 use crate::history::{History, Kind};
 
+const REPEATED: Rule =
+    Rule { name: "repeated-number", definition: "A sequence gave out the same number twice." };
+
 /// Judges a history of numbers that were asked for.
-pub fn check(history: &History) -> Verdict {
+pub fn check(history: &History) -> Verdict<Violation> {
     let (mut given, mut violations) = (BTreeMap::new(), Vec::new());
     for ok in history
         .calls()
@@ -18,7 +21,8 @@ pub fn check(history: &History) -> Verdict {
             return Verdict::Unknown(format!("no number: {}", ok.to_value().edn()));
         };
         if let Some(other) = given.insert(number, ok.index) {
-            violations.push(format!("sequence: the entries {other} and {} got {number}", ok.index));
+            let text = format!("sequence: the entries {other} and {} got {number}", ok.index);
+            violations.push(REPEATED.broken([other, ok.index], text));
         }
     }
     if given.is_empty() {

@@ -7,15 +7,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Verdict;
+use super::{Rule, Verdict, Violation};
 use crate::history::{History, Kind};
 use crate::value::Value;
+
+const MISSING: Rule = Rule {
+    name: "missing-element",
+    definition: "A read lacks a row that was acknowledged, or that another read had shown, before \
+        it began.",
+};
+const UNEXPECTED: Rule = Rule {
+    name: "unexpected-element",
+    definition: "A read shows a row whose insert had failed, or was never attempted.",
+};
+const DUPLICATE: Rule = Rule { name: "duplicate-element", definition: "A read shows a row twice." };
 
 #[derive(Default)]
 struct Set {
     /// Maps each element to the history index from which it must be present.
     there: BTreeMap<i64, u64>,
-    tried: BTreeSet<i64>,
+    /// Maps each element to the invocation of its add.
+    tried: BTreeMap<i64, u64>,
     failed: BTreeSet<i64>,
     /// Start, end and result of each read.
     reads: Vec<(u64, u64, Vec<i64>)>,
@@ -23,7 +35,7 @@ struct Set {
 }
 
 /// Checks a set history. Returns unknown unless each set was read after its last add.
-pub fn check(history: &History) -> Verdict {
+pub fn check(history: &History) -> Verdict<Violation> {
     let mut sets: BTreeMap<i64, Set> = BTreeMap::new();
     for call in history.calls() {
         let strange = || format!("not about a set: {}", call.invoke.to_value().edn());
@@ -35,7 +47,7 @@ pub fn check(history: &History) -> Verdict {
         let ok = call.completion.filter(|completion| completion.kind == Kind::Ok);
         match (&*call.invoke.f, element.as_int()) {
             ("add", Some(element)) => {
-                set.tried.insert(element);
+                set.tried.insert(element, call.invoke.index);
                 set.last_add = set.last_add.max(ok.unwrap_or(call.invoke).index);
                 if let Some(ok) = ok {
                     set.there.insert(element, ok.index);
@@ -57,7 +69,7 @@ pub fn check(history: &History) -> Verdict {
 }
 
 impl Set {
-    fn check(mut self, number: i64) -> Verdict {
+    fn check(mut self, number: i64) -> Verdict<Violation> {
         for (_, end, shown) in &self.reads {
             for element in shown {
                 let since = self.there.entry(*element).or_insert(*end);
@@ -66,26 +78,29 @@ impl Set {
         }
         let mut violations = Vec::new();
         for (begin, end, shown) in &self.reads {
-            let mut report_violation = |what: &str, elements: Vec<i64>| {
-                if !elements.is_empty() {
-                    violations.push(format!(
-                        "set {number}: the read [{begin}..{end}] {what} {elements:?}"
-                    ));
+            let mut report_violation = |rule: &'static Rule, what: &str, elements: Vec<i64>| {
+                if let Some(first) = elements.first() {
+                    let text =
+                        format!("set {number}: the read [{begin}..{end}] {what} {elements:?}");
+                    let add = self.tried.get(first).filter(|_| *rule != DUPLICATE);
+                    violations.push(rule.broken(add.copied().into_iter().chain([*end]), text));
                 }
             };
             let distinct: BTreeSet<i64> = shown.iter().copied().collect();
             let missing = |(element, since): (&i64, &u64)| {
                 (since < begin && !distinct.contains(element)).then_some(*element)
             };
-            report_violation("lacks", self.there.iter().filter_map(missing).collect());
-            let wrong =
-                |element: &&i64| !self.tried.contains(*element) || self.failed.contains(*element);
+            report_violation(&MISSING, "lacks", self.there.iter().filter_map(missing).collect());
+            let wrong = |element: &&i64| {
+                !self.tried.contains_key(*element) || self.failed.contains(*element)
+            };
             report_violation(
+                &UNEXPECTED,
                 "shows elements that were never added:",
                 distinct.iter().filter(wrong).copied().collect(),
             );
             if distinct.len() < shown.len() {
-                report_violation("shows some elements twice:", shown.clone());
+                report_violation(&DUPLICATE, "shows some elements twice:", shown.clone());
             }
         }
         let read_at_end = self.reads.iter().any(|(begin, ..)| *begin >= self.last_add);
@@ -106,7 +121,7 @@ mod tests {
     use crate::history::Recorder;
 
     /// Additions of 1 (ok), 2 (unknown) and 3 (failed), and then these reads.
-    fn verdict(reads: &[&[i64]]) -> Verdict {
+    fn verdict(reads: &[&[i64]]) -> Verdict<Violation> {
         let now = Duration::ZERO;
         let mut recorder = Recorder::new(1);
         for element in 1..=3 {
@@ -137,7 +152,10 @@ mod tests {
             (&[&[1, 1]], "twice"),
         ] {
             let verdict = verdict(reads);
-            assert!(verdict.violations().iter().any(|found| found.contains(what)), "{verdict}");
+            assert!(
+                verdict.violations().iter().any(|found| found.text.contains(what)),
+                "{verdict}"
+            );
         }
         assert!(matches!(verdict(&[]), Verdict::Unknown(_)));
     }

@@ -1,6 +1,6 @@
 //! `check`: checks a history file from any source.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use jepsen_style_tests::checker::transactions::Model;
@@ -28,12 +28,26 @@ pub(crate) struct Check {
     report: Option<PathBuf>,
 }
 
+/// Reads the SQL that `run` wrote beside a history, if it is there. An error is only a warning.
+fn add_statements(history: &mut History, file: &Path) -> Result<(), String> {
+    let path = file.with_extension(super::STATEMENTS);
+    let outcome = match std::fs::read_to_string(&path) {
+        Ok(text) => history.read_statements(&text),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error.to_string()),
+    };
+    outcome.map_err(|why| format!("the report has no SQL: {}: {why}", path.display()))
+}
+
 /// Checks the history and prints the verdict.
 pub(crate) fn run(check: &Check) -> anyhow::Result<ExitStatus> {
     let file = check.file.display();
     let text = std::fs::read_to_string(&check.file).with_context(|| file.to_string())?;
-    let history =
+    let mut history =
         History::read(&text).map_err(anyhow::Error::msg).with_context(|| file.to_string())?;
+    // Only the page shows SQL.
+    let warning =
+        check.report.as_ref().and_then(|_| add_statements(&mut history, &check.file).err());
     let promise = Guarantees { model: check.model, ..Guarantees::default() };
     let (model, workload) = (check.model.name(), check.workload.name());
     let page = Page {
@@ -41,7 +55,7 @@ pub(crate) fn run(check: &Check) -> anyhow::Result<ExitStatus> {
         model: check.model,
         parts: vec![Part::judged(check.workload, &history, &promise)],
         violations: Vec::new(),
-        warnings: Vec::new(),
+        warnings: Vec::from_iter(warning),
         availability: Vec::new(),
         replay: format!("jepsen-style-tests check {file} --workload {workload} --model {model}"),
     };

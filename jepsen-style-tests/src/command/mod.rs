@@ -94,7 +94,11 @@ fn model(name: &str) -> Result<Model, String> {
     named(&Model::ALL, name)
 }
 
-/// Writes each history to a directory, as JSONL and EDN.
+/// The extension of the file with a history's SQL. It is not `jsonl`, which scripts take for a
+/// history.
+const STATEMENTS: &str = "statements";
+
+/// Writes each history to a directory, as JSONL and EDN, and its SQL beside it.
 fn write_histories(directory: &Path, histories: &[(Workload, History)]) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory)?;
     for (workload, history) in histories {
@@ -104,6 +108,9 @@ fn write_histories(directory: &Path, histories: &[(Workload, History)]) -> anyho
         history.write_edn(&mut edn)?;
         std::fs::write(path("jsonl"), jsonl)?;
         std::fs::write(path("edn"), edn)?;
+        let mut statements = Vec::new();
+        history.write_statements(&mut statements)?;
+        std::fs::write(path(STATEMENTS), statements)?;
     }
     Ok(())
 }

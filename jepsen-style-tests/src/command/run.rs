@@ -174,6 +174,7 @@ impl Run {
             faults: Some(self.faults(&FaultKind::ALL)?),
             strict: self.commit_wait,
             level,
+            records_sql: true,
             ..SeedOptions::default()
         });
         let SeedOutcome { histories, violations, locks_from, availability, .. } = outcome;

@@ -131,6 +131,7 @@ impl Sim {
 
     fn options(&self, seed: u64) -> SeedOptions {
         SeedOptions {
+            records_sql: self.histories.is_some(),
             seed,
             mutant: self.mutant,
             through: self.through,

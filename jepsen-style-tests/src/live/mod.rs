@@ -172,7 +172,13 @@ async fn load(
         slow_lists_percent: SLOW_PERCENT,
         ..GeneratorConfig::default()
     };
-    let pace = Pace { generator, haste: SPEEDUP, has_witnesses: true, ..Pace::default() };
+    let pace = Pace {
+        generator,
+        haste: SPEEDUP,
+        has_witnesses: true,
+        records_sql: true,
+        ..Pace::default()
+    };
     let loads = Loads::new(seed, start, workloads, pace, Box::new(client));
     let tasks = loads.begin(options.duration);
     let limits = Limits::new(options.duration);

@@ -54,7 +54,7 @@ pub(super) fn time(seconds: f64) -> String {
 }
 
 /// Returns each fault's start, end and name.
-fn faults(history: &History, end: f64) -> Vec<(f64, f64, String)> {
+pub(super) fn faults(history: &History, end: f64) -> Vec<(f64, f64, String)> {
     let mut faults: Vec<(f64, f64, String)> = Vec::new();
     for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
         let at = op.time_ns as f64 / 1e9;

@@ -157,6 +157,8 @@ pub struct SeedOptions {
     /// End at the first violation that a client reports, without judging the histories. This needs
     /// the observer.
     pub ends_at_violation: bool,
+    /// The histories get the SQL of their operations.
+    pub records_sql: bool,
 }
 
 impl SeedOptions {
@@ -236,6 +238,7 @@ impl Default for SeedOptions {
             level: None,
             parts: Parts::All,
             ends_at_violation: false,
+            records_sql: false,
         }
     }
 }
@@ -483,6 +486,7 @@ async fn run_workloads(
         let pace = Pace {
             generator: settings::generator_config(seed),
             crowd: if options.strict { STRICT_CROWD } else { 1 },
+            records_sql: options.records_sql,
             ..Pace::default()
         };
         Rc::new(Loads::new(seed, start, &workloads, pace, Box::new(client)))

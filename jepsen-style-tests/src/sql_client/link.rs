@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::NoTls;
 use tokio_postgres::error::Error;
 
+use super::log::Log;
 use super::outcome::{AttemptError, HUNG_UP, describe, is_tolerated, judge};
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
@@ -55,6 +56,8 @@ pub struct Link {
     broken: bool,
     /// SQLSTATEs that the caller expects, and that are not violations (SQL-CLIENT-2).
     expected: &'static [&'static str],
+    /// Receives the statements, if they are recorded.
+    pub(super) log: Option<Rc<Log>>,
 }
 
 impl Link {
@@ -98,6 +101,7 @@ impl Link {
             in_doubt: false,
             broken: false,
             expected: &[],
+            log: None,
         };
         if let Some(level) = servers.isolation() {
             let ask = format!("SET default_transaction_isolation = '{level}'");
@@ -197,7 +201,7 @@ impl Link {
 
     /// Runs a statement, by any of the three protocols.
     pub async fn run(&mut self, text: &str, params: &[Param]) -> Result<Reply, AttemptError> {
-        let _activity = self.activity(text);
+        let _activity = self.activity(text, params);
         if self.rng.percent(CANCEL_PERCENT) {
             self.cancel_within(Duration::from_millis(8));
         }
@@ -223,7 +227,7 @@ impl Link {
 
     /// Runs a COPY FROM STDIN, with its rows as text.
     pub(crate) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, AttemptError> {
-        let _activity = self.activity(text);
+        let _activity = self.activity(text, &[]);
         self.doubt(text);
         let result = self.statements.copy(text, rows).await;
         // If COPY fails to start, the driver sends a second Sync and mistakes its response for the
@@ -239,7 +243,7 @@ impl Link {
 
     /// Runs a whole transaction as one simple query.
     pub async fn run_block(&mut self, text: &str) -> Result<(), AttemptError> {
-        let _activity = self.activity(text);
+        let _activity = self.activity(text, &[]);
         // An error within leaves the block open.
         self.in_block = true;
         self.doubt(text);
@@ -249,7 +253,11 @@ impl Link {
         Ok(())
     }
 
-    fn activity(&self, text: &str) -> Activity {
+    /// Records that a statement is being sent.
+    fn activity(&self, text: &str, params: &[Param]) -> Activity {
+        if let Some(log) = &self.log {
+            log.sent(text, params);
+        }
         Activity::begin(format!("{} at {} runs {text}", self.name, self.node))
     }
 
@@ -265,6 +273,9 @@ impl Link {
         params: &[Param],
         result: Result<Reply, Error>,
     ) -> Result<Reply, AttemptError> {
+        if let Some(log) = &self.log {
+            log.answered(&result);
+        }
         let description = || match &result {
             Ok(reply) => format!("{:?}, {}", reply.rows, reply.count),
             Err(error) => describe(error),

@@ -25,6 +25,7 @@ mod cells;
 mod claims;
 mod link;
 mod lists;
+mod log;
 mod outcome;
 mod pairs;
 mod queue;
@@ -40,10 +41,13 @@ use std::rc::Rc;
 
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
+use tokio::time::Instant;
 
 use crate::client::{Answer, ClientOp};
+use crate::history::Statement;
 use crate::rng::SeedRng;
 use crate::worker::{DbClient, Failure, MAX_ATTEMPTS, OP_TIMEOUT, retry_pause};
+use log::Log;
 
 pub use bank::{BY_INDEX, read_every_way};
 pub use link::{Link, MinIsolation};
@@ -63,12 +67,19 @@ pub struct SqlClient {
     /// The client's random stream.
     pub rng: Rc<SeedRng>,
     links: RefCell<BTreeMap<NodeId, Link>>,
+    log: RefCell<Option<Rc<Log>>>,
 }
 
 impl SqlClient {
     /// A client without connections. Its name is for the trace.
     pub fn new(name: String, servers: Rc<dyn Servers>, rng: SeedRng) -> Self {
-        SqlClient { name, servers, rng: Rc::new(rng), links: RefCell::default() }
+        SqlClient {
+            name,
+            servers,
+            rng: Rc::new(rng),
+            links: RefCell::default(),
+            log: RefCell::default(),
+        }
     }
 
     /// A connection to the node: the one that is kept, or a new one. `None` if the node is down.
@@ -82,6 +93,7 @@ impl SqlClient {
 
     /// Runs an operation over a connection.
     async fn run(&self, mut link: Link, op: &ClientOp) -> Result<Answer, Failure> {
+        link.log = self.log.borrow().clone();
         let work = tokio::time::timeout(OP_TIMEOUT, self.attempts(&mut link, op)).await;
         let result = match work {
             Ok(result) => result,
@@ -149,6 +161,14 @@ impl DbClient for SqlClient {
             let Some(link) = link else { return Err(Failure::Fail("no connection".into())) };
             self.run(link, op).await
         })
+    }
+
+    fn record_sql(&self, start: Instant) {
+        self.log.replace(Some(Rc::new(Log::new(start))));
+    }
+
+    fn take_sql(&self) -> Vec<Statement> {
+        self.log.borrow().as_deref().map(Log::take).unwrap_or_default()
     }
 }
 

@@ -30,11 +30,15 @@ impl Param {
         }
     }
 
-    fn literal(self) -> String {
+    pub(super) fn value(self) -> i64 {
         match self {
-            Param::Int(value) => format!("({value})"),
-            Param::Big(value) => format!("({value})"),
+            Param::Int(value) => value.into(),
+            Param::Big(value) => value,
         }
+    }
+
+    fn literal(self) -> String {
+        format!("({})", self.value())
     }
 }
 

@@ -20,6 +20,8 @@ pub struct Anomaly {
     pub text: String,
     /// The operations of the transactions involved, called `T1`, `T2` and so on.
     pub txns: Vec<String>,
+    /// The index of the invocation of each.
+    pub entries: Vec<u64>,
     /// For a cycle, the dependency kind and explanation of each edge.
     pub steps: Vec<(&'static str, String)>,
 }
@@ -65,8 +67,7 @@ impl<'a> Findings<'a> {
         text: impl FnOnce() -> String,
     ) {
         if self.is_reported(phenomenon) {
-            let txns = txns.iter().map(|txn| self.describe(*txn)).collect();
-            self.anomalies.push(Anomaly { phenomenon, text: text(), txns, steps: Vec::new() });
+            self.push(phenomenon, txns, text(), Vec::new());
         }
     }
 
@@ -104,8 +105,19 @@ impl<'a> Findings<'a> {
         let steps = steps.collect();
         let order: Vec<String> = (1..=count).map(|number| format!("T{number}")).collect();
         let text = format!("{} before T1", order.join(" before "));
-        let txns = cycle.txns.iter().map(|txn| self.describe(*txn)).collect();
-        self.anomalies.push(Anomaly { phenomenon, text, txns, steps });
+        self.push(phenomenon, &cycle.txns, text, steps);
+    }
+
+    fn push(
+        &mut self,
+        phenomenon: Phenomenon,
+        txns: &[usize],
+        text: String,
+        steps: Vec<(&'static str, String)>,
+    ) {
+        let entries = txns.iter().map(|txn| self.txns.txns[*txn].invoked).collect();
+        let txns = txns.iter().map(|txn| self.describe(*txn)).collect();
+        self.anomalies.push(Anomaly { phenomenon, text, txns, entries, steps });
     }
 
     /// Describes a transaction in one line.

@@ -55,6 +55,67 @@ pub enum Phenomenon {
     Cycle(Shape, Order),
 }
 
+impl Phenomenon {
+    /// Explains it to a reader who does not know Adya's names.
+    pub fn definition(self) -> String {
+        let definition = match self {
+            Phenomenon::Garbage => "A read returned a value that no transaction wrote.",
+            Phenomenon::G1a => "Aborted read: a transaction read a write of one that failed.",
+            Phenomenon::G1b => {
+                "Intermediate read: a transaction read a value that its writer changed again \
+                 before committing."
+            }
+            Phenomenon::DuplicateElements => "A read shows twice what was appended once.",
+            Phenomenon::IncompatibleOrder => {
+                "Two reads of a list disagree on the order of its elements, or on which were \
+                 appended."
+            }
+            Phenomenon::DirtyUpdate => "A committed write builds on a write that failed.",
+            Phenomenon::FutureRead => "A transaction read a value before it wrote that value.",
+            Phenomenon::Internal => {
+                "A transaction missed its own write, or saw a key change that it had not written, \
+                 as in a non-repeatable read."
+            }
+            Phenomenon::LostUpdate => {
+                "Two transactions read the same version of a key and both wrote it, so one did not \
+                 see the write of the other."
+            }
+            Phenomenon::StaleKey => {
+                "A transaction missed a write to a key that was acknowledged or read before it began."
+            }
+            Phenomenon::Cycle(Shape::G0, _) => {
+                "Write cycle: each transaction overwrote the one before it (ww), so none came first."
+            }
+            Phenomenon::Cycle(Shape::G1c, _) => {
+                "Circular information flow: each transaction read (wr) or overwrote (ww) a write of \
+                 the one before it, so none came first."
+            }
+            Phenomenon::Cycle(Shape::GSingle, _) => {
+                "Read skew: a transaction missed a write of another (rw), yet depends on that one \
+                 by what it read (wr) or overwrote (ww)."
+            }
+            Phenomenon::Cycle(Shape::GNonadjacent, _) => {
+                "A cycle with several missed writes (rw), no two in a row. In a long fork, for \
+                 example, readers see two writes in opposite orders."
+            }
+            Phenomenon::Cycle(Shape::G2Item, _) => {
+                "Write skew: a cycle in which two transactions in a row each missed a write of the \
+                 next (rw), so no serial order explains their reads."
+            }
+        };
+        let order = match self {
+            Phenomenon::Cycle(_, Order::Process) => {
+                " One step of the cycle is only the order of a client's transactions."
+            }
+            Phenomenon::Cycle(_, Order::Realtime) => {
+                " One step of the cycle is only that a transaction ended before another began."
+            }
+            _ => "",
+        };
+        format!("{definition}{order}")
+    }
+}
+
 impl fmt::Display for Phenomenon {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self {

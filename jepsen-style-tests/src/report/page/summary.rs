@@ -36,6 +36,6 @@ impl Table {
             let cells = row.map(|cell| format!("<{tag}>{}</{tag}>", escape(cell)));
             format!("<tr>{}</tr>", cells.concat())
         });
-        format!("<table>{}</table>", Vec::from_iter(rows).concat())
+        format!("<table class=\"summary\">{}</table>", Vec::from_iter(rows).concat())
     }
 }
