@@ -10,8 +10,8 @@
 //! 4. [`history`] records the results in Jepsen's model, as JSONL and EDN for other checkers.
 //! 5. A [`checker`], selected by [`judge`], checks the history, and [`report`] formats the verdict.
 //!
-//! In the simulator an [`observer`] also checks the protocol rules inside the nodes. The simulator
-//! can run a user's [`pgbench`] scripts in place of the workloads below.
+//! In the simulator an [`observer`] also checks the protocol rules inside the nodes. [`scripts`]
+//! runs a user's [`pgbench`] scripts in place of the workloads below.
 //!
 //! Everything except the runner is a pure function. [`rng`] derives a stream for each consumer from
 //! one root seed, so the same seed gives identical operations and faults.
@@ -39,8 +39,8 @@
 //!
 //! The modules below are in reading order: each uses only those above it.
 //!
-//! Except for [`shapes`], [`compare`], [`concurrent`], [`crash`] and [`live`], the crate uses no
-//! wall clock, threads, unordered maps or randomness other than [`rng`].
+//! Except for [`shapes`], [`compare`], [`concurrent`], [`crash`], [`live`] and [`scripts`] with a
+//! URL, the crate uses no wall clock, threads, unordered maps or randomness other than [`rng`].
 
 pub mod rng;
 pub mod value;
@@ -74,5 +74,6 @@ pub mod sim;
 
 pub mod concurrent;
 pub mod crash;
+pub mod scripts;
 
 pub mod fuzz;

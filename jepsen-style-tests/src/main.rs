@@ -35,8 +35,8 @@ enum Command {
     /// Run seeds in the simulator. Exits with 0 if there is no violation; with --mutant, if there
     /// is one.
     Sim(command::sim::Sim),
-    /// Run your own pgbench scripts in the simulator, and check invariant queries. Exit codes as
-    /// for `check`.
+    /// Run your own pgbench scripts in the simulator or on running servers, and check invariant
+    /// queries. Exit codes as for `check`.
     Scripts(command::scripts::Scripts),
     /// Repeatedly kill a real process or simulate power loss. Exits with 0 if all acknowledged
     /// writes survive.

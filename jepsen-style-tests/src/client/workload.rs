@@ -81,13 +81,4 @@ impl Workload {
         use Workload::*;
         matches!(self, AdvisoryLocks | Unique | ForeignKey | Queue | Sequence | Copy | SchemaChange)
     }
-
-    /// True iff its history is one of transactions, which are judged by their dependencies.
-    pub fn has_transactions(self) -> bool {
-        use Workload::*;
-        matches!(
-            self,
-            ListAppend | LongFork | RwRegister | CausalReverse | Sequential | Copy | SchemaChange
-        )
-    }
 }

@@ -1,4 +1,4 @@
-//! `scripts`: a user's pgbench scripts and invariants in the simulator.
+//! `scripts`: a user's pgbench scripts and invariants, in the simulator or on external servers.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -11,7 +11,9 @@ use clap::value_parser;
 use jepsen_style_tests::checker::Verdict;
 use jepsen_style_tests::level::Level;
 use jepsen_style_tests::pgbench::{Script, is_name};
-use jepsen_style_tests::sim::scripts::{Invariant, ScriptCounts, ScriptedWorkload};
+use jepsen_style_tests::scripts::{
+    Invariant, ScriptCounts, ScriptOutcome, ScriptedWorkload, Target,
+};
 use jepsen_style_tests::sim::trace_into;
 
 use super::ExitStatus;
@@ -20,6 +22,8 @@ use super::watchdog::watch;
 const MAX_FILE_BYTES: usize = 16 << 20;
 /// The real time after which a seed counts as hung. A loop in SQL takes no simulated time.
 const MAX_SEED: Duration = Duration::from_secs(600);
+/// The real time for finding the transactions behind a simulated violation.
+const MAX_EXPLANATION: Duration = Duration::from_secs(300);
 
 #[derive(clap::Args)]
 pub(crate) struct Scripts {
@@ -32,6 +36,10 @@ pub(crate) struct Scripts {
     /// Queries that return true, or the offending rows. Repeat it for more files.
     #[arg(long, value_name = "FILE", required = true)]
     invariants: Vec<String>,
+    /// Use running servers instead of the simulator, in real time and without faults:
+    /// postgresql://user:password@host:port,host:port/database
+    #[arg(long)]
+    url: Option<String>,
     /// The scripts' default level: read-committed, repeatable-read or serializable.
     #[arg(long, default_value = "serializable", value_parser = super::level)]
     isolation: Level,
@@ -44,7 +52,7 @@ pub(crate) struct Scripts {
     /// The value of :scale.
     #[arg(short, long, default_value_t = 1)]
     scale: u32,
-    /// The simulated time of each seed's load, from 10s to 60m.
+    /// The time of each seed's load, from 10s to 60m.
     #[arg(short = 'T', long, default_value = "60s", value_parser = super::parse_time)]
     time: Duration,
     /// The first seed.
@@ -98,6 +106,7 @@ impl Scripts {
         }
         let scale = ("scale".to_owned(), self.scale.to_string());
         Ok(ScriptedWorkload {
+            target: self.url.clone().map_or(Target::Simulator, Target::Url),
             setup: self.setup.iter().map(|path| read(path)).collect::<Result<_>>()?,
             scripts,
             invariants,
@@ -116,6 +125,8 @@ impl Scripts {
         words.extend(self.file.iter().map(|path| format!("--file={path}")));
         words.extend(self.invariants.iter().map(|path| format!("--invariants={path}")));
         words.extend(self.define.iter().map(|(name, value)| format!("-D{name}={value}")));
+        // A URL may have a password.
+        words.extend(self.url.iter().map(|_| "--url=URL".to_owned()));
         words.extend([
             format!("--isolation={}", self.isolation.name().replace(' ', "-")),
             format!("--clients={}", self.clients),
@@ -137,6 +148,22 @@ fn describe(counts: &ScriptCounts) -> String {
     text
 }
 
+/// Runs `work`. If a simulation hangs in it, prints `last_words` and exits with `code`. With a URL,
+/// each wait has a limit of its own.
+fn watched<T>(
+    args: &Scripts,
+    (limit, code): (Duration, i32),
+    last_words: String,
+    work: impl FnOnce() -> T,
+) -> T {
+    let on_expiry = move || {
+        println!("{last_words}");
+        std::process::exit(code);
+    };
+    let _running = args.url.is_none().then(|| watch(limit, on_expiry));
+    work()
+}
+
 /// Runs seeds until one does not pass.
 pub(crate) fn run(args: &Scripts) -> Result<ExitStatus> {
     let workload = args.workload()?;
@@ -146,25 +173,31 @@ pub(crate) fn run(args: &Scripts) -> Result<ExitStatus> {
         let replay = args.replay(seed);
         let hung =
             format!("UNDECIDED: seed {seed} still runs after {MAX_SEED:?}\nreplay: {replay}");
-        let _running = watch(MAX_SEED, move || {
-            println!("{hung}");
-            std::process::exit(2);
-        });
         let trace: Arc<Mutex<Vec<u8>>> = Arc::default();
-        let (verdict, counts) = workload.run(seed, args.trace.as_ref().map(|_| trace_into(&trace)));
+        let sink = args.trace.as_ref().map(|_| trace_into(&trace));
+        let ScriptOutcome { verdict, counts, evidence } =
+            watched(args, (MAX_SEED, 2), hung, || workload.run(seed, sink))?;
         println!("seed {seed}: {}", describe(&counts));
         committed.extend(counts.commits.into_keys());
+        let written = args.trace.iter().try_for_each(|path| {
+            std::fs::write(path, &*trace.lock().expect("the seed has not panicked"))
+                .with_context(|| format!("cannot write {}", path.display()))
+        });
         match &verdict {
             Verdict::Valid => {}
             Verdict::Invalid(found) => {
-                println!("VIOLATED by seed {seed}: {}\nreplay: {replay}", found.join("\n"));
+                // Programs read the verdict and the command from the end of the output.
+                let end =
+                    format!("VIOLATED by seed {seed}: {}\nreplay: {replay}", found.join("\n"));
+                if let Some(evidence) = &evidence {
+                    let explain = || workload.explain(seed, evidence);
+                    println!("{}", watched(args, (MAX_EXPLANATION, 1), end.clone(), explain));
+                }
+                println!("{end}");
             }
             Verdict::Unknown(why) => println!("UNDECIDED in seed {seed}: {why}\nreplay: {replay}"),
         }
-        if let Some(path) = &args.trace {
-            std::fs::write(path, &*trace.lock().expect("the seed has not panicked"))
-                .with_context(|| format!("cannot write {}", path.display()))?;
-        }
+        written?;
         if !verdict.is_valid() {
             return Ok(ExitStatus::from(&verdict));
         }

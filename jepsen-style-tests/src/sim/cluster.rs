@@ -103,7 +103,7 @@ pub struct Cluster {
     sink: Option<TraceSink>,
     hosts: RefCell<Vec<SimHost>>,
     /// How far apart the nodes are: see [`Cluster::shape_links`].
-    pub(super) distances: Cell<Distances>,
+    pub(crate) distances: Cell<Distances>,
     /// The distances of [`wan`] apply instead.
     are_regions_apart: Cell<bool>,
     /// The sum of the steps that all clocks have made together, in milliseconds.

@@ -20,7 +20,7 @@ const MAX_MERGES: usize = 20;
 const MAX_SPLITS: usize = 10;
 
 /// Splits ranges at random during the load, regardless of faults.
-pub(super) async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
+pub(crate) async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
     let rng = SeedRng::stream(seed, "splits", 0);
     rng.shuffle(&mut keys);
     keys.truncate(MAX_SPLITS);
@@ -38,7 +38,7 @@ pub(super) async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>)
 }
 
 /// In two thirds of the seeds, randomly merges and re-splits ranges during faults.
-pub(super) async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration) {
+pub(crate) async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration) {
     let rng = SeedRng::stream(seed, "merges", 0);
     if rng.below(3) == 0 || keys.is_empty() {
         return;

@@ -301,7 +301,7 @@ impl SeedOutcome {
 const OBSERVERS: [Workload; 2] = [Workload::LongFork, Workload::ListAppend];
 
 /// Runs `world` in simulated time, on a new runtime on this thread, and then drops its tasks.
-pub(super) fn simulate<T>(world: LocalBoxFuture<'_, T>) -> T {
+pub(crate) fn simulate<T>(world: LocalBoxFuture<'_, T>) -> T {
     // Grow the stack once, or every poll and statement tree would allocate a segment.
     sql::stack::grow_stack(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -450,7 +450,7 @@ async fn run_part(
 }
 
 /// Runs a scenario, and then compares the replicas.
-pub(super) async fn then_compare(
+pub(crate) async fn then_compare(
     cluster: &Cluster,
     scenario: LocalBoxFuture<'_, anyhow::Result<()>>,
 ) -> Result<(), String> {

@@ -38,12 +38,12 @@ pub(crate) fn production_seed(seed: u64) -> u64 {
 
 /// Each node's latency to a central point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Distances([Duration; ALL.len()]);
+pub(crate) struct Distances([Duration; ALL.len()]);
 
 impl Distances {
     /// Draws latencies: all nodes are local in half of the seeds, one is remote in a quarter, and
     /// all in a quarter. Slow messages are more likely to overlap faults.
-    pub(super) fn of_seed(seed: u64) -> Self {
+    pub(crate) fn of_seed(seed: u64) -> Self {
         let rng = SeedRng::stream(seed, "distances", 0);
         let mut from_middle = [Duration::ZERO; ALL.len()];
         match rng.below(4) {

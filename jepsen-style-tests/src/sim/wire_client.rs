@@ -6,6 +6,7 @@ use std::io;
 use bytes::{Buf, Bytes, BytesMut};
 use kv::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_postgres::NoTls;
 
 use super::cluster::Cluster;
 use crate::activity::Activity;
@@ -59,6 +60,14 @@ impl Responses {
     pub fn last_result(&self) -> Option<(&[Column], &[Row])> {
         let (command, row) = self.result_start?;
         (command + 1 == self.done.len()).then(|| (&self.columns[..], &self.rows[row..]))
+    }
+
+    /// Describes a row of the last result as `column = value, ...`.
+    pub fn named(&self, row: &Row) -> String {
+        let fields = self.columns.iter().zip(row).map(|(column, value)| {
+            format!("{} = {}", column.name, value.as_deref().unwrap_or("NULL"))
+        });
+        Vec::from_iter(fields).join(", ")
     }
 
     fn take(&mut self, tag: u8, mut body: Bytes) {
@@ -147,6 +156,15 @@ impl WireClient {
         client.send().await.ok()?;
         let responses = client.receive(Responses::is_over).await.ok()?;
         responses.error.is_none().then_some(client)
+    }
+
+    /// Opens a session with the servers' own settings and password, or says why it cannot.
+    pub async fn log_in(servers: &dyn Servers, at: NodeId) -> Result<WireClient, String> {
+        let mut pipe = servers.dial(at).await.ok_or("cannot reach the server")?;
+        // The driver authenticates. Its connection is never polled, so it sends nothing more.
+        let session = servers.config().connect_raw(&mut pipe, NoTls).await.map(drop);
+        session.map_err(|error| format!("{:#}", anyhow::Error::from(error)))?;
+        Ok(WireClient { pipe, out: Vec::new(), input: BytesMut::new() })
     }
 
     /// Buffers a message.

@@ -78,3 +78,24 @@ fn the_help_lists_workloads_and_faults() {
     let printed = run("--help");
     assert!(printed.contains("bank-deletes") && printed.contains("majority-ring"), "{printed}");
 }
+
+#[test]
+fn check_finds_the_sql_that_run_has_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let harness = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_jepsen-style-tests"));
+        command.args(arguments.split(' ')).current_dir(&directory).output().unwrap().status.code()
+    };
+    let read = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
+    let run =
+        "run --world sim --time 3s --isolation read-committed --model serializable --output .";
+    assert_eq!(harness(run), Some(1));
+    assert!(!read("list-append.jsonl").contains("SELECT"));
+    assert_eq!(harness("check list-append.edn --report again.html"), Some(1));
+    for page in [read("report.html"), read("again.html")] {
+        assert!(page.contains("<code>COMMIT</code>") && !page.contains("No SQL was recorded"));
+    }
+    std::fs::remove_file(directory.path().join("list-append.statements")).unwrap();
+    assert_eq!(harness("check list-append.edn --report again.html"), Some(1));
+    assert!(read("again.html").contains("No SQL was recorded"));
+}

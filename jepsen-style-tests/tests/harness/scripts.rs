@@ -1,5 +1,7 @@
 //! Users' pgbench scripts: the language, and the verdicts of `scripts`.
 
+mod external;
+
 use std::process::Command;
 
 use jepsen_style_tests::pgbench::{Action, Expression, Script, Value, Variables};
@@ -30,6 +32,24 @@ fn with_texts(script: &str, invariants: &str) -> (Option<i32>, String) {
     scripts(&["-ftransfer.sql@0", &script, &invariants, "-c1", "-s2", "-Dstep=0"])
 }
 
+/// Checks that the output has two transfers, of which one overwrote the other from a stale read.
+fn assert_names_a_lost_update(printed: &str) {
+    let finding = printed.split_once("\n  Statement ").expect(printed).1;
+    let (number, rest) = finding.split_once(" of ").unwrap();
+    let (reader, writer) = (&rest[..2], &rest.split_once("the commit of ").unwrap().1[..2]);
+    assert!(printed.contains(&format!("first break it at {reader}.")), "{printed}");
+    let read = printed.lines().find(|line| line.trim_start().starts_with(&format!("{number} ")));
+    let select = format!("{reader}  SELECT balance FROM account WHERE id = ");
+    let account = read.unwrap().split_once(&select).expect(printed).1.split(' ').next().unwrap();
+    for txn in [reader, writer] {
+        let is_write = |line: &str| {
+            line.contains(&format!("{txn}  UPDATE")) && line.contains(&format!("id = {account} "))
+        };
+        assert!(printed.lines().any(is_write), "{printed}");
+    }
+    assert_eq!(printed.matches("transfer.sql on client").count(), 2, "{printed}");
+}
+
 #[test]
 fn a_lost_update_is_found_at_read_committed_and_not_at_serializable() {
     let at = |level| {
@@ -38,11 +58,32 @@ fn a_lost_update_is_found_at_read_committed_and_not_at_serializable() {
     let (code, printed) = at("--isolation=read-committed");
     assert_eq!(code, Some(1), "{printed}");
     assert!(printed.contains("VIOLATED by seed 1: invariants.sql:2:"), "{printed}");
+    assert_names_a_lost_update(&printed);
     let replay = printed.split_once("replay: ").unwrap().1;
     assert_eq!(output(Command::new("sh").args(["-c", replay])), (code, printed.clone()));
     let (code, printed) = at("--isolation=serializable");
     assert_eq!(code, Some(0), "{printed}");
     assert!(printed.contains("40001") && !printed.contains(" 0 faults"), "{printed}");
+}
+
+#[test]
+fn a_conflict_is_named_although_a_serial_repetition_keeps_the_invariant() {
+    let directory = tempfile::tempdir().unwrap();
+    let (script, invariants) = (directory.path().join("file"), directory.path().join("invariants"));
+    let claim = r"BEGIN;
+        INSERT INTO account SELECT 100 + :client_id, 7
+            WHERE NOT EXISTS (SELECT FROM account WHERE balance = 7);
+        \sleep 200 ms
+        COMMIT;";
+    std::fs::write(&script, claim).unwrap();
+    std::fs::write(&invariants, "SELECT count(*) < 2 FROM account WHERE balance = 7").unwrap();
+    let [script, invariants] = [&script, &invariants].map(|path| path.to_str().unwrap());
+    let (code, printed) =
+        scripts(&["-f", script, "--invariants", invariants, "-c2", "--isolation=repeatable-read"]);
+    assert_eq!(code, Some(1), "{printed}");
+    for expected in ["they keep it", "returned [INSERT 0 1]", "it returns [INSERT 0 0]"] {
+        assert!(printed.contains(expected), "{printed}");
+    }
 }
 
 #[test]
@@ -82,6 +123,9 @@ fn branches_and_variables_reach_the_database() {
         \endif";
     let (code, printed) = with_texts(script, "SELECT * FROM account WHERE balance <> 1000");
     assert!(code == Some(1) && printed.contains("hold\n  id = 20, balance = 120\n"), "{printed}");
+    for expected in ["No concurrent transaction", "T1  UPDATE account SET balance = 120 WHERE"] {
+        assert!(printed.contains(expected), "{printed}");
+    }
 }
 
 #[test]

@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result, bail};
 
-use super::client::{Client, printable};
+use super::client::Client;
 use crate::checker::Verdict;
 use crate::pgbench::{Action, Command, Script};
+use crate::report::printable;
 
 const BOOLEAN_OID: u32 = 16;
 /// The offending rows that a violation shows.
@@ -45,10 +46,7 @@ impl Invariant {
         }
         let mut text = format!("{place}: the invariant does not hold");
         for row in offending.iter().take(SHOWN_ROWS) {
-            let fields = columns.iter().zip(row.iter()).map(|(column, value)| {
-                printable(&format!("{} = {}", column.name, value.as_deref().unwrap_or("NULL")))
-            });
-            text += &format!("\n  {}", fields.collect::<Vec<_>>().join(", "));
+            text += &format!("\n  {}", printable(&answer.named(row)));
         }
         if offending.len() > SHOWN_ROWS {
             text += &format!("\n  and {} more", offending.len() - SHOWN_ROWS);

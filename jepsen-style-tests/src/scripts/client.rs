@@ -1,16 +1,38 @@
 //! A client that runs scripts, and connects again after a fault.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::journal::{Journal, ScriptRun};
 use crate::pgbench::{Action, Script, Variables, is_name};
+use crate::report::printable;
 use crate::rng::SeedRng;
-use crate::sim::cluster::Cluster;
 use crate::sim::wire_client::{Responses, WireClient};
 use crate::sql_client::{Servers, tolerates};
 use crate::worker::OP_TIMEOUT;
+use crate::world::TraceSink;
+
+/// The servers of one seed, as its clients see them.
+pub(super) struct Site<'s> {
+    pub(super) servers: &'s dyn Servers,
+    pub(super) seed: u64,
+    /// Times in the trace and the journal count from here.
+    pub(super) start: Instant,
+    pub(super) sink: Option<TraceSink>,
+    /// Statements that begin each session.
+    pub(super) prelude: String,
+    /// How long the servers may need to answer again after the load.
+    pub(super) settle: Duration,
+}
+
+impl Site<'_> {
+    pub(super) fn now_ns(&self) -> u64 {
+        self.start.elapsed().as_nanos() as u64
+    }
+}
 
 /// An error that a fault, a conflict or the application's own rules explain. Any other error of a
 /// client is a mistake in its script.
@@ -24,6 +46,10 @@ pub(super) struct Interruption {
 impl Interruption {
     fn of(cause: &str) -> Self {
         Interruption { cause: cause.to_owned(), message: String::new() }
+    }
+
+    fn disconnected(why: &str) -> Self {
+        Interruption { message: printable(why), ..Interruption::of("disconnected") }
     }
 }
 
@@ -40,17 +66,8 @@ pub(super) fn is_refusal(state: &str) -> bool {
     state.starts_with("23") || state == "P0001"
 }
 
-/// Escapes the control characters of a user's text.
-pub(super) fn printable(text: &str) -> String {
-    let shown = |sign: char| match sign.is_control() {
-        true => sign.escape_debug().to_string(),
-        false => sign.to_string(),
-    };
-    text.chars().map(shown).collect()
-}
-
 pub(super) struct Client<'c> {
-    cluster: &'c Cluster,
+    site: &'c Site<'c>,
     name: String,
     pub(super) rng: SeedRng,
     variables: Variables,
@@ -64,14 +81,18 @@ pub(super) struct Client<'c> {
     has_worked: bool,
     /// The number of such transactions that it has committed.
     pub(super) commits: u64,
+    /// Where it records its statements, and the script that it runs.
+    pub(super) journal: Option<(&'c RefCell<Journal>, ScriptRun)>,
+    /// The ID of its open transaction in the journal.
+    txn: Option<u64>,
 }
 
 impl<'c> Client<'c> {
-    pub(super) fn new(cluster: &'c Cluster, name: &str, variables: Variables, modes: &str) -> Self {
+    pub(super) fn new(site: &'c Site<'c>, name: &str, variables: Variables, modes: &str) -> Self {
         Client {
-            cluster,
+            site,
             name: name.to_owned(),
-            rng: SeedRng::stream(cluster.seed, &format!("scripts {name}"), 0),
+            rng: SeedRng::stream(site.seed, &format!("scripts {name}"), 0),
             variables,
             modes: modes.to_owned(),
             patience: OP_TIMEOUT,
@@ -79,6 +100,8 @@ impl<'c> Client<'c> {
             is_in_block: false,
             has_worked: false,
             commits: 0,
+            journal: None,
+            txn: None,
         }
     }
 
@@ -132,35 +155,46 @@ impl<'c> Client<'c> {
     pub(super) async fn query(&mut self, sql: &str) -> Result<Responses> {
         let answer = self.send(&self.variables.substitute(sql)).await?;
         let Some((state, message)) = answer.error.clone() else { return Ok(answer) };
-        if self.is_in_block {
-            // If this fails, the connection closes, which also rolls back.
-            let _ = self.send("ROLLBACK").await;
-        }
+        // If this fails, the connection closes, which also rolls back.
+        let _ = self.leave_block().await;
         if !is_refusal(&state) && !state.starts_with("40") {
             // Another node may be healthier.
             self.connection = None;
         }
         let message = printable(&message);
-        if state.starts_with("XX") && !tolerates(&state, &message) {
-            self.cluster.report_violation(format!("an internal error: {state} {message}"));
+        let is_tolerated = tolerates(&state, &message) || self.site.servers.tolerates(&state);
+        if state.starts_with("XX") && !is_tolerated {
+            self.site.servers.report_violation(format!("an internal error: {state} {message}"));
         }
-        ensure!(is_refusal(&state) || tolerates(&state, &message), "{state} {message}");
+        ensure!(is_refusal(&state) || is_tolerated, "{state} {message}");
         Err(Interruption { cause: state, message }.into())
     }
 
-    async fn send(&mut self, text: &str) -> Result<Responses, Interruption> {
-        let answer = match timeout(self.patience, self.exchange(text)).await {
-            Ok(answer) => answer.ok_or_else(|| Interruption::of("disconnected")),
-            Err(_) => Err(Interruption::of("timed out")),
-        };
-        self.cluster.note(&|| {
+    /// Rolls back the open transaction, if there is one.
+    pub(super) async fn leave_block(&mut self) -> Result<(), Interruption> {
+        if self.is_in_block {
+            self.send("ROLLBACK").await?;
+        }
+        Ok(())
+    }
+
+    /// Sends SQL as it is.
+    pub(super) async fn send(&mut self, text: &str) -> Result<Responses, Interruption> {
+        let answer = timeout(self.patience, self.exchange(text)).await;
+        let answer = answer.unwrap_or_else(|_| Err(Interruption::of("timed out")));
+        if let Some(((journal, _), txn)) = self.journal.zip(self.txn) {
+            journal.borrow_mut().answered(txn, answer.as_ref().ok(), self.site.now_ns());
+        }
+        self.txn = self.txn.filter(|_| answer.as_ref().is_ok_and(|answer| answer.is_in_block));
+        if let Some(sink) = &self.site.sink {
             let outcome = match &answer {
                 Ok(Responses { error: Some(error), .. }) => format!("{error:?}"),
                 Ok(answer) => format!("{:?} {:?}", answer.done, answer.rows),
                 Err(interruption) => interruption.to_string(),
             };
-            format!("sql {} {text:?} -> {outcome}", self.name)
-        });
+            let micros = self.site.start.elapsed().as_micros();
+            sink(&format!("{micros:>10} sql {} {text:?} -> {outcome}", self.name));
+        }
         match &answer {
             Ok(answer) => self.count_commits(answer),
             Err(_) => (self.is_in_block, self.has_worked) = (false, false),
@@ -169,20 +203,31 @@ impl<'c> Client<'c> {
     }
 
     /// Keeps the connection only if the answer arrives.
-    async fn exchange(&mut self, text: &str) -> Option<Responses> {
+    async fn exchange(&mut self, text: &str) -> Result<Responses, Interruption> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
-                let node = *self.rng.pick(&self.cluster.nodes());
-                let mut connection = WireClient::open(self.cluster, node).await?;
-                let set = format!("SET SESSION CHARACTERISTICS AS TRANSACTION {}", self.modes);
-                connection.query(&set).await.ok().filter(|answer| answer.error.is_none())?;
-                connection
+                Box::pin(self.connect()).await.map_err(|why| Interruption::disconnected(&why))?
             }
         };
-        let answer = connection.query(text).await.ok().filter(|answer| answer.is_ready)?;
+        if let Some((journal, run)) = self.journal {
+            self.txn = Some(journal.borrow_mut().sent(self.txn, run, text, self.site.now_ns()));
+        }
+        let answer = connection.query(text).await.ok().filter(|answer| answer.is_ready);
+        let answer = answer.ok_or_else(|| Interruption::of("disconnected"))?;
         self.connection = Some(connection);
-        Some(answer)
+        Ok(answer)
+    }
+
+    async fn connect(&self) -> Result<WireClient, String> {
+        let Site { servers, prelude, .. } = self.site;
+        let node = *self.rng.pick(&servers.nodes());
+        let mut connection = WireClient::log_in(*servers, node).await?;
+        let set = format!("{prelude}SET SESSION CHARACTERISTICS AS TRANSACTION {}", self.modes);
+        match connection.query(&set).await.map_err(|error| error.to_string())?.error {
+            Some((state, message)) => Err(format!("{state} {message}")),
+            None => Ok(connection),
+        }
     }
 
     fn count_commits(&mut self, answer: &Responses) {
