@@ -23,7 +23,7 @@ pub(super) fn picture(anomaly: &Anomaly) -> Option<String> {
         let angle = first + TAU * (number % count) as f64 / count as f64;
         (CENTRE.0 + RING.0 * angle.cos(), CENTRE.1 + RING.1 * angle.sin())
     };
-    let (top, height) = if count == 2 { (60, 120) } else { (0, 240) };
+    let (top, height) = if count == 2 { (40, 160) } else { (0, 240) };
     let mut out = format!("<svg class=\"cycle\" viewBox=\"0 {top} 340 {height}\" role=\"img\">");
     let mut draw = |text: std::fmt::Arguments<'_>| {
         out.write_fmt(text).expect("a string takes every write");
