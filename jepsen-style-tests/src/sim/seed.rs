@@ -157,6 +157,8 @@ pub struct SeedOptions {
     /// End at the first violation that a client reports, without judging the histories. This needs
     /// the observer.
     pub ends_at_violation: bool,
+    /// The histories get the SQL of their operations.
+    pub records_sql: bool,
 }
 
 impl SeedOptions {
@@ -236,6 +238,7 @@ impl Default for SeedOptions {
             level: None,
             parts: Parts::All,
             ends_at_violation: false,
+            records_sql: false,
         }
     }
 }
@@ -298,7 +301,7 @@ impl SeedOutcome {
 const OBSERVERS: [Workload; 2] = [Workload::LongFork, Workload::ListAppend];
 
 /// Runs `world` in simulated time, on a new runtime on this thread, and then drops its tasks.
-pub(super) fn simulate<T>(world: LocalBoxFuture<'_, T>) -> T {
+pub(crate) fn simulate<T>(world: LocalBoxFuture<'_, T>) -> T {
     // Grow the stack once, or every poll and statement tree would allocate a segment.
     sql::stack::grow_stack(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -447,7 +450,7 @@ async fn run_part(
 }
 
 /// Runs a scenario, and then compares the replicas.
-pub(super) async fn then_compare(
+pub(crate) async fn then_compare(
     cluster: &Cluster,
     scenario: LocalBoxFuture<'_, anyhow::Result<()>>,
 ) -> Result<(), String> {
@@ -483,6 +486,7 @@ async fn run_workloads(
         let pace = Pace {
             generator: settings::generator_config(seed),
             crowd: if options.strict { STRICT_CROWD } else { 1 },
+            records_sql: options.records_sql,
             ..Pace::default()
         };
         Rc::new(Loads::new(seed, start, &workloads, pace, Box::new(client)))
