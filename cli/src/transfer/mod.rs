@@ -6,9 +6,12 @@
 mod connection;
 pub(crate) mod content;
 mod convert;
+mod copy;
 mod csv;
 mod date;
+mod encoding;
 pub(crate) mod export;
+mod grid;
 pub(crate) mod import;
 mod list;
 mod names;
@@ -22,4 +25,5 @@ mod record;
 mod source;
 mod spelling;
 mod target;
+mod text;
 mod zone;

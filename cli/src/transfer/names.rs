@@ -70,6 +70,17 @@ impl Known {
         self.names.is_empty()
     }
 
+    /// Returns the names as the columns of a file that has neither headings nor rows.
+    pub(super) fn for_empty_file(&self) -> anyhow::Result<&[String]> {
+        ensure!(
+            !self.is_empty(),
+            "the file is empty, so it names no columns for a new table. \
+            Create the table first, or pass --columns"
+        );
+        eprintln!("note: the file is empty: it has no header and no rows");
+        Ok(&self.names)
+    }
+
     /// Finds a heading: exactly, or else ignoring case and punctuation.
     pub(super) fn find(&self, heading: &str) -> Option<usize> {
         self.exact.get(heading).copied().or_else(|| *self.similar.get(&loose_key(heading))?)

@@ -5,7 +5,7 @@ use anyhow::{Context, bail, ensure};
 use super::connection::TableColumn;
 use super::convert::{Conversion, Kind};
 use super::csv::backslashes::Backslashes;
-use super::csv::rows::{is_total, is_total_label};
+use super::grid::body::{is_total, is_total_label};
 use super::names::{Known, NewNames};
 use super::number::DecimalMark;
 use super::profile::{ListContext, MarkContext, Profile};
@@ -38,7 +38,7 @@ pub(super) fn plan(
     let options = source.options;
     let mut profiles = Vec::new();
     let (headings, usual) = match &source.structure {
-        Structure::Csv(layout) => (layout.headings.clone(), layout.usual_mark()),
+        Structure::Csv(layout) => (layout.grid.headings.clone(), layout.usual_mark()),
         Structure::Parquet(footer) => {
             let names = footer.columns.iter().map(|column| column.name.clone());
             (names.collect(), Some(DecimalMark::Point))
@@ -174,7 +174,7 @@ fn survey_csv(
         last.line
     );
     if let Structure::Csv(layout) = &mut source.structure {
-        layout.total_line = Some(last.line);
+        layout.grid.total_line = Some(last.line);
     }
     Ok(survey(source, width, is_typed)?.profiles)
 }
@@ -190,7 +190,8 @@ fn wanted_names(
         !headings[*at].trim().is_empty() || profiles.get(*at).is_none_or(|found| found.count > 0)
     };
     let used_width = (0..headings.len()).rfind(is_used).map_or(0, |last| last + 1);
-    let has_header = !matches!(&source.structure, Structure::Csv(layout) if !layout.has_header());
+    let has_header =
+        !matches!(&source.structure, Structure::Csv(layout) if !layout.grid.has_header());
     let given = &source.options.columns;
     let (names, origin): (Vec<String>, _) = match table {
         _ if !given.is_empty() => (given.clone(), "--columns"),

@@ -5,35 +5,26 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 
-use super::header::{self, Header};
 use super::reader::{Dialect, Reader, TooManyFields};
-use super::sample::names_columns;
-use super::{FENCE, SEPARATORS, encoding, titles};
+use super::{FENCE, SEPARATORS};
+use crate::transfer::encoding;
+use crate::transfer::grid::{Grid, SAMPLE_BYTES, SAMPLE_ROWS};
 use crate::transfer::names::Known;
 use crate::transfer::number::{DecimalMark, Number};
 use crate::transfer::options::{Escapes, Import, NO_SEPARATOR, Quotes, has_extension};
 use crate::transfer::record::Record;
 
-const SAMPLE_ROWS: usize = 300;
-const SAMPLE_BYTES: u64 = 16 << 20;
-
 /// The shape of a CSV file.
 pub(in crate::transfer) struct Layout {
     /// Skips the lines above the table.
     pub(super) dialect: Dialect,
-    pub(super) header: Header,
+    pub grid: Grid,
     /// The table is enclosed in a Markdown code fence.
     pub(super) is_fenced: bool,
     /// NULL is `\N`, and an empty field is the empty string.
     pub marks_nulls: bool,
-    /// The line of a row of totals.
-    pub total_line: Option<u64>,
-    /// The fields that each row must have. Unnamed columns at the end are optional.
-    pub(super) min_width: usize,
-    /// One for each column, and empty for an unnamed one.
-    pub headings: Vec<String>,
 }
 
 impl Layout {
@@ -69,62 +60,10 @@ impl Layout {
         let mut rows = Vec::new();
         sample(path, dialect, &mut rows)?;
         rows.pop_if(|last| is_fenced && is_fence(last));
-        if rows.is_empty() {
-            ensure!(
-                !known.is_empty(),
-                "the file is empty, so it names no columns for a new table. \
-                Create the table first, or pass --columns"
-            );
-            eprintln!("note: the file is empty: it has no header and no rows");
-            let (header, min_width) = (Header::default(), 0);
-            let headings = vec![String::new(); known.names().len()];
-            return Ok(Layout {
-                dialect,
-                header,
-                is_fenced,
-                marks_nulls,
-                total_line: None,
-                min_width,
-                headings,
-            });
-        }
-        let titles = match options.skip_lines {
-            Some(_) => 0,
-            None => titles::count(&rows, known, options.header_rows)?,
-        };
-        let rows = &rows[titles..];
-        let found = match options.header_rows {
-            Some(count) => Header::of_rows(count.into()),
-            None => header::detect(rows, known)?,
-        };
-        let (first, header_rows) = (&rows[0], found.rows);
-        if header_rows > 0 || titles > 0 {
-            dialect.skip_lines = first.line - 1;
-        }
-        dialect.is_spaced = is_spaced(rows);
-        // Headings span all header rows, unless one of them names the table's columns.
-        let header = &rows[..header_rows.min(rows.len())];
-        let naming = header.iter().find(|row| names_columns(row, known));
-        let header = naming.map_or(header, std::slice::from_ref);
-        let heading = |at| {
-            let parts = header.iter().map(|row| row.field(at).text);
-            parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
-        };
-        let min_width = if header_rows == 0 { first.width() } else { first.used_width() };
-        let headings = (0..first.width()).map(heading).collect();
-        Ok(Layout {
-            dialect,
-            header: found,
-            is_fenced,
-            marks_nulls,
-            total_line: None,
-            min_width,
-            headings,
-        })
-    }
-
-    pub(in crate::transfer) fn has_header(&self) -> bool {
-        self.header.rows > 0
+        let grid = Grid::detect(&rows, dialect.skip_lines, options, known)?;
+        dialect.skip_lines = grid.skip_lines;
+        dialect.is_spaced = is_spaced(&rows[grid.titles..]);
+        Ok(Layout { dialect, grid, is_fenced, marks_nulls })
     }
 
     /// Returns whether commas separate the fields.
@@ -154,18 +93,15 @@ impl fmt::Display for Layout {
             NO_SEPARATOR => write!(out, "one column, ")?,
             separator => write!(out, "separator {:?}, ", char::from(separator))?,
         }
-        match self.header.rows {
-            0 => write!(out, "no header"),
-            _ => write!(out, "header on line {}", self.dialect.skip_lines + 1),
-        }
+        write!(out, "{}", self.grid)
     }
 }
 
 /// Reads the first rows that are not blank. After an error, `rows` has those before it.
 fn sample(path: &Path, dialect: Dialect, rows: &mut Vec<Record>) -> anyhow::Result<()> {
     let (mut reader, mut record) = (Reader::open(path, dialect)?, Record::default());
-    let end = reader.bytes_read + SAMPLE_BYTES;
-    while rows.len() < SAMPLE_ROWS && reader.bytes_read < end && reader.read(&mut record)? {
+    let end = reader.text.bytes_read + SAMPLE_BYTES;
+    while rows.len() < SAMPLE_ROWS && reader.text.bytes_read < end && reader.read(&mut record)? {
         if !record.is_blank() {
             rows.push(record.clone());
         }

@@ -4,14 +4,10 @@
 //! from NULL, and it accepts unclosed quotes. This module therefore has its own reader.
 
 pub(super) mod backslashes;
-mod encoding;
-mod header;
 pub(super) mod layout;
 mod quotes;
 mod reader;
 pub(super) mod rows;
-mod sample;
-mod titles;
 pub(super) mod writer;
 
 /// The separators that are detected.

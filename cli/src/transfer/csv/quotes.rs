@@ -4,7 +4,7 @@
 
 use super::SEPARATORS;
 use super::layout::Layout;
-use super::sample::is_placeholder;
+use crate::transfer::grid::sample::is_placeholder;
 use crate::transfer::record::{Record, Tally};
 
 #[derive(Clone, Copy, Default)]
@@ -30,7 +30,7 @@ impl StrayQuotes {
         if layout.dialect.separator != b'\t' {
             return;
         }
-        self.columns.resize(layout.headings.len(), Column::default());
+        self.columns.resize(layout.grid.headings.len(), Column::default());
         for (column, field) in self.columns.iter_mut().zip(row.fields()) {
             if field.is_quoted && !may_need_quotes(field.text) {
                 column.needless.add(row.line);
@@ -76,5 +76,5 @@ fn consists_of_rows(row: &Record, layout: &Layout) -> bool {
     let text = fields.join(&separator);
     let lines = text.split(|byte| matches!(byte, b'\n' | b'\r')).filter(|line| !line.is_empty());
     let mut widths = lines.map(|line| line.split(|byte| *byte == separator).count());
-    widths.all(|width| (layout.min_width..=layout.headings.len()).contains(&width))
+    widths.all(|width| (layout.grid.min_width..=layout.grid.headings.len()).contains(&width))
 }

@@ -1,16 +1,14 @@
 //! Splits a file into records. Lines end with LF, CRLF or CR.
 
 use std::fmt;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use encoding_rs::{Decoder, DecoderResult, Encoding};
+use encoding_rs::Encoding;
 
 use crate::transfer::record::{MAX_RECORD_BYTES, Record, Tally};
+use crate::transfer::text::Text;
 
-const BLOCK_BYTES: u64 = 64 << 10;
 /// The columns of a spreadsheet, which may pad its rows to that width.
 const MAX_FIELDS: usize = 16_384;
 const OTHER_QUOTING: &str =
@@ -43,20 +41,12 @@ pub(super) struct Dialect {
 }
 
 pub(super) struct Reader {
-    file: File,
+    pub text: Text,
     dialect: Dialect,
-    decoder: Decoder,
-    /// Decoded text, which has been consumed up to `at`.
-    block: String,
-    at: usize,
-    is_last_block: bool,
-    /// Bytes that cannot be decoded follow the block.
-    is_malformed: bool,
     field: String,
     record_bytes: usize,
     record_line: u64,
     line: u64,
-    pub bytes_read: u64,
     /// The values from whose end NUL characters were removed.
     pub padded: Tally,
 }
@@ -82,18 +72,12 @@ pub(super) fn unescaped(byte: u8) -> Option<char> {
 impl Reader {
     pub(super) fn open(path: &Path, dialect: Dialect) -> anyhow::Result<Reader> {
         let mut reader = Reader {
-            file: File::open(path)?,
+            text: Text::open(path, dialect.encoding)?,
             dialect,
-            decoder: dialect.encoding.new_decoder(),
-            block: String::new(),
-            at: 0,
-            is_last_block: false,
-            is_malformed: false,
             field: String::new(),
             record_bytes: 0,
             record_line: 1,
             line: 1,
-            bytes_read: 0,
             padded: Tally::default(),
         };
         while reader.line <= dialect.skip_lines && reader.peek()?.is_some() {
@@ -221,7 +205,7 @@ impl Reader {
                         Pass --escapes none, with --null '\\N' if that marks NULL"
                     )
                 })?);
-                self.at += 1;
+                self.text.consume(1);
             }
         }
         Ok(true)
@@ -230,11 +214,11 @@ impl Reader {
     /// Appends text to the field, up to a byte that satisfies `stop` or the end of the file.
     fn copy_until(&mut self, stop: impl Fn(u8) -> bool) -> anyhow::Result<()> {
         while self.peek()?.is_some() {
-            let rest = &self.block[self.at..];
+            let rest = self.text.rest();
             let found = rest.bytes().position(&stop);
             let length = found.unwrap_or(rest.len());
             self.field.push_str(&rest[..length]);
-            self.at += length;
+            self.text.consume(length);
             self.record_bytes += length;
             ensure!(
                 self.record_bytes <= MAX_RECORD_BYTES,
@@ -259,33 +243,11 @@ impl Reader {
 
     fn eat(&mut self, byte: u8) -> anyhow::Result<bool> {
         let found = self.peek()? == Some(byte);
-        self.at += usize::from(found);
+        self.text.consume(usize::from(found));
         Ok(found)
     }
 
     fn peek(&mut self) -> anyhow::Result<Option<u8>> {
-        while self.at == self.block.len() && (self.is_malformed || !self.is_last_block) {
-            self.decode_block()?;
-        }
-        Ok(self.block.as_bytes().get(self.at).copied())
-    }
-
-    #[cold]
-    fn decode_block(&mut self) -> anyhow::Result<()> {
-        let (line, name) = (self.line, self.decoder.encoding().name());
-        ensure!(!self.is_malformed, "line {line} is not valid {name}. Pass the right --encoding");
-        let mut bytes = Vec::with_capacity(BLOCK_BYTES as usize);
-        self.bytes_read += (&self.file).take(BLOCK_BYTES).read_to_end(&mut bytes)? as u64;
-        (self.at, self.is_last_block) = (0, bytes.is_empty());
-        self.block.clear();
-        let room = self.decoder.max_utf8_buffer_length_without_replacement(bytes.len());
-        self.block.reserve(room.context("the block is too large")?);
-        let (result, _) = self.decoder.decode_to_string_without_replacement(
-            &bytes,
-            &mut self.block,
-            bytes.is_empty(),
-        );
-        self.is_malformed = result != DecoderResult::InputEmpty;
-        Ok(())
+        self.text.peek(self.line)
     }
 }

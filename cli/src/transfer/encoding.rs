@@ -8,7 +8,7 @@ use anyhow::{bail, ensure};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use crate::transfer::record::shown;
+use super::record::shown;
 
 const BLOCK_BYTES: u64 = 256 << 10;
 /// The detector sees about this much of the words that are not ASCII.

@@ -10,7 +10,7 @@ use crate::transfer::record::Record;
 const PLACEHOLDERS: [&str; 11] =
     ["", "-", "?", ".", "na", "n/a", "n.a.", "#n/a", "null", "none", "\\N"];
 
-pub(super) fn is_placeholder(text: &str) -> bool {
+pub(in crate::transfer) fn is_placeholder(text: &str) -> bool {
     PLACEHOLDERS.iter().any(|placeholder| text.eq_ignore_ascii_case(placeholder))
 }
 
