@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use encoding_rs::UTF_8;
+use serde::de::IgnoredAny;
 
 use super::options::has_extension;
 
@@ -16,8 +17,8 @@ const START_BYTES: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Content {
     Parquet,
+    /// Also JSON Lines.
     Json,
-    JsonLines,
     Xml,
     Html,
     Yaml,
@@ -39,7 +40,7 @@ pub(crate) enum Content {
 }
 
 /// The offset and bytes of each signature. No plausible CSV file or script has one.
-const SIGNATURES: [(usize, &[u8], Content); 20] = [
+const SIGNATURES: [(usize, &[u8], Content); 21] = [
     // The signature, then the first byte of a Thrift structure.
     (0, b"PAR1\x15", Content::Parquet),
     (0, b"SQLite format 3\0", Content::Sqlite),
@@ -51,6 +52,8 @@ const SIGNATURES: [(usize, &[u8], Content); 20] = [
     (257, b"ustar  \0", Content::Tar),
     (0, b"\x1f\x8b", Content::Compressed { method: "gzip" }),
     (0, b"\x28\xb5\x2f\xfd", Content::Compressed { method: "zstd" }),
+    // The skippable frame with which pzstd begins.
+    (0, b"\x50\x2a\x4d\x18", Content::Compressed { method: "zstd" }),
     (0, b"\xfd7zXZ\0", Content::Compressed { method: "xz" }),
     (0, b"\x04\x22\x4d\x18", Content::Compressed { method: "lz4" }),
     // The mark of the first block, which follows `BZh` and the block size.
@@ -86,27 +89,32 @@ impl Content {
         SIGNATURES.iter().find(|(at, bytes, _)| has(*at, bytes)).map(|(.., content)| *content)
     }
 
-    /// Returns a file's format, or `None` if it may be CSV.
-    pub(super) fn detect(path: &Path) -> io::Result<Option<Content>> {
-        let mut start = Vec::new();
-        File::open(path)?.take(START_BYTES).read_to_end(&mut start)?;
-        Ok(Content::of_signature(&start)
-            .or_else(|| has_extension(path, "parquet").then_some(Content::Parquet))
-            // Without its zeros, UTF-16 that has no byte order mark shows its ASCII characters.
-            .or_else(|| Content::of_text(&UTF_8.decode(&start).0.replace('\0', ""), path)))
+    pub(super) fn of_file_signature(path: &Path) -> io::Result<Option<Content>> {
+        Ok(Content::of_signature(&start_of(path)?))
     }
 
-    fn of_text(text: &str, path: &Path) -> Option<Content> {
+    /// Returns a file's format, or `None` if it may be CSV. Only the extension of `name` counts.
+    pub(super) fn detect(path: &Path, name: &Path) -> io::Result<Option<Content>> {
+        let start = start_of(path)?;
+        Ok(Content::of_signature(&start)
+            .or_else(|| has_extension(name, "parquet").then_some(Content::Parquet))
+            // Without its zeros, UTF-16 that has no byte order mark shows its ASCII characters.
+            .or_else(|| Content::of_text(&UTF_8.decode(&start).0.replace('\0', ""), name)))
+    }
+
+    fn of_text(text: &str, name: &Path) -> Option<Content> {
         let is_filler = |line: &str| {
             matches!(line, "" | "--")
                 || ["```", "//", "# "].iter().any(|mark| line.starts_with(mark))
         };
-        let mut lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !is_filler(line));
+        // Each of several joined files may have a byte order mark.
+        let lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim());
+        let mut lines = lines.filter(|line| !is_filler(line));
         let (first, second) = (lines.next()?, lines.next());
         let opens = |opening: &str| {
             first.get(..opening.len()).is_some_and(|start| start.eq_ignore_ascii_case(opening))
         };
-        let is_named = |extensions: &[&str]| extensions.iter().any(|it| has_extension(path, it));
+        let is_named = |extensions: &[&str]| extensions.iter().any(|it| has_extension(name, it));
         let is_rule = |line: &str| {
             line.contains("---") && line.contains('|') && line.chars().all(|c| "|-: ".contains(c))
         };
@@ -115,12 +123,19 @@ impl Content {
         }
         Some(match (json_line(first), second.map(json_line)) {
             // One line of JSON above other text is a title.
-            (Some(JsonLine::Whole), Some(Some(_))) => Content::JsonLines,
-            _ if first.starts_with(['{', '[']) && is_named(&["jsonl", "ndjson"]) => {
-                Content::JsonLines
+            (Some(JsonLine::Whole), None | Some(Some(_))) | (Some(JsonLine::Start), _) => {
+                Content::Json
             }
-            (Some(JsonLine::Whole), None) | (Some(JsonLine::Start), _) => Content::Json,
-            _ if first.starts_with(['{', '[', '/']) && is_named(&["json"]) => Content::Json,
+            // The second row is damaged, which the JSON reader explains.
+            (Some(JsonLine::Whole), _) if second.is_some_and(|line| line.starts_with("{\"")) => {
+                Content::Json
+            }
+            _ if is_named(&["json", "jsonl", "ndjson", "geojson"])
+                && (first.starts_with(['{', '[', '/'])
+                    || serde_json::from_str::<IgnoredAny>(first).is_ok()) =>
+            {
+                Content::Json
+            }
             _ if first.starts_with('<') && is_named(&["xml"]) => Content::Xml,
             _ if is_named(&["yaml", "yml"]) => Content::Yaml,
             _ if second.is_some_and(is_rule) => Content::MarkdownTable,
@@ -130,8 +145,8 @@ impl Content {
 
     /// Returns whether the format has lines of text, which a user may want to read as CSV.
     pub(super) fn is_text(self) -> bool {
-        use Content::{Html, Json, JsonLines, MarkdownTable, SqlDump, Xml, Yaml};
-        matches!(self, Json | JsonLines | Xml | Html | Yaml | MarkdownTable | SqlDump)
+        use Content::{Html, Json, MarkdownTable, SqlDump, Xml, Yaml};
+        matches!(self, Json | Xml | Html | Yaml | MarkdownTable | SqlDump)
     }
 
     /// Returns a sentence on how to load such a file.
@@ -140,20 +155,15 @@ impl Content {
             Content::Compressed { method } => {
                 return format!("Pipe it through {method} -dc, and pass - as the file");
             }
-            Content::Parquet => "Load it with meridian import",
-            Content::JsonLines => {
-                "Convert it to CSV, or load each line as one value with \
-                --separator none --header-rows 0"
-            }
+            Content::Parquet | Content::Json => "Load it with meridian import",
             Content::SqlDump => "Run it with meridian sql -f",
             Content::Sqlite => "Write each table as CSV with sqlite3 -csv -header",
             Content::PgDump => "Restore it with pg_restore",
             Content::CopyBinary => "Load it with \\copy and FORMAT binary",
-            Content::Zip => "Save or extract it as CSV",
-            Content::Xls => "Save it as CSV",
+            Content::Zip => "Load an xlsx workbook with meridian import, or extract the archive",
+            Content::Xls => "Save it as xlsx without a password, or as CSV",
             Content::Tar => "Extract it, or use pg_restore if pg_dump wrote it",
-            Content::Json
-            | Content::Xml
+            Content::Xml
             | Content::Html
             | Content::Yaml
             | Content::MarkdownTable
@@ -170,7 +180,6 @@ impl fmt::Display for Content {
             Content::Compressed { method } => return write!(out, "compressed with {method}"),
             Content::Parquet => "Parquet",
             Content::Json => "JSON",
-            Content::JsonLines => "JSON Lines",
             Content::Xml => "XML",
             Content::Html => "HTML",
             Content::Yaml => "YAML",
@@ -180,11 +189,17 @@ impl fmt::Display for Content {
             Content::PgDump => "a pg_dump archive in custom format",
             Content::CopyBinary => "in COPY's binary format",
             Content::Zip => "a workbook or ZIP archive",
-            Content::Xls => "an Excel workbook",
+            Content::Xls => "an old or encrypted Excel workbook",
             Content::Tar => "a tar archive",
             Content::Other(name) => name,
         })
     }
+}
+
+fn start_of(path: &Path) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    File::open(path)?.take(START_BYTES).read_to_end(&mut start)?;
+    Ok(start)
 }
 
 /// How much of a JSON object or array a line holds.
@@ -199,8 +214,15 @@ fn json_line(line: &str) -> Option<JsonLine> {
     }
     // Python writes these numbers, although JSON has no such words.
     let line = line.replace("NaN", "0").replace("Infinity", "0");
-    match serde_json::from_str::<serde_json::Value>(&line) {
-        Ok(_) => Some(JsonLine::Whole),
-        Err(error) => error.is_eof().then_some(JsonLine::Start),
+    // Values may follow each other on a line. With a tab between them, they are fields.
+    let mut values = serde_json::Deserializer::from_str(&line).into_iter::<IgnoredAny>();
+    loop {
+        if let Err(error) = values.next()? {
+            return error.is_eof().then_some(JsonLine::Start);
+        }
+        let rest = line[values.byte_offset()..].trim_start_matches(' ');
+        if !rest.starts_with(['{', '[']) {
+            return rest.is_empty().then_some(JsonLine::Whole);
+        }
     }
 }

@@ -9,7 +9,7 @@ use super::date::{self, DateOrder, DateTime};
 use super::list;
 use super::number::{DecimalMark, Number};
 use super::options::Import;
-use super::record::{Field, shown};
+use super::record::{Class, Field, shown};
 use super::spelling::respelled;
 use super::zone::{self, NamedOffset, OffsetSign};
 
@@ -49,6 +49,8 @@ pub(super) struct Conversion {
     pub precision: Option<Precision>,
     /// True if a list in square brackets is an array.
     pub takes_lists: bool,
+    /// True for `json` and `jsonb`, in which a string has quotes.
+    pub takes_json: bool,
 }
 
 /// The digits that a column keeps.
@@ -66,6 +68,10 @@ pub(super) enum Change {
     Rounded,
     ZoneDropped,
     UnitDropped,
+    /// `jsonb` keeps only the last value of a key.
+    KeysDropped,
+    /// The type has no empty value, but the file tells the empty string from NULL.
+    EmptyDropped,
     /// Not a change, but the spaces around unquoted text may be padding.
     SpacesKept,
     /// Not a change, but a program that quotes every field writes NULL as `""` too.
@@ -82,17 +88,28 @@ impl Conversion {
     /// Returns the conversion for values in SQL's own notation.
     pub(super) fn standard(kind: Kind) -> Self {
         let (mark, order) = (DecimalMark::Point, DateOrder::Ymd);
-        Conversion { kind, mark, order, precision: None, takes_lists: false }
+        Conversion { kind, mark, order, precision: None, takes_lists: false, takes_json: false }
     }
 
     /// Appends a value, and returns how the column will change it.
     pub(super) fn write(self, field: Field<'_>, options: &Import, out: &mut String) -> Written {
         let is_text = self.kind == Kind::Text;
         let text = if is_text { field.text } else { field.text.trim() };
-        let is_null = text.is_empty() || options.null.iter().any(|null| null == text);
-        if is_null && !(is_text && field.is_quoted) {
+        let is_marker = options.null.iter().any(|null| null == text);
+        let is_string = field.class == Class::String;
+        // Quotes protect a marker only in formats where they are optional.
+        if is_marker && (is_string || field.class == Class::Number) {
             out.push_str("\\N");
             Ok(None)
+        } else if self.takes_json && is_string {
+            escape(&serde_json::to_string(field.text)?, out).map(|()| None)
+        } else if (is_marker || text.is_empty()) && !(is_text && field.is_quoted) {
+            out.push_str("\\N");
+            Ok(is_string.then_some(Change::EmptyDropped))
+        } else if self.takes_json && !is_text && field.class == Class::LooseJson {
+            escape(text, out).map(|()| Some(Change::KeysDropped))
+        } else if self.kind.is_number() && field.class == Class::Number {
+            Conversion { mark: DecimalMark::Point, ..self }.write_number(text, out)
         } else if self.kind.is_number() {
             let Some(plain) = respelled(text, &options.unit, true) else {
                 return self.write_number(text, out);

@@ -32,7 +32,7 @@ pub(super) async fn send(
     let columns: Vec<_> = mappings.iter().map(|column| names::quote(&column.name)).collect();
     let statement = format!("COPY {table} ({}) FROM STDIN", columns.join(", "));
     let rows = copy(client, &statement, &mut encoder).await?;
-    source.check_unchanged()?;
+    source.input.check_unchanged()?;
     encoder.print_summary();
     if let Some(missing @ 1..) = encoder.count.checked_sub(rows) {
         eprintln!("note: the table's triggers left out {}", counted(missing, "row"));
@@ -59,6 +59,10 @@ impl Encoder<'_> {
                 Change::Rounded => ("rounds", ""),
                 Change::ZoneDropped => ("drops the time zone of", ""),
                 Change::UnitDropped => ("drops the unit of", ""),
+                Change::KeysDropped => {
+                    ("keeps only the last of repeated keys in", "; a json column keeps all")
+                }
+                Change::EmptyDropped => ("has NULL, not the empty string, as", ""),
                 Change::SpacesKept => ("keeps the spaces around", ""),
                 Change::EmptyKept => ("has the empty string, not NULL, as", ""),
                 Change::SignAssumed(OffsetSign::Iso) => (
@@ -97,7 +101,8 @@ impl Encoder<'_> {
                 let change = conversion
                     .write(row.field(*index), self.source.options, &mut out)
                     .with_context(|| {
-                        format!("{}, column {}", self.source.place(row.line), shown(name))
+                        let place = self.source.exact_place(row.line, self.count + 1);
+                        format!("{place}, column {}", shown(name))
                     })?;
                 let is_empty = conversion.kind == Kind::Text && row.field(*index).text.is_empty();
                 let kept = (is_empty && self.quotes_everything(&row)).then_some(Change::EmptyKept);
@@ -165,8 +170,9 @@ fn place_of(context: &str, source: &Source<'_>) -> Option<String> {
     let position = rest.split(':').next()?;
     let (number, column) = position.split_at(position.find(',').unwrap_or(position.len()));
     let (mut rows, mut row) = (source.rows().ok()?, Record::default());
-    for _ in 0..number.parse::<u64>().ok()? {
+    let number: u64 = number.parse().ok()?;
+    for _ in 0..number {
         rows.read(&mut row).ok()?;
     }
-    Some(source.place(row.line) + column)
+    Some(source.exact_place(row.line, number) + column)
 }

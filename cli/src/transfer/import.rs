@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use tokio::runtime::Runtime;
 
-use super::names::Known;
+use super::input::Input;
 use super::options::Import;
 use super::plan::{Mapping, plan};
 use super::record::{counted, shown};
@@ -46,11 +46,14 @@ async fn import(options: &Import) -> anyhow::Result<u64> {
 async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
     let table = names::quote_table(&options.table)?;
     let existing = connection::table_columns(client, &table).await?;
-    let known: Vec<_> = existing.iter().flatten().map(|column| column.name.clone()).collect();
-    let known = Known::new(if known.is_empty() { options.columns.clone() } else { known });
-    let mut source = Source::open(options, &known)?;
+    let input = Input::open(options)?;
+    let format = input.format(options)?;
+    options.check_applies(format)?;
+    let mut source = Source::open(options, &input, format, existing.as_deref())?;
     match &mut source.structure {
         Structure::Csv(layout) => eprintln!("reading {layout}"),
+        Structure::Json(document) => eprintln!("reading {document}"),
+        Structure::Sheet(sheet) => eprintln!("reading {sheet}"),
         Structure::Parquet(footer) => {
             for column in footer.columns.iter_mut().filter(|_| existing.is_none()) {
                 if let Some(name) = &column.exported_type

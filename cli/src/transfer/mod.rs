@@ -1,7 +1,7 @@
-//! `meridian import` and `meridian export`: CSV and Parquet files, streamed through COPY.
+//! `meridian import` and `meridian export`: files, streamed through COPY.
 //!
-//! An import reads its file twice. The first pass learns how each column writes its values
-//! (`profile`), so that no decision rests on a sample. The second converts and sends them.
+//! An import reads its file at least twice. One pass learns how each column writes its values
+//! (`profile`), so that no decision rests on a sample. The last converts and sends them.
 
 mod connection;
 pub(crate) mod content;
@@ -13,6 +13,8 @@ mod encoding;
 pub(crate) mod export;
 mod grid;
 pub(crate) mod import;
+mod input;
+mod json;
 mod list;
 mod names;
 mod number;
@@ -26,4 +28,5 @@ mod source;
 mod spelling;
 mod target;
 mod text;
+mod xlsx;
 mod zone;

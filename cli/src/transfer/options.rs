@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
 
@@ -29,6 +30,18 @@ pub(super) enum Format {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum ImportFormat {
+    Csv,
+    Parquet,
+    /// An array of rows, or one row after another
+    Json,
+    /// One row after another, even if the only one is an array
+    #[value(alias = "ndjson")]
+    Jsonl,
+    Xlsx,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(super) enum Quotes {
     /// Double quotes may enclose a value
     Double,
@@ -51,7 +64,7 @@ pub(crate) struct Import {
     /// The table that receives the rows. It is created if it does not exist.
     #[arg(long, value_name = "NAME")]
     pub(super) table: String,
-    /// The file to read, or - for standard input.
+    /// The file to read, or - for standard input. gzip or zstd may compress it.
     #[arg(value_name = "FILE")]
     pub(super) path: PathBuf,
     /// Report how the file would be read, and change nothing.
@@ -59,7 +72,16 @@ pub(crate) struct Import {
     pub(super) dry_run: bool,
     /// The file's format. Detected by default.
     #[arg(long)]
-    pub(super) format: Option<Format>,
+    pub(super) format: Option<ImportFormat>,
+    /// The worksheet or JSON key that has the rows.
+    #[arg(long, visible_alias = "sheet", value_name = "NAME")]
+    pub(super) from: Option<String>,
+    /// Load each row of a JSON file whole into this column, instead of each key into its own.
+    #[arg(long, value_name = "NAME", conflicts_with = "columns")]
+    pub(super) json_column: Option<String>,
+    /// Stop if compressed input expands beyond both this multiple of its size and 64 MiB.
+    #[arg(long, value_name = "RATIO", default_value_t = 200)]
+    pub(super) max_expansion: u64,
     /// The table column for each column of the file, in order. A - skips a column.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', allow_hyphen_values = true)]
     pub(super) columns: Vec<String>,
@@ -114,6 +136,33 @@ pub(crate) struct Import {
     /// Has no effect: Parquet times are always cut to microseconds.
     #[arg(long = "truncate-nanoseconds", hide = true)]
     _truncate_nanoseconds: bool,
+}
+
+impl Import {
+    /// Fails if an option was given that the format's reader would ignore.
+    pub(super) fn check_applies(&self, format: ImportFormat) -> anyhow::Result<()> {
+        use ImportFormat::{Csv, Json, Jsonl, Parquet, Xlsx};
+        // Earlier releases accept CSV's options for Parquet, so scripts may pass them.
+        let (csv, grids): (&[_], &[_]) = (&[Csv, Parquet], &[Csv, Parquet, Xlsx]);
+        let options: [(&str, bool, &[ImportFormat]); 10] = [
+            ("from", self.from.is_some(), &[Json, Jsonl, Xlsx]),
+            ("json-column", self.json_column.is_some(), &[Json, Jsonl]),
+            ("encoding", self.encoding.is_some(), &[Csv, Parquet, Json, Jsonl]),
+            ("separator", self.separator.is_some(), csv),
+            ("quotes", self.quotes.is_some(), csv),
+            ("escapes", self.escapes.is_some(), csv),
+            ("skip-lines", self.skip_lines.is_some(), grids),
+            ("header-rows", self.header_rows.is_some(), grids),
+            ("footer-rows", self.footer_rows.is_some(), grids),
+            ("keep-empty-rows", self.keep_empty_rows, grids),
+        ];
+        let name = format!("{format:?}").to_lowercase();
+        for (option, is_given, formats) in options {
+            let applies = !is_given || formats.contains(&format);
+            ensure!(applies, "--{option} does not apply to the file's format, which is {name}");
+        }
+        Ok(())
+    }
 }
 
 #[derive(Debug, Args)]

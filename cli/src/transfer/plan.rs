@@ -9,7 +9,7 @@ use super::grid::body::{is_total, is_total_label};
 use super::names::{Known, NewNames};
 use super::number::DecimalMark;
 use super::profile::{ListContext, MarkContext, Profile};
-use super::record::{Field, Record, shown};
+use super::record::{Class, Field, Record, shown};
 use super::source::{Source, Structure};
 use super::spelling::respelled;
 use super::target::{Base, Target};
@@ -39,15 +39,20 @@ pub(super) fn plan(
     let mut profiles = Vec::new();
     let (headings, usual) = match &source.structure {
         Structure::Csv(layout) => (layout.grid.headings.clone(), layout.usual_mark()),
+        Structure::Sheet(sheet) => (sheet.grid.headings.clone(), None),
+        Structure::Json(document) => (document.headings.clone(), Some(DecimalMark::Point)),
         Structure::Parquet(footer) => {
             let names = footer.columns.iter().map(|column| column.name.clone());
             (names.collect(), Some(DecimalMark::Point))
         }
     };
-    if matches!(source.structure, Structure::Csv(_)) {
-        profiles = survey_csv(source, headings.len(), table.is_some())?;
+    if source.grid().is_some() {
+        profiles = survey_grid(source, headings.len(), table.is_some())?;
+    } else if matches!(source.structure, Structure::Json(_)) {
+        profiles = survey(source, headings.len(), table.is_some())?.profiles;
     }
-    let wanted = wanted_names(source, &headings, &profiles, table)?;
+    let has_header = source.grid().is_none_or(|grid| grid.has_header());
+    let wanted = wanted_names(source, &headings, has_header, &profiles, table)?;
     let mut mappings = match table {
         Some(table) => map_to_table(wanted, table, options.skip_unknown_columns)?,
         None => map_to_new_table(source, wanted, &profiles)?,
@@ -88,7 +93,12 @@ pub(super) fn plan(
                 eprintln!("note: {place} reads two-digit years, as in {date}, as 1970 to 2069");
             }
         }
-        *sql_type = profile.sql_type(kind, conversion.mark).to_owned();
+        *sql_type = match kind {
+            Kind::Text if conversion.takes_json => "json",
+            _ if conversion.takes_json => "jsonb",
+            _ => profile.sql_type(kind, conversion.mark),
+        }
+        .to_owned();
     }
     Ok(mappings)
 }
@@ -129,12 +139,16 @@ fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<S
         for (profile, field) in profiles.iter_mut().zip(row.fields()) {
             let trimmed = field.text.trim();
             if !options.null.iter().any(|null| null == trimmed) {
-                let mut plain = respelled(trimmed, &options.unit, is_typed).map(|it| it.text);
+                let plain = respelled(trimmed, &options.unit, is_typed);
+                // `--unit` says that such a string is a number.
+                let had_unit = plain.as_ref().is_some_and(|it| it.had_unit);
+                let class = if had_unit { Class::Unstated } else { field.class };
+                let mut plain = plain.map(|it| it.text);
                 if is_typed && plain.is_none() {
                     plain = zone::with_plain_offset(trimmed, options.offset_sign);
                 }
                 let text = plain.as_deref().unwrap_or(field.text);
-                profile.add(row.line, Field { text, is_quoted: field.is_quoted });
+                profile.add(row.line, Field { text, class, ..field });
             }
         }
         std::mem::swap(&mut row, &mut last);
@@ -146,8 +160,8 @@ fn survey(source: &Source<'_>, width: usize, is_typed: bool) -> anyhow::Result<S
     Ok(Survey { profiles, backslashes, rows: count, last })
 }
 
-/// Profiles a CSV file's columns, settles its backslashes, and leaves out a final row of totals.
-fn survey_csv(
+/// Profiles the columns, settles a CSV file's backslashes, and leaves out a final row of totals.
+fn survey_grid(
     source: &mut Source<'_>,
     width: usize,
     is_typed: bool,
@@ -173,8 +187,8 @@ fn survey_csv(
         Pass --footer-rows 1 to leave it out, or --footer-rows 0 to import it",
         last.line
     );
-    if let Structure::Csv(layout) = &mut source.structure {
-        layout.grid.total_line = Some(last.line);
+    if let Some(grid) = source.grid() {
+        grid.total_line = Some(last.line);
     }
     Ok(survey(source, width, is_typed)?.profiles)
 }
@@ -183,6 +197,7 @@ fn survey_csv(
 fn wanted_names(
     source: &Source<'_>,
     headings: &[String],
+    has_header: bool,
     profiles: &[Profile],
     table: Option<&[TableColumn]>,
 ) -> anyhow::Result<Vec<(usize, String)>> {
@@ -190,8 +205,6 @@ fn wanted_names(
         !headings[*at].trim().is_empty() || profiles.get(*at).is_none_or(|found| found.count > 0)
     };
     let used_width = (0..headings.len()).rfind(is_used).map_or(0, |last| last + 1);
-    let has_header =
-        !matches!(&source.structure, Structure::Csv(layout) if !layout.grid.has_header());
     let given = &source.options.columns;
     let (names, origin): (Vec<String>, _) = match table {
         _ if !given.is_empty() => (given.clone(), "--columns"),
@@ -250,8 +263,13 @@ fn map_to_table(
         } else {
             // An element of these types has square brackets of its own.
             let takes_lists = target.is_array && !matches!(target.base, Base::Json | Base::Vector);
-            let conversion =
-                Conversion { precision: *precision, takes_lists, ..Conversion::standard(*kind) };
+            let takes_json = target.is_json();
+            let conversion = Conversion {
+                precision: *precision,
+                takes_lists,
+                takes_json,
+                ..Conversion::standard(*kind)
+            };
             mappings.push(Mapping {
                 index,
                 name: name.clone(),
@@ -284,14 +302,12 @@ fn map_to_new_table(
     let lists = list_context(source, profiles);
     for (index, heading) in wanted {
         let (name, mut kind, sql_type) = match &source.structure {
-            Structure::Csv(_) => {
-                (names::snake_case(&heading), profiles[index].kind(), String::new())
-            }
             Structure::Parquet(footer) => {
                 let column = &footer.columns[index];
                 let sql_type = column.exported_type.as_ref().unwrap_or(&column.sql_type);
                 (heading, Kind::Text, sql_type.clone())
             }
+            _ => (names::snake_case(&heading), profiles[index].kind(), String::new()),
         };
         let name = new_names.take(&name, index);
         if let Some(list) = lists.and_then(|file| profiles[index].possible_list(file))
@@ -310,7 +326,23 @@ fn map_to_new_table(
                 "note: column {name} is text because of {outlier}; --null can make that NULL"
             );
         }
-        let (conversion, target) = (Conversion::standard(kind), Target::of_type(&sql_type));
+        if let Some(value) = profiles.get(index).and_then(Profile::quoted_number) {
+            let name = shown(&name);
+            eprintln!(
+                "note: column {name} is text because its numbers are strings, as is {value}; \
+                create the table first for a number type"
+            );
+        }
+        if let Some(value) = profiles.get(index).and_then(|it| it.loose_json.as_ref()) {
+            let name = shown(&name);
+            eprintln!(
+                "note: column {name} is json, not jsonb, because of a repeated key or a NUL \
+                in {value}"
+            );
+        }
+        let takes_json = profiles.get(index).is_some_and(|profile| profile.has_json);
+        let conversion = Conversion { takes_json, ..Conversion::standard(kind) };
+        let target = Target::of_type(&sql_type);
         mappings.push(Mapping { index, name, conversion, sql_type, target });
     }
     let known = Known::new(mappings.iter().map(|mapping| mapping.name.clone()));
@@ -319,7 +351,7 @@ fn map_to_new_table(
             format!("--text names {name:?}, but the columns are {:?}", known.names())
         })?;
         mappings[at].target = Target::of_type("text");
-        mappings[at].conversion.kind = Kind::Text;
+        mappings[at].conversion = Conversion::standard(Kind::Text);
         mappings[at].sql_type = "text".to_owned();
     }
     Ok(mappings)
@@ -327,14 +359,20 @@ fn map_to_new_table(
 
 /// Returns the file's evidence against lists, or `None` if an option says that commas are marks.
 fn list_context(source: &Source<'_>, profiles: &[Profile]) -> Option<ListContext> {
-    let Structure::Csv(layout) = &source.structure else { return None };
+    let (is_usual, is_comma_separated) = match &source.structure {
+        Structure::Csv(layout) => (
+            layout.usual_mark() == Some(DecimalMark::Comma)
+                || layout.is_one_column() && source.options.separator.is_some(),
+            layout.is_comma_separated() || layout.is_one_column(),
+        ),
+        Structure::Sheet(_) => (false, false),
+        _ => return None,
+    };
     let numbers = || profiles.iter().filter(|profile| profile.kind().is_number());
     let has_point = numbers().any(|profile| profile.proves(DecimalMark::Point));
-    let is_usual = layout.usual_mark() == Some(DecimalMark::Comma)
-        || layout.is_one_column() && source.options.separator.is_some();
     source.options.decimal.is_none().then(|| ListContext {
         has_decimals: !has_point && (is_usual || numbers().any(|it| it.proves_commas().0)),
         has_thousands: numbers().any(|profile| profile.proves_commas().1),
-        is_comma_separated: layout.is_comma_separated() || layout.is_one_column(),
+        is_comma_separated,
     })
 }

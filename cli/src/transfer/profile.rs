@@ -7,7 +7,7 @@ use anyhow::bail;
 use super::convert::Kind;
 use super::date::{DateOrder, DateTime};
 use super::number::{self, DecimalMark, Number};
-use super::record::{Field, NULL_MARKER, shown};
+use super::record::{Class, Field, NULL_MARKER, shown};
 
 /// The digits of a second's fraction that a timestamp keeps.
 const FRACTION_DIGITS: usize = 6;
@@ -79,6 +79,13 @@ impl Commas {
 }
 
 impl Numbers {
+    /// Adds a number whose notation is known, and so says nothing about the others.
+    fn add_exact(&mut self, text: &str) {
+        self.count += 1;
+        self.has_fraction |= text.contains('.');
+        self.needs_numeric |= text.parse::<i64>().is_err();
+    }
+
     fn add(&mut self, line: u64, text: &str) -> bool {
         let point = Number::parse(text, DecimalMark::Point);
         let has_mark = text.contains(['.', ',']);
@@ -192,6 +199,16 @@ pub(super) struct Profile {
     /// Unquoted `\N`.
     markers: u64,
     has_quoted_blank: bool,
+    /// The first JSON string, and the number of those that are not blank.
+    string: Option<Example>,
+    strings: u64,
+    /// Times of day and durations.
+    times: u64,
+    has_duration: bool,
+    /// Some value is JSON text.
+    pub has_json: bool,
+    /// JSON text that `jsonb` would change or refuse.
+    pub loose_json: Option<Example>,
 }
 
 pub(super) fn is_boolean(text: &str) -> bool {
@@ -201,6 +218,10 @@ pub(super) fn is_boolean(text: &str) -> bool {
 impl Profile {
     pub(super) fn add(&mut self, line: u64, field: Field<'_>) {
         let text = field.text.trim();
+        if field.class == Class::String {
+            note(&mut self.string, line, field.text);
+            self.strings += u64::from(!text.is_empty());
+        }
         if text.is_empty() {
             self.has_quoted_blank |= field.is_quoted;
             return;
@@ -208,7 +229,17 @@ impl Profile {
         self.count += 1;
         self.unquoted += u64::from(!field.is_quoted);
         self.markers += u64::from(!field.is_quoted && field.text == NULL_MARKER);
-        if is_boolean(text) {
+        if field.class == Class::Number {
+            self.numbers.add_exact(text);
+        } else if matches!(field.class, Class::Time | Class::Duration) {
+            self.times += 1;
+            self.has_duration |= field.class == Class::Duration;
+        } else if matches!(field.class, Class::Json | Class::LooseJson) {
+            self.has_json = true;
+            if field.class == Class::LooseJson {
+                note(&mut self.loose_json, line, text);
+            }
+        } else if is_boolean(text) {
             self.booleans += 1;
         } else if number::is_special(text) {
             self.specials += 1;
@@ -221,9 +252,16 @@ impl Profile {
     pub(super) fn kind(&self) -> Kind {
         let Profile { numbers, dates, .. } = self;
         let is_code = numbers.has_leading_zero || numbers.may_be_code && !numbers.has_fraction;
-        if self.count == self.specials || self.has_quoted_blank && self.unquoted > 0 {
+        let needs_strings =
+            self.string.is_some() && (self.has_quoted_blank || dates.count < self.count);
+        if self.has_json {
+            if self.loose_json.is_some() { Kind::Text } else { Kind::Token }
+        } else if needs_strings
+            || self.count == self.specials
+            || self.has_quoted_blank && self.unquoted > 0
+        {
             Kind::Text
-        } else if self.booleans == self.count {
+        } else if self.booleans == self.count || self.times == self.count {
             Kind::Token
         } else if numbers.count + self.specials == self.count && !is_code {
             Kind::Number
@@ -248,6 +286,8 @@ impl Profile {
         let needs_numeric = self.numbers.needs_numeric || self.specials > 0 || fraction.is_some();
         match kind {
             Kind::Text => "text",
+            Kind::Token if self.has_duration => "interval",
+            Kind::Token if self.times > 0 => "time",
             Kind::Token => "boolean",
             Kind::Number if needs_numeric => "numeric",
             Kind::Number | Kind::Integer => "bigint",
@@ -259,9 +299,22 @@ impl Profile {
         }
     }
 
-    /// Returns the first text in a column that mostly has numbers or dates.
+    /// Returns the first text in a column that otherwise has numbers, dates or booleans.
     pub(super) fn outlier(&self) -> Option<&Example> {
-        self.other.as_ref().filter(|_| 2 * self.numbers.count.max(self.dates.count) >= self.count)
+        // JSON strings stay text even if they look like numbers.
+        let numbers = if self.strings == self.count { 0 } else { self.numbers.count };
+        let typed = numbers.max(self.dates.count).max(self.times);
+        let text = self.other.as_ref().filter(|_| 2 * typed >= self.count);
+        // JSON's numbers and booleans also lose their type beside a string.
+        let string = self.string.as_ref().filter(|_| self.strings < self.count);
+        text.or(string).filter(|_| !self.has_json)
+    }
+
+    /// Returns a JSON string of a column that has only numbers, all of them in strings.
+    pub(super) fn quoted_number(&self) -> Option<&Example> {
+        let has_only_numbers = self.count > 0 && self.numbers.count == self.count;
+        let is_code = self.numbers.has_leading_zero || self.numbers.may_be_code;
+        self.string.as_ref().filter(|_| has_only_numbers && self.strings == self.count && !is_code)
     }
 
     /// Returns whether the column has `\N` among values that are all quoted, or are all not text.

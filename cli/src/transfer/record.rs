@@ -4,6 +4,8 @@ use std::ops::Range;
 
 /// The server's limit for a COPY line.
 pub(super) const MAX_RECORD_BYTES: usize = 576 << 20;
+/// The columns of a spreadsheet, which may pad its rows to that width.
+pub(super) const MAX_FIELDS: usize = 16_384;
 /// NULL, as COPY and MySQL write it. An export starts a row of only NULLs with it, because that
 /// would otherwise be an empty row.
 pub(super) const NULL_MARKER: &str = "\\N";
@@ -11,10 +13,10 @@ pub(super) const NULL_MARKER: &str = "\\N";
 /// A row. Readers reuse its buffers.
 #[derive(Clone, Default)]
 pub(super) struct Record {
-    /// The line on which a CSV row starts, or the number of a Parquet row.
+    /// The line on which the row starts, or its number in a format without lines.
     pub line: u64,
     text: String,
-    fields: Vec<(Range<usize>, bool)>,
+    fields: Vec<(Range<usize>, bool, Class)>,
 }
 
 /// A value. An empty one is NULL unless it is quoted.
@@ -22,6 +24,27 @@ pub(super) struct Record {
 pub(super) struct Field<'r> {
     pub text: &'r str,
     pub is_quoted: bool,
+    pub class: Class,
+}
+
+/// What a file's format says about a value's type.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Class {
+    /// Only its text can show that.
+    #[default]
+    Unstated,
+    /// A JSON string. It may be a date, for which JSON has no type.
+    String,
+    /// A number in SQL's notation, whatever the decimal mark of the file's text.
+    Number,
+    /// A time of day.
+    Time,
+    /// Hours, minutes and seconds, which may exceed a day.
+    Duration,
+    /// JSON text that `jsonb` keeps.
+    Json,
+    /// JSON text with a repeated key or a NUL, which only `json` keeps.
+    LooseJson,
 }
 
 impl Record {
@@ -32,13 +55,28 @@ impl Record {
     }
 
     pub(super) fn push(&mut self, text: &str, is_quoted: bool) {
-        self.fields.push((self.text.len()..self.text.len() + text.len(), is_quoted));
+        self.push_field(Field { text, is_quoted, class: Class::Unstated });
+    }
+
+    /// Appends a value that is not NULL.
+    pub(super) fn push_typed(&mut self, text: &str, class: Class) {
+        self.push_field(Field { text, is_quoted: true, class });
+    }
+
+    fn push_field(&mut self, Field { text, is_quoted, class }: Field<'_>) {
+        self.fields.push((self.text.len()..self.text.len() + text.len(), is_quoted, class));
         self.text.push_str(text);
+    }
+
+    /// Returns the length of all values.
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len()
     }
 
     /// Makes the unquoted fields that equal `marker` the only NULLs.
     pub(super) fn mark_nulls(&mut self, marker: &str) {
-        for (range, is_quoted) in self.fields.iter_mut().filter(|(_, is_quoted)| !*is_quoted) {
+        for (range, is_quoted, _) in self.fields.iter_mut().filter(|(_, is_quoted, _)| !*is_quoted)
+        {
             match &self.text[range.clone()] {
                 "" => *is_quoted = true,
                 text if text == marker => range.end = range.start,
@@ -53,9 +91,10 @@ impl Record {
 
     /// Returns a field, or NULL beyond the last one.
     pub(super) fn field(&self, index: usize) -> Field<'_> {
-        self.fields.get(index).map_or_else(Field::default, |(range, is_quoted)| Field {
+        self.fields.get(index).map_or_else(Field::default, |(range, is_quoted, class)| Field {
             text: &self.text[range.clone()],
             is_quoted: *is_quoted,
+            class: *class,
         })
     }
 
@@ -112,6 +151,12 @@ impl Tally {
     pub(super) fn of(self, noun: &str) -> String {
         let from = if self.count == 1 { "line" } else { "the first on line" };
         format!("{} ({from} {})", counted(self.count, noun), self.first_line)
+    }
+
+    /// Writes a note for each tally that has counted something, from its verb, noun and reason.
+    pub(super) fn describe(notes: &[(Tally, &str, &str, &str)]) -> Vec<String> {
+        let found = notes.iter().filter(|(tally, ..)| tally.count > 0);
+        found.map(|(tally, verb, noun, why)| format!("{verb} {} {why}", tally.of(noun))).collect()
     }
 }
 

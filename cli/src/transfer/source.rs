@@ -1,100 +1,86 @@
-//! The file of an import, which can be read several times.
+//! The rows of an import, whatever their format.
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
-use std::time::SystemTime;
-
-use anyhow::{Context, bail, ensure};
-
-use super::content::Content;
+use super::connection::TableColumn;
 use super::csv::layout::Layout;
 use super::csv::rows::CsvRows;
+use super::grid::Grid;
+use super::input::Input;
+use super::json;
+use super::json::rows::{Document, JsonRows};
 use super::names::Known;
-use super::options::{Format, Import};
+use super::options::{Import, ImportFormat};
 use super::parquet::reader::{Footer, ParquetRows};
 use super::record::Rows;
+use super::xlsx::rows::{Sheet, SheetRows};
 
 pub(super) enum Structure {
     Csv(Layout),
     Parquet(Footer),
+    Json(Document),
+    Sheet(Box<Sheet>),
 }
 
 pub(super) struct Source<'a> {
     pub options: &'a Import,
+    pub input: &'a Input,
     pub structure: Structure,
-    path: PathBuf,
-    modified: SystemTime,
-    /// Keeps the copy of a pipe's content.
-    _spool: Option<File>,
 }
 
 impl<'a> Source<'a> {
-    /// Opens a file. `known` has the column names of an existing table.
-    pub(super) fn open(options: &'a Import, known: &Known) -> anyhow::Result<Self> {
-        let (mut path, mut spool) = (options.path.clone(), None);
-        let is_stdin = path.as_os_str() == "-";
-        ensure!(is_stdin || !path.is_dir(), "this is a directory: import its files one by one");
-        if is_stdin || !path.metadata()?.is_file() {
-            let mut pipe: Box<dyn Read> =
-                if is_stdin { Box::new(io::stdin()) } else { Box::new(File::open(&path)?) };
-            let copy = spool.insert(tempfile::tempfile()?);
-            io::copy(&mut pipe, copy).context("cannot copy the input to a temporary file")?;
-            // The copy has no name, so that even a killed import leaves no file.
-            path = format!("/proc/self/fd/{}", copy.as_raw_fd()).into();
-        }
-        let modified = path.metadata()?.modified()?;
-        let structure = match options.format.map_or_else(|| detect_format(&path, options), Ok)? {
-            Format::Parquet => Structure::Parquet(Footer::read(&path, options, known)?),
-            Format::Csv => Structure::Csv(Layout::detect(&path, options, known)?),
+    /// Finds the columns of a file. `table` has those of an existing table.
+    pub(super) fn open(
+        options: &'a Import,
+        input: &'a Input,
+        format: ImportFormat,
+        table: Option<&[TableColumn]>,
+    ) -> anyhow::Result<Self> {
+        let known: Vec<_> = table.into_iter().flatten().map(|it| it.name.clone()).collect();
+        let known = Known::new(if known.is_empty() { options.columns.clone() } else { known });
+        let structure = match format {
+            ImportFormat::Csv => Structure::Csv(Layout::detect(input, options, &known)?),
+            ImportFormat::Parquet => {
+                Structure::Parquet(Footer::read(&input.path, options, &known)?)
+            }
+            ImportFormat::Json | ImportFormat::Jsonl => {
+                Structure::Json(Document::detect(input, options, &known, table)?)
+            }
+            ImportFormat::Xlsx => Structure::Sheet(Box::new(Sheet::open(input, options, &known)?)),
         };
-        Ok(Source { options, structure, path, modified, _spool: spool })
+        Ok(Source { options, input, structure })
     }
 
     pub(super) fn rows(&self) -> anyhow::Result<Box<dyn Rows + '_>> {
+        let path = &self.input.path;
         Ok(match &self.structure {
-            Structure::Csv(layout) => Box::new(CsvRows::open(&self.path, layout, self.options)?),
-            Structure::Parquet(footer) => Box::new(ParquetRows::open(&self.path, footer)?),
+            Structure::Csv(layout) => Box::new(CsvRows::open(path, layout, self.options)?),
+            Structure::Parquet(footer) => Box::new(ParquetRows::open(path, footer)?),
+            Structure::Json(document) => Box::new(JsonRows::open(path, document)?),
+            Structure::Sheet(sheet) => Box::new(SheetRows::open(sheet, self.options)?),
         })
+    }
+
+    /// Returns the table's position, in the formats that do not state it.
+    pub(super) fn grid(&mut self) -> Option<&mut Grid> {
+        match &mut self.structure {
+            Structure::Csv(layout) => Some(&mut layout.grid),
+            Structure::Sheet(sheet) => Some(&mut sheet.grid),
+            _ => None,
+        }
     }
 
     /// Names a row's position for a message.
     pub(super) fn place(&self, line: u64) -> String {
         match self.structure {
-            Structure::Csv(_) => format!("line {line}"),
             Structure::Parquet(_) => format!("row {line}"),
+            _ => format!("line {line}"),
         }
     }
 
-    /// Fails if the passes may have seen different content.
-    pub(super) fn check_unchanged(&self) -> anyhow::Result<()> {
-        let modified = self.path.metadata()?.modified()?;
-        ensure!(modified == self.modified, "the file changed while it was being read");
-        Ok(())
-    }
-}
-
-/// Chooses the reader for a file, or fails if it has a format that import does not read.
-fn detect_format(path: &Path, options: &Import) -> anyhow::Result<Format> {
-    let has_layout = options.separator.is_some()
-        || options.header_rows.is_some()
-        || options.skip_lines.is_some();
-    match Content::detect(path)? {
-        None => Ok(Format::Csv),
-        Some(Content::Parquet) => Ok(Format::Parquet),
-        // These options can load such a file correctly, as with a JSON value on each line.
-        Some(content) if content.is_text() && has_layout => {
-            eprintln!(
-                "note: the file looks like {content}, but the options describe CSV; \
-                --format csv confirms that"
-            );
-            Ok(Format::Csv)
+    /// Also gives the row's number where one line can hold many rows.
+    pub(super) fn exact_place(&self, line: u64, number: u64) -> String {
+        match &self.structure {
+            Structure::Json(_) => json::rows::place(line, number),
+            _ => self.place(line),
         }
-        Some(content) => bail!(
-            "the file is {content}, which import does not read. {}.{}",
-            content.remedy(),
-            if content.is_text() { " If it is CSV, pass --format csv." } else { "" }
-        ),
     }
 }

@@ -1,6 +1,6 @@
 //! The notation in which a column expects lists, maps and binary values.
 
-/// A column's type, as far as it affects how a Parquet value is written.
+/// A column's type, as far as it affects how a typed value is written.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Target {
     /// The type of the column, or of its elements.
@@ -31,5 +31,9 @@ impl Target {
             _ => Base::Other,
         };
         Target { base, is_array: name.ends_with("[]") }
+    }
+
+    pub(super) fn is_json(self) -> bool {
+        self.base == Base::Json && !self.is_array
     }
 }

@@ -1,10 +1,13 @@
 //! Tests of `meridian import` and `meridian export`.
 
+mod compressed;
 mod csv;
 mod formats;
 mod guesses;
+mod json;
 mod parquet;
 mod round_trip;
+mod xlsx;
 
 use crate::harness::{Node, free, meridian, text};
 
@@ -44,8 +47,24 @@ impl Fixture {
         self.run(&format!("import in.csv --table {table} {flags}"), &[])
     }
 
+    /// Returns the name and type of each column.
+    fn columns(&self, table: &str) -> String {
+        let query = format!(
+            "SELECT string_agg(attname || ' ' || atttypid::regtype::text, ', ' ORDER BY attnum) \
+            FROM pg_attribute WHERE attrelid = '{table}'::regclass AND attnum > 0"
+        );
+        self.node.sql(&query).trim_end().to_owned()
+    }
+
     fn rows(&self, table: &str) -> String {
         self.node.sql(&format!("SELECT r::text FROM {table} r ORDER BY 1"))
+    }
+}
+
+#[track_caller]
+fn assert_mentions(message: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(message.contains(part), "{part:?} is missing from\n{message}");
     }
 }
 

@@ -11,6 +11,7 @@ use super::reader::{Dialect, Reader, TooManyFields};
 use super::{FENCE, SEPARATORS};
 use crate::transfer::encoding;
 use crate::transfer::grid::{Grid, SAMPLE_BYTES, SAMPLE_ROWS};
+use crate::transfer::input::Input;
 use crate::transfer::names::Known;
 use crate::transfer::number::{DecimalMark, Number};
 use crate::transfer::options::{Escapes, Import, NO_SEPARATOR, Quotes, has_extension};
@@ -30,10 +31,11 @@ pub(in crate::transfer) struct Layout {
 impl Layout {
     /// Detects what the options leave open. `known` has the column names of an existing table.
     pub(in crate::transfer) fn detect(
-        path: &Path,
+        input: &Input,
         options: &Import,
         known: &Known,
     ) -> anyhow::Result<Layout> {
+        let path = &input.path;
         let marks_nulls = options.escapes == Some(Escapes::Backslash);
         let mut dialect = Dialect {
             encoding: options.encoding.map_or_else(|| encoding::detect(path), Ok)?,
@@ -56,7 +58,7 @@ impl Layout {
             separator.get_or_insert(*named);
             dialect.skip_lines += 1;
         }
-        dialect.separator = separator.map_or_else(|| detect_separator(path, dialect), Ok)?;
+        dialect.separator = separator.map_or_else(|| detect_separator(input, dialect), Ok)?;
         let mut rows = Vec::new();
         sample(path, dialect, &mut rows)?;
         rows.pop_if(|last| is_fenced && is_fence(last));
@@ -121,12 +123,12 @@ fn is_spaced(rows: &[Record]) -> bool {
 }
 
 /// Chooses the separator that splits the most rows into the same number of fields.
-fn detect_separator(path: &Path, dialect: Dialect) -> anyhow::Result<u8> {
+fn detect_separator(input: &Input, dialect: Dialect) -> anyhow::Result<u8> {
     let (mut candidates, mut first_error) = (Vec::new(), None);
     for separator in SEPARATORS {
         let (mut rows, mut counts) = (Vec::new(), BTreeMap::<usize, usize>::new());
         // A wrong separator misplaces quotes. The right one's error is reported later.
-        if let Err(error) = sample(path, Dialect { separator, ..dialect }, &mut rows) {
+        if let Err(error) = sample(&input.path, Dialect { separator, ..dialect }, &mut rows) {
             let is_too_wide = error.is::<TooManyFields>();
             if is_too_wide && rows.is_empty() {
                 return Err(error);
@@ -158,7 +160,7 @@ fn detect_separator(path: &Path, dialect: Dialect) -> anyhow::Result<u8> {
     match &candidates[..] {
         // A row that is beyond the limits or malformed must not pass for one long value.
         [] => first_error.map_or(Ok(NO_SEPARATOR), Err),
-        [(_, b'\t', _), ..] if has_extension(path, "tsv") => Ok(b'\t'),
+        [(_, b'\t', _), ..] if has_extension(&input.name, "tsv") => Ok(b'\t'),
         [(best, one, rows), (next, other, _), ..] if best == next => bail!(
             "the separator is ambiguous: both {:?} and {:?} split the rows from line {} evenly. \
             Pass --separator",

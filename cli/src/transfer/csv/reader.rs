@@ -6,11 +6,9 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use encoding_rs::Encoding;
 
-use crate::transfer::record::{MAX_RECORD_BYTES, Record, Tally};
+use crate::transfer::record::{MAX_FIELDS, MAX_RECORD_BYTES, Record, Tally};
 use crate::transfer::text::Text;
 
-/// The columns of a spreadsheet, which may pad its rows to that width.
-const MAX_FIELDS: usize = 16_384;
 const OTHER_QUOTING: &str =
     "Pass --quotes none if the file has no quoting, or --escapes backslash if it writes \\\"";
 

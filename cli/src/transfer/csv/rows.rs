@@ -81,12 +81,11 @@ impl Rows for CsvRows<'_> {
     }
 
     fn notes(&self) -> Vec<String> {
-        let mut notes = self.body.notes(&[
-            (self.fences, "line", "with a code fence"),
-            (self.reader.padded, "run", "of NUL characters at the end of a value"),
+        let own = Tally::describe(&[
+            (self.fences, "skipped", "line", "with a code fence"),
+            (self.reader.padded, "skipped", "run", "of NUL characters at the end of a value"),
         ]);
-        notes.extend(self.quotes.notes());
-        notes
+        [self.body.notes(), own, self.quotes.notes()].concat()
     }
 }
 

@@ -57,8 +57,8 @@ impl<'a> Body<'a> {
         is_ready
     }
 
-    /// Describes the skipped rows. `others` has the tally, noun and reason of the reader's own.
-    pub(in crate::transfer) fn notes(&self, others: &[(Tally, &str, &str)]) -> Vec<String> {
+    /// Describes the skipped rows.
+    pub(in crate::transfer) fn notes(&self) -> Vec<String> {
         let one = |line: Option<u64>| Tally {
             count: line.iter().count() as u64,
             first_line: line.unwrap_or(0),
@@ -85,10 +85,7 @@ impl<'a> Body<'a> {
             (one(self.grid.total_line), "row", "of totals; --footer-rows 0 imports it"),
             (footer, "row", "at the end, as --footer-rows asks"),
         ];
-        let describe = |(tally, noun, reason): &(Tally, &str, &str)| {
-            format!("skipped {} {reason}", tally.of(noun))
-        };
-        reasons.iter().chain(others).filter(|(tally, ..)| tally.count > 0).map(describe).collect()
+        Tally::describe(&reasons.map(|(tally, noun, why)| (tally, "skipped", noun, why)))
     }
 }
 

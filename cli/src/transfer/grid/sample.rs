@@ -54,7 +54,7 @@ pub(super) fn is_evident_header(rows: &[Record]) -> bool {
 }
 
 /// Returns whether most of a row's values name columns of the table.
-pub(super) fn names_columns(row: &Record, known: &Known) -> bool {
+pub(in crate::transfer) fn names_columns(row: &Record, known: &Known) -> bool {
     let matches = row.values().filter(|text| known.find(text).is_some()).count();
     2 * matches > row.values().count()
 }

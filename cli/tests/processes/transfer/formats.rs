@@ -5,23 +5,14 @@ use super::Fixture;
 #[test]
 fn import_names_other_formats() {
     let fixture = Fixture::new();
-    let utf16: Vec<u8> = "\u{feff}{\"a\":1}".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let cases: [(&[u8], &str); 15] = [
-        (b"{\"a\":\"x\"}\n{\"a\":\"y\"}\n", "is JSON Lines,"),
-        (b"{\"a\": NaN, \"b\": 2}\r\n\r\n{\"a\": 3, \"b\": 4}\r\n", "is JSON Lines,"),
-        (b"// exported\n{\"a\":1}\n{\"a\":2}\n", "is JSON Lines,"),
-        (b"[1,2]\n[3,4]\n", "is JSON Lines,"),
-        (b"[{\"a\":1},{\"a\":2}]", "is JSON,"),
-        (b"\xef\xbb\xbf[\n  1,\n  2\n]\n", "is JSON,"),
-        (&utf16, "is JSON,"),
+    let cases: [(&[u8], &str); 8] = [
         (b"<?xml version='1.0'?>\n<a>\n</a>\n", "is XML,"),
         (b"<TABLE>\n<tr><td>1</td></tr>\n", "is HTML,"),
         (b"| a | b |\n|---|---|\n| x | y |\n", "Markdown"),
         (b"--\n-- PostgreSQL database dump\n--\n", "meridian sql -f"),
         (b"SQLite format 3\0\x10\0", "SQLite"),
         (b"PGDMP\x01\x0e\0\x04", "pg_restore"),
-        (b"\x1f\x8b\x08\0", "gzip"),
-        (b"\x28\xb5\x2f\xfd\x04", "zstd"),
+        (b"\xfd7zXZ\0\0", "xz -dc"),
     ];
     for (file, name) in cases {
         let error = fixture.import("t", file, "").unwrap_err();
@@ -47,7 +38,7 @@ fn csv_that_resembles_another_format_still_loads() {
     {
         let table = format!("t{number}");
         let notes = fixture.notes(&table, file.as_bytes(), flags);
-        assert_eq!(notes.contains("looks like JSON Lines"), flags.contains("--header"), "{notes}");
+        assert_eq!(notes.contains("looks like JSON"), flags.contains("--header"), "{notes}");
         assert_eq!(fixture.rows(&table).lines().count(), rows, "{file}");
     }
 }
