@@ -88,7 +88,7 @@ pub(crate) enum Command {
     Cert(Cert),
     /// Open a SQL shell, or run statements.
     Sql(Sql),
-    /// Load a CSV, JSON, xlsx or Parquet file into a new or existing table.
+    /// Load a CSV, JSON, xlsx or Parquet file into a table, or a whole SQLite database.
     Import(crate::transfer::options::Import),
     /// Write a table or a query's result to a CSV or Parquet file.
     Export(crate::transfer::options::Export),

@@ -155,9 +155,8 @@ impl Content {
             Content::Compressed { method } => {
                 return format!("Pipe it through {method} -dc, and pass - as the file");
             }
-            Content::Parquet | Content::Json => "Load it with meridian import",
+            Content::Parquet | Content::Json | Content::Sqlite => "Load it with meridian import",
             Content::SqlDump => "Run it with meridian sql -f",
-            Content::Sqlite => "Write each table as CSV with sqlite3 -csv -header",
             Content::PgDump => "Restore it with pg_restore",
             Content::CopyBinary => "Load it with \\copy and FORMAT binary",
             Content::Zip => "Load an xlsx workbook with meridian import, or extract the archive",

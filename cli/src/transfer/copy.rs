@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 use super::convert::{Change, Kind};
 use super::plan::Mapping;
-use super::record::{MAX_RECORD_BYTES, Record, Rows, Tally, counted, shown};
+use super::record::{Field, MAX_RECORD_BYTES, Record, Rows, Tally, counted, shown};
 use super::source::{Source, Structure};
 use super::zone::OffsetSign;
 use super::{connection, names, progress};
@@ -32,7 +32,7 @@ pub(super) async fn send(
     let columns: Vec<_> = mappings.iter().map(|column| names::quote(&column.name)).collect();
     let statement = format!("COPY {table} ({}) FROM STDIN", columns.join(", "));
     let rows = copy(client, &statement, &mut encoder).await?;
-    source.input.check_unchanged()?;
+    source.check_unchanged()?;
     encoder.print_summary();
     if let Some(missing @ 1..) = encoder.count.checked_sub(rows) {
         eprintln!("note: the table's triggers left out {}", counted(missing, "row"));
@@ -93,6 +93,14 @@ impl Encoder<'_> {
             && self.mappings.iter().any(|mapping| mapping.conversion.kind != Kind::Text)
     }
 
+    /// Returns whether an empty string of SQLite becomes NULL.
+    fn drops_empty(&self, field: Field<'_>, kind: Kind) -> bool {
+        matches!(self.source.structure, Structure::Sqlite(_))
+            && kind != Kind::Text
+            && field.is_quoted
+            && field.text.trim().is_empty()
+    }
+
     fn next_chunk(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
         let (mut out, mut row) = (String::with_capacity(2 * CHUNK_BYTES), Record::default());
         while out.len() < CHUNK_BYTES && self.rows.read(&mut row)? {
@@ -107,7 +115,9 @@ impl Encoder<'_> {
                 let is_empty = conversion.kind == Kind::Text && row.field(*index).text.is_empty();
                 let kept = (is_empty && self.quotes_everything(&row)).then_some(Change::EmptyKept);
                 let guess = conversion.zone_guess(row.field(*index).text, self.source.options);
-                for change in change.or(kept).into_iter().chain(guess) {
+                let dropped = self.drops_empty(row.field(*index), conversion.kind);
+                let dropped = dropped.then_some(Change::EmptyDropped);
+                for change in change.or(kept).or(dropped).into_iter().chain(guess) {
                     self.changes.entry((at, change)).or_default().add(row.line);
                 }
                 out.push('\t');

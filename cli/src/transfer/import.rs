@@ -1,4 +1,4 @@
-//! `meridian import`: creates the table and copies the rows in one transaction.
+//! `meridian import`: creates the tables and copies the rows in one transaction.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -7,30 +7,32 @@ use anyhow::Context;
 use tokio::runtime::Runtime;
 
 use super::input::Input;
-use super::options::Import;
+use super::options::{Import, ImportFormat};
 use super::plan::{Mapping, plan};
 use super::record::{counted, shown};
 use super::source::{Source, Structure};
-use super::{connection, copy, names};
+use super::{connection, copy, database, names};
 use crate::client::{Client, Failure};
 
 const STATEMENT_COMPLETION_UNKNOWN: &str = "40003";
 
 pub(crate) fn run(runtime: &Runtime, options: &Import) -> anyhow::Result<ExitCode> {
-    let rows = runtime.block_on(Box::pin(import(options)))?;
+    let tables = runtime.block_on(Box::pin(import(options)))?;
     let verb = if options.dry_run { "would import" } else { "imported" };
-    // A closed output must not make a committed import look failed.
-    let _ = writeln!(std::io::stdout(), "{verb} {} into {}", counted(rows, "row"), options.table);
+    for (table, rows) in tables {
+        // A closed output must not make a committed import look failed.
+        let _ = writeln!(crate::terminal::stdout(), "{verb} {} into {table}", counted(rows, "row"));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn import(options: &Import) -> anyhow::Result<u64> {
+async fn import(options: &Import) -> anyhow::Result<Vec<(String, u64)>> {
     let failed = || format!("nothing was imported from {}", options.path.display());
     let mut client = connection::connect(&options.server).await?;
     // After an error, closing the connection rolls the transaction back.
-    let rows = load(&mut client, options).await.with_context(failed)?;
+    let tables = load(&mut client, options).await.with_context(failed)?;
     if options.dry_run {
-        return Ok(rows);
+        return Ok(tables);
     }
     client.query("COMMIT", |_| Ok(()), || Ok(None)).await.map_err(|failure| {
         let outcome = match &failure {
@@ -39,21 +41,26 @@ async fn import(options: &Import) -> anyhow::Result<u64> {
         };
         connection::error(failure).context(outcome)
     })?;
-    Ok(rows)
+    Ok(tables)
 }
 
-/// Does everything but commit, and returns the number of rows.
-async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
-    let table = names::quote_table(&options.table)?;
-    let existing = connection::table_columns(client, &table).await?;
+/// Does everything but commit, and returns each table's name and number of rows.
+async fn load(client: &mut Client, options: &Import) -> anyhow::Result<Vec<(String, u64)>> {
     let input = Input::open(options)?;
     let format = input.format(options)?;
     options.check_applies(format)?;
+    if format == ImportFormat::Sqlite {
+        return Box::pin(database::load(client, options, &input)).await;
+    }
+    let name = options.table.clone().context("pass --table to name the table for its rows")?;
+    let table = names::quote_table(&name)?;
+    let existing = connection::table_columns(client, &table).await?;
     let mut source = Source::open(options, &input, format, existing.as_deref())?;
     match &mut source.structure {
         Structure::Csv(layout) => eprintln!("reading {layout}"),
         Structure::Json(document) => eprintln!("reading {document}"),
         Structure::Sheet(sheet) => eprintln!("reading {sheet}"),
+        Structure::Sqlite(_) => {}
         Structure::Parquet(footer) => {
             for column in footer.columns.iter_mut().filter(|_| existing.is_none()) {
                 if let Some(name) = &column.exported_type
@@ -79,5 +86,5 @@ async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
     if !options.dry_run {
         connection::execute(client, &format!("BEGIN; {}", create.unwrap_or_default())).await?;
     }
-    copy::send(client, &table, &source, &mappings).await
+    Ok(vec![(name, copy::send(client, &table, &source, &mappings).await?)])
 }

@@ -14,7 +14,8 @@ use super::options::{Import, ImportFormat, has_extension};
 const BLOCK_BYTES: usize = 256 << 10;
 /// Any file may expand to this size, because small files have high ratios more often.
 const MIN_LIMIT_BYTES: u64 = 64 << 20;
-const NO_ROOM: &str = "cannot copy the input to a temporary file; TMPDIR names its directory";
+pub(super) const NO_ROOM: &str =
+    "cannot copy the input to a temporary file; TMPDIR names its directory";
 
 /// The size to which compressed content may expand.
 #[derive(Clone, Copy)]
@@ -98,6 +99,7 @@ impl Input {
             }
             Some(Content::Parquet) => ImportFormat::Parquet,
             Some(Content::Json) => ImportFormat::Json,
+            Some(Content::Sqlite) => ImportFormat::Sqlite,
             Some(Content::Zip) => ImportFormat::Xlsx,
             Some(content) => bail!(
                 "the file is {content}, which import does not read. {}.{}",
@@ -107,9 +109,14 @@ impl Input {
         })
     }
 
+    /// Returns whether the content is a temporary copy, which has no name and no other user.
+    pub(super) fn is_copy(&self) -> bool {
+        self.spool.is_some()
+    }
+
     /// Fails if the passes may have seen different content.
     pub(super) fn check_unchanged(&self) -> anyhow::Result<()> {
-        let is_same = self.spool.is_some() || self.path.metadata()?.modified()? == self.modified;
+        let is_same = self.is_copy() || self.path.metadata()?.modified()? == self.modified;
         ensure!(is_same, "the file changed while it was being read");
         Ok(())
     }

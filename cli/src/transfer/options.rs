@@ -39,6 +39,7 @@ pub(super) enum ImportFormat {
     #[value(alias = "ndjson")]
     Jsonl,
     Xlsx,
+    Sqlite,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -61,9 +62,10 @@ pub(super) enum Escapes {
 pub(crate) struct Import {
     #[command(flatten)]
     pub(super) server: Server,
-    /// The table that receives the rows. It is created if it does not exist.
+    /// The table that receives the rows. It is created if it does not exist. Without this option,
+    /// a SQLite database is imported whole.
     #[arg(long, value_name = "NAME")]
-    pub(super) table: String,
+    pub(super) table: Option<String>,
     /// The file to read, or - for standard input. gzip or zstd may compress it.
     #[arg(value_name = "FILE")]
     pub(super) path: PathBuf,
@@ -73,7 +75,7 @@ pub(crate) struct Import {
     /// The file's format. Detected by default.
     #[arg(long)]
     pub(super) format: Option<ImportFormat>,
-    /// The worksheet or JSON key that has the rows.
+    /// The worksheet, SQLite table or JSON key that has the rows.
     #[arg(long, visible_alias = "sheet", value_name = "NAME")]
     pub(super) from: Option<String>,
     /// Load each row of a JSON file whole into this column, instead of each key into its own.
@@ -141,11 +143,11 @@ pub(crate) struct Import {
 impl Import {
     /// Fails if an option was given that the format's reader would ignore.
     pub(super) fn check_applies(&self, format: ImportFormat) -> anyhow::Result<()> {
-        use ImportFormat::{Csv, Json, Jsonl, Parquet, Xlsx};
+        use ImportFormat::{Csv, Json, Jsonl, Parquet, Sqlite, Xlsx};
         // Earlier releases accept CSV's options for Parquet, so scripts may pass them.
         let (csv, grids): (&[_], &[_]) = (&[Csv, Parquet], &[Csv, Parquet, Xlsx]);
         let options: [(&str, bool, &[ImportFormat]); 10] = [
-            ("from", self.from.is_some(), &[Json, Jsonl, Xlsx]),
+            ("from", self.from.is_some(), &[Json, Jsonl, Xlsx, Sqlite]),
             ("json-column", self.json_column.is_some(), &[Json, Jsonl]),
             ("encoding", self.encoding.is_some(), &[Csv, Parquet, Json, Jsonl]),
             ("separator", self.separator.is_some(), csv),

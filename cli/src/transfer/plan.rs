@@ -40,6 +40,7 @@ pub(super) fn plan(
     let (headings, usual) = match &source.structure {
         Structure::Csv(layout) => (layout.grid.headings.clone(), layout.usual_mark()),
         Structure::Sheet(sheet) => (sheet.grid.headings.clone(), None),
+        Structure::Sqlite(scan) => (scan.headings.clone(), Some(DecimalMark::Point)),
         Structure::Json(document) => (document.headings.clone(), Some(DecimalMark::Point)),
         Structure::Parquet(footer) => {
             let names = footer.columns.iter().map(|column| column.name.clone());
@@ -60,6 +61,8 @@ pub(super) fn plan(
     ensure!(!mappings.is_empty(), "the file has no column to import");
     if let Structure::Parquet(footer) = &mut source.structure {
         mappings.iter().for_each(|it| footer.columns[it.index].target = Some(it.target));
+    } else if let Structure::Sqlite(scan) = &mut source.structure {
+        mappings.iter().for_each(|it| scan.targets[it.index] = Some(it.target));
     }
     let numbers = || mappings.iter().filter(|mapping| mapping.conversion.kind.is_number());
     let proves = |mark| {
@@ -71,9 +74,14 @@ pub(super) fn plan(
         .find_map(|it| profiles.get(it.index)?.mark_by_grouping(it.conversion.kind, context));
     for Mapping { index, name, conversion, sql_type, .. } in &mut mappings {
         let kind = conversion.kind;
-        if let Structure::Parquet(footer) = &source.structure {
+        let may_be_text = match &source.structure {
+            Structure::Parquet(footer) => Some(footer.columns[*index].sql_type == "text"),
+            Structure::Sqlite(_) => Some(true),
+            _ => None,
+        };
+        if let Some(may_be_text) = may_be_text {
             // Only strings that become numbers or dates have a notation to detect.
-            if footer.columns[*index].sql_type != "text" || !(kind.is_number() || kind.is_date()) {
+            if !may_be_text || !(kind.is_number() || kind.is_date()) {
                 continue;
             } else if profiles.is_empty() {
                 profiles = survey(source, headings.len(), table.is_some())?.profiles;

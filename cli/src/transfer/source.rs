@@ -1,5 +1,7 @@
 //! The rows of an import, whatever their format.
 
+use anyhow::bail;
+
 use super::connection::TableColumn;
 use super::csv::layout::Layout;
 use super::csv::rows::CsvRows;
@@ -11,19 +13,21 @@ use super::names::Known;
 use super::options::{Import, ImportFormat};
 use super::parquet::reader::{Footer, ParquetRows};
 use super::record::Rows;
+use super::sqlite::rows::{Scan, SqliteRows};
 use super::xlsx::rows::{Sheet, SheetRows};
 
-pub(super) enum Structure {
+pub(super) enum Structure<'a> {
     Csv(Layout),
     Parquet(Footer),
     Json(Document),
     Sheet(Box<Sheet>),
+    Sqlite(Scan<'a>),
 }
 
 pub(super) struct Source<'a> {
     pub options: &'a Import,
     pub input: &'a Input,
-    pub structure: Structure,
+    pub structure: Structure<'a>,
 }
 
 impl<'a> Source<'a> {
@@ -45,6 +49,7 @@ impl<'a> Source<'a> {
                 Structure::Json(Document::detect(input, options, &known, table)?)
             }
             ImportFormat::Xlsx => Structure::Sheet(Box::new(Sheet::open(input, options, &known)?)),
+            ImportFormat::Sqlite => bail!("a database has no rows until a table is chosen"),
         };
         Ok(Source { options, input, structure })
     }
@@ -55,6 +60,7 @@ impl<'a> Source<'a> {
             Structure::Csv(layout) => Box::new(CsvRows::open(path, layout, self.options)?),
             Structure::Parquet(footer) => Box::new(ParquetRows::open(path, footer)?),
             Structure::Json(document) => Box::new(JsonRows::open(path, document)?),
+            Structure::Sqlite(scan) => Box::new(SqliteRows::open(scan)?),
             Structure::Sheet(sheet) => Box::new(SheetRows::open(sheet, self.options)?),
         })
     }
@@ -68,10 +74,18 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Fails if the passes may have seen different content.
+    pub(super) fn check_unchanged(&self) -> anyhow::Result<()> {
+        match &self.structure {
+            Structure::Sqlite(scan) if scan.database.has_snapshot => Ok(()),
+            _ => self.input.check_unchanged(),
+        }
+    }
+
     /// Names a row's position for a message.
     pub(super) fn place(&self, line: u64) -> String {
         match self.structure {
-            Structure::Parquet(_) => format!("row {line}"),
+            Structure::Parquet(_) | Structure::Sqlite(_) => format!("row {line}"),
             _ => format!("line {line}"),
         }
     }

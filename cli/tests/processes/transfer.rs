@@ -7,6 +7,7 @@ mod guesses;
 mod json;
 mod parquet;
 mod round_trip;
+mod sqlite;
 mod xlsx;
 
 use crate::harness::{Node, free, meridian, text};

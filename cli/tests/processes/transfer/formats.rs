@@ -5,12 +5,11 @@ use super::Fixture;
 #[test]
 fn import_names_other_formats() {
     let fixture = Fixture::new();
-    let cases: [(&[u8], &str); 8] = [
+    let cases: [(&[u8], &str); 6] = [
         (b"<?xml version='1.0'?>\n<a>\n</a>\n", "is XML,"),
         (b"<TABLE>\n<tr><td>1</td></tr>\n", "is HTML,"),
         (b"| a | b |\n|---|---|\n| x | y |\n", "Markdown"),
         (b"--\n-- PostgreSQL database dump\n--\n", "meridian sql -f"),
-        (b"SQLite format 3\0\x10\0", "SQLite"),
         (b"PGDMP\x01\x0e\0\x04", "pg_restore"),
         (b"\xfd7zXZ\0\0", "xz -dc"),
     ];
