@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use anyhow::{Context, bail, ensure};
+use tempfile::{NamedTempFile, TempPath};
 
 use super::content::Content;
 use super::options::{Import, ImportFormat, has_extension};
@@ -47,7 +48,7 @@ pub(super) struct Input {
     pub limit: Limit,
     modified: SystemTime,
     /// Keeps the copy of piped or decompressed content.
-    spool: Option<File>,
+    spool: Option<Spool>,
 }
 
 impl Input {
@@ -58,15 +59,15 @@ impl Input {
         if is_stdin || !path.metadata()?.is_file() {
             let mut pipe: Box<dyn Read> =
                 if is_stdin { Box::new(io::stdin()) } else { Box::new(File::open(&path)?) };
-            let copy = spool.insert(tempfile::tempfile().context(NO_ROOM)?);
-            io::copy(&mut pipe, copy).context(NO_ROOM)?;
-            path = path_of(copy);
+            let copy = spool.insert(Spool::new()?);
+            io::copy(&mut pipe, &mut copy.file).context(NO_ROOM)?;
+            path.clone_from(&copy.path);
         }
         let limit = Limit { stored_bytes: path.metadata()?.len(), ratio: options.max_expansion };
         if let Some(Content::Compressed { method }) = Content::of_file_signature(&path)?
             && let Some(mut decoder) = decoder(method, File::open(&path)?)?
         {
-            path = path_of(spool.insert(expand(&mut *decoder, method, limit)?));
+            path.clone_from(&spool.insert(expand(&mut *decoder, method, limit)?).path);
             if ["gz", "gzip", "zst", "zstd"].iter().any(|it| has_extension(&name, it)) {
                 name.set_extension("");
             }
@@ -109,7 +110,7 @@ impl Input {
         })
     }
 
-    /// Returns whether the content is a temporary copy, which has no name and no other user.
+    /// Returns whether the content is a temporary copy, which no other program uses.
     pub(super) fn is_copy(&self) -> bool {
         self.spool.is_some()
     }
@@ -122,9 +123,24 @@ impl Input {
     }
 }
 
-/// Returns a path to a temporary file. It has no name, so that even a killed import leaves nothing.
-fn path_of(file: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+/// A temporary file that can be opened again by its path.
+struct Spool {
+    file: File,
+    path: PathBuf,
+    _name: Option<TempPath>,
+}
+
+impl Spool {
+    fn new() -> anyhow::Result<Spool> {
+        // On Linux it needs no name, so that even a killed import leaves nothing.
+        if cfg!(target_os = "linux") {
+            let file = tempfile::tempfile().context(NO_ROOM)?;
+            let path = format!("/proc/self/fd/{}", file.as_raw_fd()).into();
+            return Ok(Spool { file, path, _name: None });
+        }
+        let (file, name) = NamedTempFile::new().context(NO_ROOM)?.into_parts();
+        Ok(Spool { file, path: name.to_path_buf(), _name: Some(name) })
+    }
 }
 
 /// Returns a reader of all members or frames, if import knows the method.
@@ -137,8 +153,8 @@ fn decoder(method: &str, file: File) -> io::Result<Option<Box<dyn Read>>> {
 }
 
 /// Decompresses everything first, so that a wrong checksum stops the import before any guess.
-fn expand(decoder: &mut dyn Read, method: &str, limit: Limit) -> anyhow::Result<File> {
-    let mut copy = tempfile::tempfile().context(NO_ROOM)?;
+fn expand(decoder: &mut dyn Read, method: &str, limit: Limit) -> anyhow::Result<Spool> {
+    let mut copy = Spool::new()?;
     let (mut block, mut total) = (vec![0; BLOCK_BYTES], 0);
     loop {
         let length = decoder.read(&mut block).with_context(|| {
@@ -149,6 +165,6 @@ fn expand(decoder: &mut dyn Read, method: &str, limit: Limit) -> anyhow::Result<
         }
         total += length as u64;
         limit.check(total)?;
-        copy.write_all(&block[..length]).context(NO_ROOM)?;
+        copy.file.write_all(&block[..length]).context(NO_ROOM)?;
     }
 }
