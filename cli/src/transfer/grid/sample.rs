@@ -10,7 +10,7 @@ use crate::transfer::record::Record;
 const PLACEHOLDERS: [&str; 11] =
     ["", "-", "?", ".", "na", "n/a", "n.a.", "#n/a", "null", "none", "\\N"];
 
-pub(super) fn is_placeholder(text: &str) -> bool {
+pub(in crate::transfer) fn is_placeholder(text: &str) -> bool {
     PLACEHOLDERS.iter().any(|placeholder| text.eq_ignore_ascii_case(placeholder))
 }
 
@@ -54,7 +54,7 @@ pub(super) fn is_evident_header(rows: &[Record]) -> bool {
 }
 
 /// Returns whether most of a row's values name columns of the table.
-pub(super) fn names_columns(row: &Record, known: &Known) -> bool {
+pub(in crate::transfer) fn names_columns(row: &Record, known: &Known) -> bool {
     let matches = row.values().filter(|text| known.find(text).is_some()).count();
     2 * matches > row.values().count()
 }
