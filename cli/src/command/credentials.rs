@@ -81,6 +81,6 @@ pub(super) fn host_of(address: &str) -> Option<String> {
 
 /// The machine's host name, if the system exposes one that a certificate can hold.
 fn machine_name() -> Option<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?.trim().to_owned();
+    let name = node::real::machine::host_name()?;
     rustls::pki_types::DnsName::try_from(name.as_str()).is_ok().then_some(name)
 }

@@ -1,4 +1,4 @@
-//! Derives the storage engine's defaults from the machine's memory and cores.
+//! Reads facts about the machine, and derives the storage engine's defaults from them.
 
 use std::fs;
 use std::path::Path;
@@ -22,6 +22,31 @@ pub fn engine_options() -> FjallOptions {
 /// Returns the physical memory, or the lowest limit of the process's control groups.
 pub fn memory() -> Option<u64> {
     memory_bytes(|path| fs::read_to_string(path).ok())
+        .or_else(|| sysctl("hw.memsize")?.parse().ok())
+}
+
+/// Returns the machine's name.
+pub fn host_name() -> Option<String> {
+    let linux = fs::read_to_string("/proc/sys/kernel/hostname").ok();
+    linux.or_else(|| sysctl("kern.hostname")).map(|name| name.trim().to_owned())
+}
+
+/// Returns a value that changes whenever the kernel starts, and with it the page cache.
+pub(super) fn boot_id() -> Option<Vec<u8>> {
+    let linux = fs::read("/proc/sys/kernel/random/boot_id").ok();
+    linux.or_else(|| sysctl("kern.bootsessionuuid").map(String::into_bytes))
+}
+
+#[cfg(target_os = "macos")]
+fn sysctl(name: &str) -> Option<String> {
+    use sysctl::Sysctl;
+
+    sysctl::Ctl::new(name).and_then(|control| control.value_string()).ok()
+}
+
+#[cfg(not(target_os = "macos"))]
+fn sysctl(_name: &str) -> Option<String> {
+    None
 }
 
 fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {

@@ -15,9 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kv::clock::{Timestamp, WatermarkStore};
 use kv::pinned::PinnedPath;
 
+use super::machine;
+
 const NAME: &str = "watermark";
 const VERSION: u8 = 1;
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The open file of a store that has never had a peer.
 pub(super) struct WatermarkFile {
@@ -32,7 +33,7 @@ pub(super) struct WatermarkFile {
 impl WatermarkFile {
     /// Returns `None` if the store has had a peer. The caller must hold the store's lock.
     pub(super) fn open(store: &PinnedPath) -> io::Result<Option<Self>> {
-        Self::open_during(store, fs::read(BOOT_ID).unwrap_or_default())
+        Self::open_during(store, machine::boot_id().unwrap_or_default())
     }
 
     fn open_during(store: &PinnedPath, boot_id: Vec<u8>) -> io::Result<Option<Self>> {

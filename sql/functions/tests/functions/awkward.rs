@@ -1,8 +1,6 @@
 //! Large and awkward values of every type. Each type gets those of the texts below that it can
 //! parse, so a new type is covered without a change here.
 
-#![cfg(target_os = "linux")]
-
 use std::collections::BTreeMap;
 
 use sql_values::types::{Array, Datum, Dimension, Form, SqlType, TextFormat};

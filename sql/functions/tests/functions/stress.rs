@@ -7,8 +7,6 @@
 //!
 //! `STRESS_SEED`, `STRESS_ROUNDS`, `STRESS_BYTES` and `STRESS_ONLY` (part of a name) vary the run.
 
-#![cfg(target_os = "linux")]
-
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use sql_catalog::function::{Body, Function, ParamType};
