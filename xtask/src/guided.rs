@@ -10,9 +10,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::external::install::{run_installer, target_dir};
-use crate::external::process::{Result, run_visibly, shell};
+use crate::external::process::{Result, run_visibly};
 use crate::external::servers::Server;
+use crate::portable::{Build, rustc};
 
 /// Workloads with their scale and the flags of their run. `patterns`, `tpcc` and `tpch` are left out,
 /// so that they can show what other statements gain.
@@ -31,10 +31,10 @@ const TRAINING: &[(&str, &str, &str)] = &[
 
 /// Builds an instrumented binary, trains it, and builds again. Returns the second binary.
 pub(crate) fn build(root: &Path, merger: &Path) -> Result<PathBuf> {
-    let directory = target_dir().join("guided");
-    let training = directory.join("training");
+    let build = Build::new(root, "guided")?;
+    let training = build.directory.join("training");
     let (counts, clients) = (training.join("counts"), training.join("clients.profraw"));
-    let binary = compile(root, &directory, &format!("-Cprofile-generate={}", counts.display()))?;
+    let binary = compile(&build, &format!("-Cprofile-generate={}", counts.display()))?;
     // Build scripts and macros have written counts too.
     if training.exists() {
         fs::remove_dir_all(&training)?;
@@ -43,7 +43,7 @@ pub(crate) fn build(root: &Path, merger: &Path) -> Result<PathBuf> {
     train(Server::cluster_of(&binary, &training.join("cluster"), false)?, &binary, &clients)?;
     let profile = training.join("merged.profdata");
     run_visibly(Command::new(merger).args(["merge", "-o"]).args([&profile, &counts]))?;
-    compile(root, &directory, &format!("-Cprofile-use={}", profile.display()))
+    compile(&build, &format!("-Cprofile-use={}", profile.display()))
 }
 
 /// Finds `llvm-profdata`, which must have the major version of the compiler's LLVM.
@@ -57,29 +57,19 @@ pub(crate) fn profile_merger() -> Result<PathBuf> {
     Ok(found.ok_or(format!("install rustup's llvm-tools, or the package llvm-{major}"))?)
 }
 
-fn rustc(question: &str) -> Result<String> {
-    Ok(run_installer(Command::new("rustc").arg(question))?.trim().to_owned())
-}
-
-fn compile(root: &Path, directory: &Path, flag: &str) -> Result<PathBuf> {
-    let cargo = |line: &str| {
-        let mut cargo = shell(line, root);
-        cargo.arg("--target-dir").arg(directory);
-        cargo
-    };
+fn compile(build: &Build<'_>, flag: &str) -> Result<PathBuf> {
+    let directory = &build.directory;
     // Both builds need the same wrapper, whose path is part of every symbol's name. Cargo therefore
     // does not see that the flag has changed.
     let (wrapper, last_flag) = (directory.join("rustc"), directory.join("flag"));
     if fs::read_to_string(&last_flag).is_ok_and(|last| last != flag) {
-        run_visibly(&mut cargo("cargo clean --release --workspace"))?;
+        build.clean()?;
     }
     fs::create_dir_all(directory)?;
     fs::write(last_flag, flag)?;
     fs::write(&wrapper, "#!/bin/sh\nexec \"$@\" \"$GUIDANCE\"\n")?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
-    let mut build = cargo("cargo build --release --locked -p meridian");
-    run_visibly(build.env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("GUIDANCE", flag))?;
-    Ok(directory.join("release/meridian"))
+    build.run(&[("RUSTC_WORKSPACE_WRAPPER", &wrapper.to_string_lossy()), ("GUIDANCE", flag)])
 }
 
 /// Runs the workloads on all nodes. The clients' own counts go to `discarded`.

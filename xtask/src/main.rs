@@ -14,6 +14,7 @@ mod node;
 mod package;
 mod package_tests;
 mod parallel_reads;
+mod portable;
 mod release;
 mod suites;
 mod tasks;
@@ -107,7 +108,7 @@ fn dispatch(task: &Task, args: &[String]) -> Result<()> {
                     Ok(merger) => options.binary = guided::build(root, &merger)?,
                     Err(why) => {
                         eprintln!("warning: building without profile-guided optimization: {why}");
-                        prepare()?;
+                        options.binary = portable::Build::new(root, "portable")?.run(&[])?;
                     }
                 }
             }

@@ -14,6 +14,7 @@ use std::process::{Command, Stdio};
 
 use crate::external::process;
 use crate::external::servers::default_binary;
+use crate::portable::GLIBC;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const USAGE: &str =
@@ -30,7 +31,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 pub(crate) struct Options {
     pub(crate) binary: PathBuf,
     pub(crate) out: PathBuf,
-    /// The chosen [`KINDS`]. If there are none, all are built.
+    /// The chosen [`KINDS`]. If there are none, all that suit this system are built.
     pub(crate) kinds: Vec<&'static str>,
     /// No `--binary` was given, so the caller must make the release build.
     pub(crate) needs_build: bool,
@@ -65,12 +66,22 @@ pub(crate) fn build(root: &Path, options: &Options) -> process::Result<()> {
     let name = format!("meridian-{VERSION}-{}-{}", std::env::consts::ARCH, std::env::consts::OS);
     let prefix = work.join(&name);
     stage_prefix(root, &options.binary, &prefix)?;
-    let wants = |kind| options.kinds.is_empty() || options.kinds.contains(&kind);
+    let glibc = languages::platform_of(&work, &options.binary).ok().and_then(|it| it.glibc);
+    if let Some(minor) = glibc.filter(|minor| *minor > GLIBC) {
+        eprintln!(
+            "warning: this binary needs glibc 2.{minor}; the task's own needs only 2.{GLIBC}"
+        );
+    }
+    let is_macos = cfg!(target_os = "macos");
+    let wants = |kind| {
+        options.kinds.contains(&kind) || options.kinds.is_empty() && !(is_macos && kind == "deb")
+    };
     let mut files = Vec::new();
     if wants("tarball") {
         let tarball = format!("{name}.tar.gz");
         let flags = ["--owner=0", "--group=0", "--sort=name", "--mode=u=rwX,go=rX", "-czf"];
-        run(&work, "tar", &[&flags[..], &[format!("../{tarball}").as_str(), &name][..]].concat())?;
+        let tar = if is_macos { "gtar" } else { "tar" };
+        run(&work, tar, &[&flags[..], &[format!("../{tarball}").as_str(), &name][..]].concat())?;
         files.push(tarball);
     }
     if wants("deb") {
@@ -82,7 +93,11 @@ pub(crate) fn build(root: &Path, options: &Options) -> process::Result<()> {
     if wants("npm") {
         files.push(languages::build_npm(root, &work, &options.binary)?);
     }
-    fs::write(options.out.join("SHA256SUMS"), run(&options.out, "sha256sum", &files)? + "\n")?;
+    let sums = match is_macos {
+        true => run(&options.out, "shasum", &[&["-a256".to_owned()], &files[..]].concat())?,
+        false => run(&options.out, "sha256sum", &files)?,
+    };
+    fs::write(options.out.join("SHA256SUMS"), sums + "\n")?;
     files.iter().for_each(|file| println!("{}", options.out.join(file).display()));
     Ok(fs::remove_dir_all(work)?)
 }
@@ -97,7 +112,7 @@ fn stage_prefix(root: &Path, binary: &Path, prefix: &Path) -> io::Result<()> {
         fs::write(with_parent(&prefix.join("share").join(path))?, script + "\n")?;
     }
     let doc = prefix.join("share/doc/meridian");
-    for name in ["README.md", "CHANGELOG.md", "LICENSE", "docs"] {
+    for name in ["README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "docs"] {
         copy(&root.join(name), &doc.join(name))?;
     }
     for name in ["meridian.toml", "meridian.service", "monitoring"] {

@@ -8,7 +8,12 @@ use super::{VERSION, copy, run, with_parent};
 use crate::external::install;
 use crate::external::process::Result;
 
-fn platform_of(work: &Path, binary: &Path) -> Result<Platform> {
+/// Reads the requirements of a binary for this machine.
+pub(super) fn platform_of(work: &Path, binary: &Path) -> Result<Platform> {
+    if cfg!(target_os = "macos") {
+        let headers = run(work, "otool", &["-hlv", &binary.to_string_lossy()])?;
+        return Ok(Platform::parse_mach_o(&headers)?);
+    }
     let readelf = ["LC_ALL=C", "readelf", "-hdVW", &binary.to_string_lossy()];
     Ok(Platform::parse(&run(work, "env", &readelf)?)?)
 }
@@ -39,7 +44,7 @@ pub(super) fn build_wheel(root: &Path, work: &Path, binary: &Path) -> Result<Str
 /// Writes the npm package beside `work`, and returns its file name.
 pub(super) fn build_npm(root: &Path, work: &Path, binary: &Path) -> Result<String> {
     let (sources, tree) = (root.join("cli/packaging/npm"), work.join("npm"));
-    let Platform { npm_cpu, needs_glibc, .. } = platform_of(work, binary)?;
+    let Platform { npm_os, npm_cpu, glibc, .. } = platform_of(work, binary)?;
     install::npm_project(&sources)?;
     run(
         &sources,
@@ -50,12 +55,13 @@ pub(super) fn build_npm(root: &Path, work: &Path, binary: &Path) -> Result<Strin
     copy(&root.join("LICENSE"), &tree.join("LICENSE"))?;
     copy(binary, &tree.join("bin/meridian"))?;
     let (version, cpu) = (format!("version={VERSION}"), format!("cpu[0]={npm_cpu}"));
-    let mut set = vec!["pkg", "set", &version, "os[0]=linux", &cpu];
-    set.extend(needs_glibc.then_some("libc[0]=glibc"));
+    let os = format!("os[0]={npm_os}");
+    let mut set = vec!["pkg", "set", &version, &os, &cpu];
+    set.extend(glibc.map(|_| "libc[0]=glibc"));
     run(&tree, "npm", &set)?;
     run(&tree, "npm", &["pkg", "delete", "scripts", "devDependencies", "prettier"])?;
     let packed = run(&tree, "npm", &["pack", "--loglevel=error"])?;
-    let name = format!("meridian-sql-{VERSION}-linux-{npm_cpu}.tgz");
+    let name = format!("meridian-sql-{VERSION}-{npm_os}-{npm_cpu}.tgz");
     fs::rename(tree.join(packed), work.with_file_name(&name))?;
     Ok(name)
 }
