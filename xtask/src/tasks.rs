@@ -161,9 +161,10 @@ const BENCHMARKS: &[Task] = &[
 
 #[rustfmt::skip]
 const PACKAGING: &[Task] = &[
-    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[BUILD]),
+    task("package", "Build packages: [tarball] [deb] [wheel] [npm] [--binary FILE] [--out DIR]", &[]),
     task("check-packages", "Install the packages and run the examples (needs psql): [STEP...] [--binary FILE] [--packages DIR]", &[BUILD]),
-    task("check-deploy", "Compose and Kubernetes schemas (needs check-jsonschema, kubernetes-validate)", &[
+    task("check-deploy", "Compose, Kubernetes and workflow files (needs check-jsonschema, kubernetes-validate, actionlint)", &[
+        "actionlint",
         "check-jsonschema --builtin-schema vendor.compose-spec cli/packaging/compose.yaml",
         "kubernetes-validate --strict cli/packaging/kubernetes.yaml",
     ]),

@@ -121,7 +121,7 @@ pub(super) const STEPS: &[Step] = &[
     step("console", Foreground, &[PRODUCT, "node/console"], "npm chromium", &["console"]),
     step("packages", Foreground, PACKAGES, "npm dpkg-shlibdeps psql", &["check-packages tarball deb python npm tests django payments growth"]),
     step("embedding", Background, PACKAGES, "", &["check-packages rust"]),
-    step("deploy", Background, &["cli/packaging/*.yaml"], "check-jsonschema kubernetes-validate", &["check-deploy"]),
+    step("deploy", Background, &["cli/packaging/*.yaml .github"], "actionlint check-jsonschema kubernetes-validate", &["check-deploy"]),
     step("ci", Alone, &[". :!README.md :!docs/reference/performance.* :!.ci/*.tsv"], "", &["ci"]),
     step("figures", Alone, &[PRODUCT, "xtask/src/bench* xtask/src/figures* cli/benches/regions"], "micromamba psql", &["figures"]),
 ];
