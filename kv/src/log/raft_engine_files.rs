@@ -7,7 +7,10 @@
 //!
 //! - RAFT-ENGINE-FILES-1. Zeros are written only to preallocated space after all data. It already
 //!   reads as zeros, so recovery is unaffected.
+//! - RAFT-ENGINE-FILES-2. A sync empties the drive's cache. raft-engine's `fsync` does not on macOS,
+//!   so the standard library syncs there, with `F_FULLFSYNC`.
 
+use std::fs::File;
 use std::io::{Error, ErrorKind, Result, Seek, SeekFrom, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
@@ -90,15 +93,30 @@ impl Files {
         self.failed.is_closing.store(true, Ordering::Release);
     }
 
-    fn wrap(&self, path: &Path, file: <DefaultFileSystem as FileSystem>::Handle) -> LogFile {
+    #[expect(clippy::disallowed_methods, reason = "the real log has real files")]
+    fn wrap(
+        &self,
+        path: &Path,
+        file: <DefaultFileSystem as FileSystem>::Handle,
+    ) -> Result<LogFile> {
+        let full_sync = cfg!(target_vendor = "apple").then(|| File::open(path)).transpose()?;
         let (file, synced, failed) = (Arc::new(file), self.synced.clone(), self.failed.clone());
-        LogFile { file, id: Queue::of(path), written: AtomicU64::new(0), synced, failed }
+        Ok(LogFile {
+            file,
+            full_sync,
+            id: Queue::of(path),
+            written: AtomicU64::new(0),
+            synced,
+            failed,
+        })
     }
 }
 
 /// An open file of the log.
 pub(super) struct LogFile {
     file: Arc<<DefaultFileSystem as FileSystem>::Handle>,
+    /// The same file, where raft-engine's sync is too weak (RAFT-ENGINE-FILES-2).
+    full_sync: Option<File>,
     id: Option<(Queue, u64)>,
     /// The end of the last complete batch that this process wrote; zero if there is none.
     written: AtomicU64,
@@ -135,7 +153,7 @@ impl LogFile {
         if self.failed.refuses_syncs.load(Ordering::Relaxed) {
             return Err(Error::other("injected"));
         }
-        self.file.sync()
+        self.full_sync.as_ref().map_or_else(|| self.file.sync(), File::sync_data)
     }
 
     fn sync_and_record(&self) -> Result<()> {
@@ -229,11 +247,11 @@ impl FileSystem for Files {
     type Writer = Appender;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> Result<Self::Handle> {
-        Ok(self.wrap(path.as_ref(), DefaultFileSystem.create(&path)?))
+        self.wrap(path.as_ref(), DefaultFileSystem.create(&path)?)
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> Result<Self::Handle> {
-        Ok(self.wrap(path.as_ref(), DefaultFileSystem.open(&path, permission)?))
+        self.wrap(path.as_ref(), DefaultFileSystem.open(&path, permission)?)
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> Result<()> {
