@@ -16,8 +16,27 @@ use crate::client::{Client, Failure};
 
 const STATEMENT_COMPLETION_UNKNOWN: &str = "40003";
 
+/// The exit status for wrong arguments.
+const USAGE: u8 = 2;
+
+/// Only a SQLite database names its own tables, and only the file's content shows its format.
+#[derive(Debug)]
+struct NoTable;
+
+impl std::fmt::Display for NoTable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("pass --table to name the table for its rows")
+    }
+}
+
 pub(crate) fn run(runtime: &Runtime, options: &Import) -> anyhow::Result<ExitCode> {
-    let tables = runtime.block_on(Box::pin(import(options)))?;
+    let tables = match runtime.block_on(Box::pin(import(options))) {
+        Err(error) if error.is::<NoTable>() => {
+            eprintln!("meridian: {error:#}");
+            return Ok(ExitCode::from(USAGE));
+        }
+        tables => tables?,
+    };
     let verb = if options.dry_run { "would import" } else { "imported" };
     for (table, rows) in tables {
         // A closed output must not make a committed import look failed.
@@ -52,7 +71,7 @@ async fn load(client: &mut Client, options: &Import) -> anyhow::Result<Vec<(Stri
     if format == ImportFormat::Sqlite {
         return Box::pin(database::load(client, options, &input)).await;
     }
-    let name = options.table.clone().context("pass --table to name the table for its rows")?;
+    let name = options.table.clone().context(NoTable)?;
     let table = names::quote_table(&name)?;
     let existing = connection::table_columns(client, &table).await?;
     let mut source = Source::open(options, &input, format, existing.as_deref())?;

@@ -21,6 +21,15 @@ fn import_names_other_formats() {
 }
 
 #[test]
+fn a_missing_table_name_is_a_usage_error() {
+    let fixture = Fixture::new();
+    let path = fixture.directory.path().join("in.csv");
+    std::fs::write(&path, "a,b\n1,2\n").unwrap();
+    let output = super::meridian(&["import", "--url", &fixture.node.url()]).arg(path).output();
+    assert_eq!(output.unwrap().status.code(), Some(2));
+}
+
+#[test]
 fn csv_that_resembles_another_format_still_loads() {
     let fixture = Fixture::new();
     for (number, (file, flags, rows)) in [
