@@ -80,6 +80,48 @@ async fn idle(sender: &mut Session, seconds: u64) -> Option<&'static str> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pgoutput_converts_names_and_values_up_to_a_character_that_the_encoding_lacks() {
+    let node = engine(&LocalCluster::new());
+    let mut admin = session(&node);
+    for sql in [
+        "create type é as enum ('ü'); create table tä (kö text primary key, e é, n text)",
+        "create publication p for all tables",
+        "select pg_create_logical_replication_slot('s', 'pgoutput')",
+        "insert into tä values ('ß', 'ü', null)",
+        "update tä set kö = 'åå'",
+        "insert into tä values ('€')",
+    ] {
+        ok(&mut admin, sql).await;
+    }
+    for (option, expected) in [(", binary 'on'", "0A000"), ("", "22P05")] {
+        let mut stream = sender(&node, 7).await;
+        ok(&mut stream, "set client_encoding = latin1").await;
+        let options = format!("proto_version '1', publication_names 'p'{option}");
+        start(&mut stream, &format!("START_REPLICATION SLOT s LOGICAL 0/0 ({options})")).await;
+        let mut sent = Vec::new();
+        let error = loop {
+            match stream.stream_next(true).await {
+                Ok(messages) => sent.extend(messages.into_iter().filter_map(|it| match it {
+                    StreamMessage::Data { data, .. } => Some(data),
+                    StreamMessage::Keepalive { .. } => None,
+                })),
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(code_of(error.state), expected);
+        stream.stream_end().await.expect("ends");
+        if option.is_empty() {
+            assert_eq!(Vec::from_iter(sent.iter().map(|it| it[0])), b"BYRICBUCB");
+            assert_eq!(&sent[1][5..], b"public\0\xe9\0");
+            assert!(sent[2][5..].starts_with(b"public\0t\xe4\0d\0\x03\x01k\xf6\0"));
+            assert_eq!(&sent[3][5..], b"N\0\x03t\0\0\0\x01\xdft\0\0\0\x01\xfcn");
+            let update = b"K\0\x03t\0\0\0\x01\xdfnnN\0\x03t\0\0\0\x02\xe5\xe5t\0\0\0\x01\xfcn";
+            assert_eq!(&sent[6][5..], update);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_node_peeks_consumes_and_advances() {
     let cluster = LocalCluster::new();
     let (mut here, mut there) = (with_slot(&engine(&cluster)).await, session(&engine(&cluster)));

@@ -15,7 +15,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Isolation, SessionLocks};
 
-use super::holdings::{adopt_publications, check_right, position_of};
+use super::holdings::{adopt_publications, check_right, position_of, release};
 use super::sender::{Sender, StandbyStatus, StreamMessage};
 use super::syntax::{self, Command, OptionList, SnapshotAction};
 use crate::session::context::session_context;
@@ -219,10 +219,6 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<()> {
         self.forbid_transaction("START_REPLICATION")?;
-        if !self.encoding().is_native() {
-            let what = format!("replication with client_encoding {}", self.encoding().name());
-            return Err(SqlError::unsupported(what));
-        }
         let clock = &self.engine.env.clock;
         let latest = Lsn::boundary_of(clock.uncertainty_limit(clock.now()).saturating_add(BRIEFLY));
         if from > latest {
@@ -230,9 +226,15 @@ impl Session {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
         }
         let (held, slot) = self.slots.open(&session_context!(self), name).await?;
+        let (plugin, encoding) = (Plugin::named(&slot.plugin)?, self.encoding());
+        if plugin != Plugin::PgOutput && !encoding.is_native() {
+            release(held).await?;
+            let what = format!("{} with client_encoding {}", plugin.name(), encoding.name());
+            return Err(SqlError::unsupported(what));
+        }
         let (position, present) = (position_of(&slot), self.settings.present());
         let mut request = Request {
-            options: Options::parse(Plugin::named(&slot.plugin)?, options)?,
+            options: Options::parse(plugin, options)?,
             position: Position { confirmed: position.confirmed.max(from), ..position },
             until: Until::Forever,
             format: self.text_format(),
@@ -248,7 +250,7 @@ impl Session {
         let timeout = present.wal_sender_timeout;
         let position = adopt_publications(&self.engine, &held, &mut request).await?;
         let role = self.client.login.role();
-        let sender = Sender::start(&self.engine, (held, position), request, role, timeout);
+        let sender = Sender::start(&self.engine, (held, position), request, role, timeout, encoding);
         self.replication.get_or_insert_default().sender = Some(sender);
         self.show_sender();
         Ok(())

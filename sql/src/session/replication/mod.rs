@@ -14,6 +14,7 @@
 //! - SESSION-REPLICATION-3. A keepalive carries only a position below which every transaction has
 //!   been sent, because consumers confirm it.
 
+mod encoding;
 mod holdings;
 mod syntax;
 

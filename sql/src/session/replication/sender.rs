@@ -12,8 +12,10 @@ use futures::future::BoxFuture;
 use sql_monitoring::activity::SenderInfo;
 use sql_replication::{Decoder, Event, Lsn, Position, Request};
 use sql_statement::engine::{EPOCH_MS, SqlEngine};
+use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::encoding::convert;
 use super::holdings::{self, Held, check_right, limits, stored};
 
 /// The shortest interval between two writes of a slot's position, and the longest between checks.
@@ -80,6 +82,9 @@ pub(super) struct Sender {
     held: Held,
     /// `None` once the slot's history has turned out to be missing.
     decoder: Option<Decoder>,
+    encoding: Encoding,
+    /// Why a message could not be converted. It ends the stream once the earlier ones are sent.
+    failure: Option<SqlError>,
     /// What the consumer has confirmed.
     position: Position,
     /// Every transaction that commits below this has been sent (SESSION-REPLICATION-3).
@@ -113,6 +118,7 @@ impl Sender {
         request: Request,
         role: u32,
         timeout: Option<Duration>,
+        encoding: Encoding,
     ) -> Sender {
         let (now, sent) = (engine.env.clock.monotonic(), request.position.confirmed);
         let mut sender = Sender {
@@ -122,6 +128,8 @@ impl Sender {
             storing: None,
             held,
             decoder: Some(Decoder::open(engine, request)),
+            encoding,
+            failure: None,
             position: confirmed,
             sent,
             last_data: Lsn(0),
@@ -147,6 +155,9 @@ impl Sender {
     /// Waits for messages. Without `has_room` it returns none, but still stores confirmations and
     /// detects a silent consumer. Cancel-safe.
     pub(super) async fn next(&mut self, has_room: bool) -> SqlResult<Vec<StreamMessage>> {
+        if let Some(error) = &self.failure {
+            return Err(error.clone());
+        }
         loop {
             let now = self.engine.env.clock.monotonic();
             if now >= self.check_at {
@@ -223,11 +234,18 @@ impl Sender {
     fn send(&mut self, messages: Vec<sql_replication::Message>) -> Vec<StreamMessage> {
         let (time, mut out) = (self.engine.now(), Vec::with_capacity(messages.len()));
         for message in messages {
+            let lsn = message.wire_lsn().0;
+            match convert(message.data, self.encoding) {
+                Ok(data) => out.push(StreamMessage::Data { lsn, time, data }),
+                Err(error) => {
+                    self.failure = Some(error);
+                    break;
+                }
+            }
             self.last_data = message.lsn;
             if message.kind.is_last() {
                 self.sent = self.sent.max(message.lsn);
             }
-            out.push(StreamMessage::Data { lsn: message.wire_lsn().0, time, data: message.data });
         }
         self.spoke_at = self.engine.env.clock.monotonic();
         self.update_info();
