@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{ArgGroup, Args};
+use clap::{ArgGroup, Args, value_parser};
 
 use super::parse_duration;
 
@@ -19,6 +19,34 @@ pub(crate) struct Migrate {
     /// List what would be refused or would behave differently, and change nothing.
     #[arg(long, group = "action")]
     pub check: bool,
+    /// Make --check skip its trial of all rows, which takes about as long as copying them.
+    #[arg(long, requires = "check")]
+    pub skip_rows: bool,
+    /// Make the check also refuse what may fail later, such as a call of a missing function.
+    #[arg(long)]
+    pub strict: bool,
+    /// Leave out a schema. In this and other patterns, * stands for any text. Can be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    pub exclude_schema: Vec<String>,
+    /// Leave out a table, view or sequence, as NAME or SCHEMA.NAME. Can be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    pub exclude_table: Vec<String>,
+    /// Leave out an extension, and the privileges on its objects. Can be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    pub exclude_extension: Vec<String>,
+    /// Copy a table again before resuming. Can be repeated.
+    #[arg(
+        long,
+        value_name = "PATTERN",
+        conflicts_with_all = ["check", "status", "abandon", "switch_back", "finish"]
+    )]
+    pub recopy: Vec<String>,
+    /// How many sessions of the target write chunks of the copy at once.
+    #[arg(long, value_name = "NUMBER", default_value = "4", value_parser = value_parser!(u8).range(1..=64))]
+    pub jobs: u8,
+    /// The most rows that the copy commits at once.
+    #[arg(long, value_name = "NUMBER", default_value = "500000", value_parser = value_parser!(u64).range(1..))]
+    pub chunk_rows: u64,
     /// Exit once the copy is verified, instead of following changes until the cutover.
     #[arg(long, group = "action")]
     pub exit_when_ready: bool,

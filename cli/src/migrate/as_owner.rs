@@ -10,6 +10,7 @@
 use anyhow::ensure;
 
 use super::connection::Connection;
+use super::search_path;
 use super::tables::Table;
 use super::text::{list, literal, write_field};
 use crate::client::Row;
@@ -60,8 +61,13 @@ async fn ensure_bound(source: &mut Connection, object: &str, oids: &[u32]) -> an
 }
 
 /// Returns the statement that makes `sql` the body of the function that [`call`] runs.
-fn definition(sql: &str) -> String {
-    format!("CREATE FUNCTION {SCHEMA}.work() RETURNS int BEGIN ATOMIC {sql}; SELECT 1; END")
+/// The path applies only to the code that those statements call, since they are bound at once.
+fn definition(sql: &str, path: Option<&str>) -> String {
+    format!(
+        "CREATE FUNCTION {SCHEMA}.work() RETURNS int SET search_path = {} \
+         BEGIN ATOMIC {sql}; SELECT 1; END",
+        path.unwrap_or(search_path::OWN)
+    )
 }
 
 fn call(owner: &str) -> String {
@@ -90,13 +96,15 @@ async fn owner_of(source: &mut Connection, table: &Table) -> anyhow::Result<Stri
 /// Runs statements that read the table through [`VIEW`].
 pub(super) async fn run(source: &mut Connection, table: &Table, sql: &str) -> anyhow::Result<()> {
     let owner = owner_of(source, table).await?;
-    source.run(&format!("{}; {}", definition(sql), call(&owner))).await
+    source
+        .run(&format!("{}; {}", definition(sql, table.source_path.as_deref()), call(&owner)))
+        .await
 }
 
 /// Runs statements that write the table by its name. They see all its rows.
 pub(super) async fn write(source: &mut Connection, table: &Table, sql: &str) -> anyhow::Result<()> {
     let Table { oid, name, .. } = table;
-    source.run(&definition(sql)).await?;
+    source.run(&definition(sql, table.source_path.as_deref())).await?;
     let function = format!("SELECT 'pg_proc'::regclass::oid, '{SCHEMA}.work'::regproc::oid");
     ensure_bound(source, &function, &[*oid]).await?;
     let forces = format!("relrowsecurity AND relforcerowsecurity FROM pg_class WHERE oid = {oid}");
@@ -113,7 +121,7 @@ pub(super) async fn write(source: &mut Connection, table: &Table, sql: &str) -> 
 pub(super) fn utility(owner: &str, statement: &str) -> String {
     let (function, sql) = wrapped(statement);
     let end = format!("DROP SCHEMA {SCHEMA} CASCADE");
-    [creation(""), function, definition(&sql), call(owner), end].join("; ")
+    [creation(""), function, definition(&sql, None), call(owner), end].join("; ")
 }
 
 /// Passes the rows of a query to `each` as lines of COPY data, without storing them. Only its planning

@@ -9,12 +9,16 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 
 use super::connection::Connection;
+use super::search_path;
 use super::tables::{Key, Table, names};
 use super::text::{list, write_field};
 use crate::client::pgoutput::{Cell, Change, Tuple};
 
 /// Keys in one statement.
 pub(super) const KEYS_AT_ONCE: usize = 500;
+
+/// How many bytes of changes are held before they are written.
+pub(super) const BATCH_BYTES: usize = 4 << 20;
 
 /// How much COPY data is sent at once.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
@@ -96,11 +100,13 @@ impl Batch {
     }
 
     /// Applies the batch in the target's open transaction.
-    pub(super) async fn apply(
-        mut self,
-        table: &Table,
-        target: &mut Connection,
-    ) -> anyhow::Result<()> {
+    pub(super) async fn apply(self, table: &Table, target: &mut Connection) -> anyhow::Result<()> {
+        search_path::enter(target, table.path.as_deref()).await?;
+        self.write(table, target).await?;
+        search_path::leave(target, table.path.as_deref()).await
+    }
+
+    async fn write(mut self, table: &Table, target: &mut Connection) -> anyhow::Result<()> {
         if self.is_truncated {
             target.run(&clear(table)).await?;
         }
@@ -174,7 +180,7 @@ fn ensure_found(found: u64, expected: u64) -> anyhow::Result<()> {
     ensure!(
         found == expected,
         "the target has {found} of {expected} rows that the source changed, so something else has \
-         written to it. Run the command with --abandon, and start again"
+         written to it"
     );
     Ok(())
 }
@@ -207,7 +213,7 @@ fn delete_by_value<'r>(
     };
     format!(
         "DELETE FROM ONLY {0} WHERE ctid IN (SELECT id FROM (\
-         SELECT id, copies, row_number() OVER (PARTITION BY image) AS copy \
+         SELECT id, copies, pg_catalog.row_number() OVER (PARTITION BY image) AS copy \
          FROM (SELECT ctid, ROW({1})::text COLLATE \"C\" FROM ONLY {0}) AS stored (id, image) \
          JOIN (VALUES {2}) AS gone (image, copies) USING (image)) AS found WHERE copy <= copies)",
         table.name,

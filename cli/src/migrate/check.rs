@@ -1,14 +1,18 @@
 //! Lists what would be refused or would behave differently.
 //!
-//! The source is only read. The target runs the whole schema in a transaction that is rolled back,
-//! so its own binder is the rule book, and a killed check leaves neither a database nor roles behind.
+//! The target runs the whole schema, and for `--check` all rows, in a transaction that is rolled back.
+//! So the target itself is the rule book, and a killed check leaves neither a database nor roles behind.
 
 use super::connection::{Connection, Endpoint};
+use super::dump::{self, Schema, Selection};
 use super::findings::Findings;
 use super::roles::{self, Carried};
+use super::scope::{Excluded, Scope};
+use super::search_path::{self, Paths};
 use super::tables::{self, Table};
 use super::text::{list, quote};
-use super::{dump, fallback, slot};
+use super::trial::{self, Trial};
+use super::{bodies, fallback, slot, unlogged};
 use crate::args::Migrate;
 
 /// The size of a row that a node with the default `--sql-memory` can copy.
@@ -28,10 +32,15 @@ pub(super) async fn run(
         findings.refuse("The source is older than PostgreSQL 14.3.", "Upgrade it, or use pg_dump.");
         return Ok(findings);
     }
-    for [what, remedy] in source.rows(include_str!("refusals.sql")).await? {
+    let scope = Scope::of(options);
+    for pattern in scope.unmatched(source).await? {
+        findings.refuse(format!("The source has no {pattern} to exclude."), "Correct the pattern.");
+    }
+    let excluded = scope.resolve(source).await?;
+    for [what, remedy] in source.rows(&excluded.fill(include_str!("refusals.sql"))).await? {
         findings.refuse(what, remedy);
     }
-    for [what, remedy] in source.rows(include_str!("differences.sql")).await? {
+    for [what, remedy] in source.rows(&excluded.fill(include_str!("differences.sql"))).await? {
         findings.differ(what, remedy);
     }
     if let Err(error) = endpoint.connect_for_replication().await {
@@ -40,28 +49,62 @@ pub(super) async fn run(
             "Give the role the REPLICATION attribute, and admit it in pg_hba.conf.",
         );
     }
-    let tables = tables::read(source).await?;
+    let tables = tables::read(source, &scope).await?;
     check_identities(source, &tables, &mut findings).await?;
     check_row_sizes(source, &tables, &mut findings).await?;
     if options.fallback {
-        fallback::check(source, target, &tables, &mut findings).await?;
+        fallback::check(source, target, &tables, &scope, &mut findings).await?;
     }
     if !is_empty(target, &mut findings).await? {
         return Ok(findings);
     }
-    let schema = dump::read(&options.pg_dump, endpoint, None).await.unwrap_or_else(|error| {
+    let selection = Selection::without(source, &excluded).await?;
+    let schema = dump::read(&options.pg_dump, endpoint, None, &selection).await;
+    let schema = schema.map_err(|error| {
         findings.refuse(format!("{error:#}"), "Correct that. The schema has not been checked.");
-        dump::Schema::default()
     });
     target.run("BEGIN").await?;
     let is_safe = roles::carry(source, target, &mut Carried::default(), &mut findings).await?;
     // A refused namesake would lend its rights to the schema's code.
-    for statement in schema.early.iter().chain(&schema.late).chain(&schema.last).filter(|_| is_safe)
-    {
-        check_statement(target, statement, &mut findings).await?;
+    if let (Ok(schema), true) = (schema, is_safe) {
+        for statement in &schema.early {
+            check_statement(target, statement, &mut findings).await?;
+        }
+        // A migration's own copy tries the rows, and can resume once they are corrected.
+        let trial = match options.check && !options.skip_rows {
+            true => Box::pin(trial::run(source, target, &tables, &mut findings)).await?,
+            false => Trial::default(),
+        };
+        check_rest(source, target, &schema, &trial, &excluded, &mut findings).await?;
     }
     target.run("ROLLBACK").await?;
+    findings.rank_risks(options.strict);
     Ok(findings)
+}
+
+/// Runs what a migration runs after the copy, and checks the functions.
+async fn check_rest(
+    source: &mut Connection,
+    target: &mut Connection,
+    schema: &Schema,
+    trial: &Trial,
+    excluded: &Excluded,
+    findings: &mut Findings,
+) -> anyhow::Result<()> {
+    let checks = trial.checks.iter().map(|check| &check.restoration).filter(|it| !it.is_empty());
+    for statement in checks.chain(&schema.late).chain(&schema.last) {
+        check_statement(target, statement, findings).await?;
+    }
+    let path = Paths::read(source).await?.map(|paths| paths.whole("", ""));
+    search_path::enter(target, path.as_deref()).await?;
+    for view in unlogged::materialized_views(source, excluded).await? {
+        if trial.is_whole && target.has_relation(&view).await? {
+            let sql = format!("REFRESH MATERIALIZED VIEW {view}");
+            target.run("SET LOCAL row_security = on").await?;
+            check_statement(target, &sql, findings).await?;
+        }
+    }
+    Box::pin(bodies::check(source, target, &schema.early, excluded, findings)).await
 }
 
 async fn check_statement(
@@ -80,12 +123,16 @@ async fn check_statement(
     let is_missing = ["42P01", "42704", "42883", "3F000"].contains(&error.code.as_str());
     let remedy = match error.hint {
         Some(hint) => hint,
+        None if error.code.starts_with("23") => {
+            format!("Correct the source's rows. {}", error.detail.unwrap_or_default())
+        }
         None if is_missing => {
-            "If it uses an object that is refused above, start there. Otherwise rewrite or drop it \
-             in the source."
+            "If it uses an object that is refused above, start there. Otherwise exclude it, or \
+             rewrite or drop it in the source."
                 .to_owned()
         }
-        None => "Rewrite the object without that feature, or drop it in the source.".to_owned(),
+        None => "Rewrite the object without that feature, exclude it, or drop it in the source."
+            .to_owned(),
     };
     findings.refuse(format!("{summary}: {} (SQLSTATE {}).", error.message, error.code), remedy);
     Ok(())
@@ -164,7 +211,7 @@ async fn check_row_sizes(
 }
 
 async fn count_large_rows(source: &mut Connection, table: &Table) -> anyhow::Result<u64> {
-    if table.may_plan_code() {
+    if table.may_plan_code() || table.source_path != table.path {
         source.open_stream(&table.copy_to_client()).await?;
         let mut count = 0;
         while let Some(line) = source.read_stream().await? {
@@ -187,5 +234,7 @@ async fn count_large_rows(source: &mut Connection, table: &Table) -> anyhow::Res
     let size: String = table.all_columns().map(size).collect();
     let sql =
         format!("SELECT count(*) FROM ONLY {} WHERE 0::bigint{size} > {MAX_ROW_BYTES}", table.name);
-    Ok(source.value(&sql).await?.parse()?)
+    search_path::enter(source, table.source_path.as_deref()).await?;
+    let count = source.value(&sql).await?.parse()?;
+    search_path::leave(source, table.source_path.as_deref()).await.map(|()| count)
 }

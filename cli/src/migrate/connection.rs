@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
 
-use super::text::shown;
+use super::text::{literal, shown};
 use crate::client::{self, Client, Config, Event, Failure, Report, Row};
 
 /// Marks the sessions that a cutover must not end.
@@ -25,13 +25,15 @@ const SETTINGS: &str = "SET search_path = ''; SET standard_conforming_strings = 
 
 /// Settings that only some versions have. Without a sender's timeout, a slow target cannot break
 /// the stream. TCP keepalives detect a dead client instead. Constraint exclusion would evaluate
-/// a table's checks, and an owner could replace a table with a view that calls its code.
+/// a table's checks, and an owner could replace a table with a view that calls its code. A
+/// synchronized scan would start anywhere, and so give a line of COPY data no fixed row.
 const OPTIONAL_SETTINGS: &str = "SELECT pg_catalog.set_config(name, wanted, false) \
     FROM pg_catalog.pg_settings JOIN (VALUES ('idle_session_timeout', '0'), \
     ('transaction_timeout', '0'), ('lc_monetary', 'C'), ('wal_sender_timeout', '0'), \
     ('tcp_keepalives_idle', '20'), ('tcp_keepalives_interval', '5'), ('array_nulls', 'on'), \
     ('quote_all_identifiers', 'off'), ('synchronous_commit', 'local'), \
-    ('constraint_exclusion', 'partition'), ('restrict_nonsystem_relation_kind', 'view')) \
+    ('constraint_exclusion', 'partition'), ('restrict_nonsystem_relation_kind', 'view'), \
+    ('synchronize_seqscans', 'off'), ('jit', 'off')) \
     AS w (name, wanted) \
     USING (name) WHERE context = 'user' AND setting <> wanted";
 
@@ -115,7 +117,8 @@ impl Endpoint {
         let client = client.unwrap_or_else(|_| Err(anyhow!("no answer")));
         let client = client.map_err(|error| convert(self.name, error.into()))?;
         client.enable_keepalive()?;
-        let mut connection = Connection { name: self.name, client, warnings: Vec::new() };
+        let mut connection =
+            Connection { name: self.name, client, is_streaming: false, warnings: Vec::new() };
         connection.run(SETTINGS).await?;
         if connection.is_source() {
             // An owner's restricted code can leave temporary types behind. Unless the path names
@@ -141,6 +144,8 @@ fn convert(server: &'static str, failure: Failure) -> anyhow::Error {
 pub(super) struct Connection {
     pub name: &'static str,
     client: Client,
+    /// The server has not finished its answer to [`Connection::open_stream`], or that has not been read.
+    is_streaming: bool,
     /// The warnings of the last query.
     pub warnings: Vec<String>,
 }
@@ -262,6 +267,22 @@ impl Connection {
         }
     }
 
+    pub(super) async fn has_relation(&mut self, name: &str) -> anyhow::Result<bool> {
+        self.holds(&format!("pg_catalog.to_regclass({}::text) IS NOT NULL", literal(name))).await
+    }
+
+    /// Runs statements after an error, which may have interrupted a COPY in either direction.
+    pub(super) async fn undo(&mut self, sql: &str) -> anyhow::Result<()> {
+        // A server ignores the end of the data unless it is waiting for that.
+        if self.is_streaming
+            && let Err(error) = self.close_stream().await
+            && !error.is::<Rejection>()
+        {
+            return Err(error);
+        }
+        self.run(sql).await
+    }
+
     /// Runs statements that need strong locks, as one transaction. Each wait for a lock is short,
     /// because applications queue behind it.
     pub(super) async fn run_politely(&mut self, sql: &str) -> anyhow::Result<()> {
@@ -276,11 +297,14 @@ impl Connection {
     }
 
     pub(super) async fn open_stream(&mut self, sql: &str) -> anyhow::Result<()> {
+        self.is_streaming = true;
         self.client.open_stream(sql).await.map_err(|failure| convert(self.name, failure))
     }
 
     pub(super) async fn read_stream(&mut self) -> anyhow::Result<Option<Bytes>> {
-        self.client.read_stream().await.map_err(|failure| convert(self.name, failure))
+        let data = self.client.read_stream().await;
+        self.is_streaming = !matches!(data, Ok(None));
+        data.map_err(|failure| convert(self.name, failure))
     }
 
     pub(super) async fn write_stream(&mut self, data: &[u8]) -> anyhow::Result<()> {
@@ -296,6 +320,7 @@ impl Connection {
     /// Ends a COPY FROM, and returns the number of rows that it stored.
     pub(super) async fn close_stream(&mut self) -> anyhow::Result<u64> {
         let tag = self.client.close_stream().await;
+        self.is_streaming = false;
         Ok(count_in(&tag.map_err(|failure| convert(self.name, failure))?))
     }
 }

@@ -11,9 +11,10 @@ use anyhow::{Context, ensure};
 use super::follow::{Follower, Touched};
 use super::migration::Migration;
 use super::slot::{self, Snapshot};
-use super::state::{FINAL, IDENTITIES, Phase};
+use super::state::{FINAL, IDENTITIES, Phase, SET_ASIDE};
+use super::tables::Table;
 use super::text::print;
-use super::{copy, fallback, large_objects, read_only, rows, unlogged};
+use super::{copy, fallback, large_objects, mismatch, read_only, recovery, unlogged};
 
 /// Writes stop once catching up takes no longer than this.
 const CAUGHT_UP: Duration = Duration::from_millis(500);
@@ -58,7 +59,12 @@ async fn copy_unlogged(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, tables, .. } = migration;
     unlogged::copy_tables(source, target, tables, Some(state)).await?;
     large_objects::copy(source, target, Some(state)).await?;
-    unlogged::copy_sequences(source, target).await
+    let excluded = state.scope.resolve(source).await?;
+    unlogged::copy_sequences(source, target, &excluded).await
+}
+
+fn advice(table: &Table) -> String {
+    format!(". Correct the cause, and run the command with --recopy {}", table.shown())
 }
 
 /// Compares all tables at one position, and brings everything else up to date. Returns the tables
@@ -77,7 +83,7 @@ pub(super) async fn verify(migration: &mut Migration<'_>) -> anyhow::Result<Touc
     let mut skipped = Touched::new();
     for (at, table) in tables.iter().enumerate().filter(|(_, table)| table.is_logged) {
         if snapshot.open(source, table).await? {
-            let checksum = rows::verify(source, target, table, None).await?;
+            let checksum = mismatch::verify(source, target, table, None, &advice(table)).await?;
             source.run("COMMIT").await?;
             eprintln!("Verified {}: {checksum}", table.shown());
         } else {
@@ -88,8 +94,11 @@ pub(super) async fn verify(migration: &mut Migration<'_>) -> anyhow::Result<Touc
     drop(snapshot);
     copy::carry_roles(migration).await?;
     copy_unlogged(migration).await?;
-    let views = unlogged::materialized_views(&mut migration.source).await?;
-    unlogged::refresh(&mut migration.target, &views).await?;
+    let Migration { job, source, state, .. } = migration;
+    let excluded = state.scope.resolve(source).await?;
+    let views = unlogged::materialized_views(source, &excluded).await?;
+    // Only a new session has the settings that were just carried over as its defaults.
+    unlogged::refresh(&mut job.connect_to_target().await?, &views).await?;
     Ok(skipped)
 }
 
@@ -148,16 +157,18 @@ async fn while_paused(
     let Migration { source, state, .. } = migration;
     let freezes =
         state.has_fallback && fallback::writes_as_superuser(source, &state.name()).await?;
-    read_only::impose(source, &state.attempt(), freezes).await?;
+    let excluded = state.scope.resolve(source).await?;
+    read_only::impose(source, &state.attempt(), freezes, &excluded).await?;
     if freezes {
-        fallback::check_frozen(source).await?;
+        fallback::check_frozen(source, &state.scope).await?;
     }
     drain(migration, follower).await?;
     copy_unlogged(migration).await?;
     let Migration { source, target, tables, .. } = migration;
     let touched = follower.touched.replace(Touched::new()).unwrap_or_default();
     for (at, keys) in &touched {
-        rows::verify(source, target, &tables[*at], keys.as_ref()).await?;
+        let table = &tables[*at];
+        mismatch::verify(source, target, table, keys.as_ref(), &advice(table)).await?;
     }
     eprintln!("Verified the last changes. Tables that had any: {}.", touched.len());
     migration.ensure_same_schema().await?;
@@ -171,7 +182,7 @@ async fn while_paused(
         fallback::create_slot(target, &state.name()).await?;
     }
     state.begin(target).await?;
-    for statement in FINAL.read_list(target).await? {
+    for statement in [FINAL.read_list(target).await?, SET_ASIDE.read_list(target).await?].concat() {
         target.run(&statement).await?;
     }
     Ok(())
@@ -219,6 +230,7 @@ async fn release_source(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
     slot::remove(source, &state.name()).await?;
     slot::restore_identities(source, IDENTITIES.read(target).await?).await?;
+    recovery::validate_checks(target).await?;
     state.enter(target, Phase::Done).await
 }
 

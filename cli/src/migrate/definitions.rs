@@ -5,10 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::connection::Connection;
+use super::scope::Excluded;
+use super::state::State;
 use super::text::{list, shown};
 
 /// How many changed objects an error names.
 const NAMED_OBJECTS: usize = 10;
+
+/// How often a comparison starts again because the ignored objects have changed.
+const MAX_TRIES: u32 = 10;
 
 /// A hash for each object, by the OIDs of its catalog and of itself.
 pub(super) type Definitions = BTreeMap<String, String>;
@@ -33,21 +38,56 @@ impl std::error::Error for SchemaChange {}
 pub(super) async fn read(
     source: &mut Connection,
     publication: &str,
+    excluded: &Excluded,
 ) -> anyhow::Result<Definitions> {
-    let sql = include_str!("definitions.sql").replace("$PUBLICATION", publication);
+    let sql = excluded.fill(include_str!("definitions.sql")).replace("$PUBLICATION", publication);
     Ok(source.rows(&sql).await?.into_iter().map(|[object, hash]| (object, hash)).collect())
 }
 
-/// Fails with [`SchemaChange`] unless the source has the expected definitions.
+pub(super) fn has_relation(definitions: &Definitions, oid: u32) -> bool {
+    // The first number is the OID of `pg_class`.
+    definitions.contains_key(&format!("1259/{oid}"))
+}
+
+/// Returns what a comparison ignores, and the new partitions among that.
+async fn ignored(
+    source: &mut Connection,
+    state: &State,
+    expected: &Definitions,
+) -> anyhow::Result<(Excluded, BTreeSet<u32>)> {
+    let sql = "SELECT oid FROM pg_class \
+        WHERE relispartition AND relkind IN ('r', 'p') AND relpersistence <> 't'";
+    let partitions = source.column(sql).await?;
+    let (mut excluded, mut new) = (state.scope.resolve(source).await?, BTreeSet::new());
+    for oid in partitions {
+        let oid = oid.parse()?;
+        if !has_relation(expected, oid) && excluded.relations.insert(oid) {
+            new.insert(oid);
+        }
+    }
+    Ok((excluded, new))
+}
+
+/// Returns the OIDs of the source's new partitions. Fails with [`SchemaChange`] unless it otherwise
+/// has the expected definitions.
 pub(super) async fn compare(
     source: &mut Connection,
-    publication: &str,
+    state: &State,
     expected: &Definitions,
-) -> anyhow::Result<()> {
-    let found = read(source, publication).await?;
-    if found == *expected {
-        return Ok(());
-    }
+) -> anyhow::Result<BTreeSet<u32>> {
+    let (mut before, mut tries) = (ignored(source, state, expected).await?, 1);
+    let found = loop {
+        let found = read(source, &state.name(), &before.0).await?;
+        if found == *expected {
+            return Ok(before.1);
+        }
+        // The difference may be a partition or an excluded table that has only just been created.
+        let after = ignored(source, state, expected).await?;
+        if after == before || tries == MAX_TRIES {
+            break found;
+        }
+        (before, tries) = (after, tries + 1);
+    };
     let objects = found.keys().chain(expected.keys());
     let changed: BTreeSet<_> = objects.filter(|it| found.get(*it) != expected.get(*it)).collect();
     let mut changes = Vec::new();

@@ -1,8 +1,9 @@
 -- A hash of each definition in the source. It leaves out what VACUUM, ANALYZE, TRUNCATE and REINDEX change.
 WITH spaces AS (
     SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', 'meridian_read_only')
+        AND oid <> ALL ($SCHEMAS)
 ), relations AS (
-    SELECT * FROM pg_class WHERE relnamespace IN (SELECT oid FROM spaces) AND relkind NOT IN ('i', 'I')
+    SELECT * FROM pg_class WHERE relnamespace IN (SELECT oid FROM spaces) AND relkind NOT IN ('i', 'I') AND oid <> ALL ($RELATIONS)
 ), parts (class, object, definition) AS (
     SELECT tableoid, oid, x::text FROM pg_namespace x WHERE oid IN (SELECT oid FROM spaces)
     UNION ALL SELECT 'pg_class'::regclass, oid, (relname, relnamespace, relowner, relkind, relpersistence, relacl, relrowsecurity,
@@ -21,8 +22,10 @@ WITH spaces AS (
     UNION ALL SELECT 'pg_class'::regclass, tgrelid, (tgname, tgfoid, tgtype, tgenabled, tgattr, tgargs, tgqual, tginitdeferred)::text
         FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
         WHERE tgrelid IN (SELECT oid FROM relations) AND pronamespace IN (SELECT oid FROM spaces UNION ALL SELECT 11)
+        AND tgconstrrelid <> ALL ($RELATIONS)
     UNION ALL SELECT tableoid, oid, (conname, contype, condeferrable, condeferred, convalidated, conkey, confrelid, confkey,
         confupdtype, confdeltype, conbin)::text FROM pg_constraint WHERE connamespace IN (SELECT oid FROM spaces)
+        AND conrelid <> ALL ($RELATIONS) AND (conparentid = 0 OR confrelid <> ALL ($RELATIONS))
     UNION ALL SELECT tableoid, oid, x::text FROM pg_type x
         WHERE typnamespace IN (SELECT oid FROM spaces) AND typrelid = 0 AND typelem = 0
     UNION ALL SELECT 'pg_type'::regclass, enumtypid, x::text FROM pg_enum x
@@ -33,13 +36,16 @@ WITH spaces AS (
     UNION ALL SELECT tableoid, oid, x::text FROM pg_collation x WHERE collnamespace IN (SELECT oid FROM spaces)
     UNION ALL SELECT tableoid, oid, x::text FROM pg_ts_dict x WHERE oid >= 16384
     UNION ALL SELECT 'pg_ts_config'::regclass, mapcfg, x::text FROM pg_ts_config_map x WHERE mapcfg >= 16384
-    UNION ALL SELECT tableoid, oid, x::text FROM pg_extension x
+    UNION ALL SELECT tableoid, oid, x::text FROM pg_extension x WHERE oid <> ALL ($EXTENSIONS)
     UNION ALL SELECT tableoid, oid, x::text FROM pg_event_trigger x WHERE evtname <> 'meridian_read_only'
     UNION ALL SELECT tableoid, oid, x::text FROM pg_default_acl x
     -- A table that leaves the publication for a moment loses changes.
     UNION ALL SELECT tableoid, oid, (x, x.xmin)::text FROM pg_publication x WHERE pubname = '$PUBLICATION'
     UNION ALL SELECT 'pg_publication'::regclass, prpubid, x::text FROM pg_publication_rel x
-        WHERE prpubid IN (SELECT oid FROM pg_publication WHERE pubname = '$PUBLICATION')
+        WHERE prpubid IN (SELECT oid FROM pg_publication WHERE pubname = '$PUBLICATION') AND prrelid <> ALL ($RELATIONS)
 )
 SELECT class || '/' || object, encode(sha256(convert_to(string_agg(definition, ',' ORDER BY definition COLLATE "C"), 'UTF8')), 'hex')
-FROM (SELECT class::oid, object, definition FROM parts) AS parts GROUP BY class, object
+FROM (SELECT class::oid, object, definition FROM parts) AS parts
+WHERE (class, object) NOT IN (SELECT classid, objid FROM pg_depend
+    WHERE refclassid = 'pg_extension'::regclass AND refobjid = ANY ($EXTENSIONS) AND deptype = 'e')
+GROUP BY class, object

@@ -4,13 +4,15 @@ WITH this AS (
 ), relations AS (
     SELECT c.*, c.oid::regclass::text AS name FROM pg_class c
     WHERE oid >= 16384 AND relpersistence <> 't' AND relnamespace <> 'information_schema'::regnamespace
+        AND oid <> ALL ($RELATIONS)
 ), columns AS (
     SELECT format('%s.%I', name, attname) AS name, coalesce(element.typname, t.typname) AS type
     FROM relations r JOIN pg_attribute ON attrelid = r.oid JOIN pg_type t ON t.oid = atttypid
     LEFT JOIN pg_type element ON element.oid IN (t.typelem, t.typbasetype)
     WHERE relkind = 'r' AND attnum > 0 AND NOT attisdropped
 ), code AS (
-    SELECT 'Function ' || oid::regprocedure AS name, prosrc AS text FROM pg_proc WHERE oid >= 16384
+    SELECT 'Function ' || oid::regprocedure AS name, prosrc AS text FROM pg_proc
+    WHERE oid >= 16384 AND pronamespace <> ALL ($SCHEMAS)
     UNION ALL SELECT 'View ' || name, pg_get_viewdef(oid) FROM relations WHERE relkind IN ('v', 'm')
 ), locale AS (
     SELECT coalesce(fields ->> 'daticulocale', fields ->> 'datlocale', datcollate::text) AS name FROM this
@@ -58,6 +60,14 @@ UNION ALL
 SELECT format('%s holds money, which Meridian shows in dollars and cents whatever lc_monetary is.', name),
     'If the source uses another currency format, change the column to numeric first.'
 FROM columns WHERE type = 'money'
+UNION ALL
+SELECT 'The cutover makes the whole source database read-only by default, including the excluded tables.',
+    'Move those that must stay writable to another database.'
+WHERE EXISTS (SELECT FROM pg_class WHERE relkind = 'r' AND oid = ANY ($RELATIONS))
+UNION ALL
+SELECT format('The foreign key %I of %s is left out, because %s is excluded.', conname, r.name, confrelid::regclass),
+    'Make sure that applications do not rely on it.'
+FROM pg_constraint JOIN relations r ON r.oid = conrelid WHERE conparentid = 0 AND confrelid = ANY ($RELATIONS)
 UNION ALL
 SELECT format('Publication %I is not carried over.', pubname), 'Create it on Meridian, and point its consumers there after the cutover.'
 FROM pg_publication WHERE pubname !~ '^meridian_migrate_'

@@ -1,11 +1,13 @@
 //! Gets the source's schema from `pg_dump`, and decides when each statement runs.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 
-use super::connection::{APPLICATION, Endpoint};
+use super::connection::{APPLICATION, Connection, Endpoint};
+use super::scope::{Excluded, oids};
 use super::text::shown;
 use crate::shell::split::{Token, code_tokens, token};
 
@@ -20,15 +22,74 @@ pub(super) struct Schema {
     pub last: Vec<String>,
 }
 
+/// Which objects a dump has.
+pub(super) struct Selection {
+    flags: Vec<String>,
+    /// The name and the table of each foreign key that references an excluded table.
+    loose_keys: Vec<[String; 2]>,
+}
+
+impl Selection {
+    pub(super) async fn without(
+        source: &mut Connection,
+        excluded: &Excluded,
+    ) -> anyhow::Result<Self> {
+        // Before version 17, pg_dump can only be told which extensions to keep.
+        let sql = "SELECT format('--exclude-schema=%I', nspname) FROM pg_namespace WHERE oid = ANY ($SCHEMAS) \
+            UNION ALL SELECT format('--exclude-table=%s.%I', relnamespace::regnamespace, relname) \
+            FROM pg_class WHERE oid = ANY ($RELATIONS) AND relnamespace <> ALL ($SCHEMAS) \
+            UNION ALL SELECT format('--extension=%I', extname) FROM pg_extension \
+            WHERE cardinality($EXTENSIONS) > 0 AND (oid <> ALL ($EXTENSIONS) OR extname = 'plpgsql')";
+        Selection::new(source, sql, excluded).await
+    }
+
+    pub(super) async fn only(
+        source: &mut Connection,
+        tables: &BTreeSet<u32>,
+        excluded: &Excluded,
+    ) -> anyhow::Result<Self> {
+        let sql = format!(
+            "SELECT format('--table=%s.%I', relnamespace::regnamespace, relname) \
+             FROM pg_class WHERE oid = ANY ({})",
+            oids(tables)
+        );
+        Selection::new(source, &sql, excluded).await
+    }
+
+    async fn new(
+        source: &mut Connection,
+        flags: &str,
+        excluded: &Excluded,
+    ) -> anyhow::Result<Self> {
+        let keys = "SELECT quote_ident(conname), conrelid::regclass FROM pg_constraint \
+            WHERE confrelid = ANY ($RELATIONS)";
+        let flags = source.column(&excluded.fill(flags)).await?;
+        Ok(Selection { flags, loose_keys: source.rows(&excluded.fill(keys)).await? })
+    }
+
+    fn keeps(&self, statement: &str) -> bool {
+        self.loose_keys.iter().all(|[name, table]| {
+            !statement.contains(&format!(" {table}\n    ADD CONSTRAINT {name} FOREIGN KEY "))
+                && !is_comment_on(statement, &format!("{name} ON {table}"))
+        })
+    }
+}
+
+/// True if a statement comments on a constraint, whose name includes its table or domain.
+pub(super) fn is_comment_on(statement: &str, name: &str) -> bool {
+    statement.starts_with(&format!("COMMENT ON CONSTRAINT {name} IS "))
+}
+
 pub(super) async fn read(
     program: &Path,
     source: &Endpoint,
     snapshot: Option<&str>,
+    selection: &Selection,
 ) -> anyhow::Result<Schema> {
     let mut command = Command::new(program);
     command.args(["--schema-only", "--no-password", "--encoding=UTF8", "--no-tablespaces"]);
     command.args(["--no-publications", "--no-subscriptions", "--lock-wait-timeout=60s"]);
-    command.args(snapshot.map(|name| format!("--snapshot={name}")));
+    command.args(snapshot.map(|name| format!("--snapshot={name}"))).args(&selection.flags);
     for name in ["PGSERVICE", "PGHOSTADDR", "MERIDIAN_FROM", "MERIDIAN_TO"] {
         command.env_remove(name);
     }
@@ -40,7 +101,21 @@ pub(super) async fn read(
     let output = output.with_context(|| format!("cannot run {}: {advice}", program.display()))?;
     let errors = shown(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " "));
     ensure!(output.status.success(), "pg_dump failed ({advice}): {errors}");
-    arrange(str::from_utf8(&output.stdout)?)
+    let mut schema = arrange(str::from_utf8(&output.stdout)?)?;
+    schema.late.retain(|statement| selection.keeps(statement));
+    Ok(schema)
+}
+
+/// Orders the statements of partitions whose parent already has its indexes. Attaching a table then
+/// attaches its indexes too, and would create those that it does not have yet.
+pub(super) fn attach_last(statements: &[String]) -> Vec<&String> {
+    let attaches = |statement: &&String| {
+        let words = Vec::from_iter(code_tokens(statement).map(|(_, _, word)| word));
+        words.windows(2).any(|pair| pair == ["ATTACH", "PARTITION"])
+    };
+    let (last, mut first): (Vec<_>, Vec<_>) = statements.iter().partition(attaches);
+    first.extend(last.into_iter().filter(|statement| !statement.starts_with("ALTER INDEX")));
+    first
 }
 
 fn arrange(dump: &str) -> anyhow::Result<Schema> {

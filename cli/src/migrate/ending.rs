@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, bail, ensure};
 
-use super::connection::Connection;
 use super::migration::Migration;
 use super::roles::{self, Carried};
+use super::scope::Excluded;
 use super::state::{IDENTITIES, Phase, ROLES, SCHEMA, UNDO};
+use super::tables::{self, Table};
 use super::text::{print, quote, shown};
-use super::{fallback, large_objects, read_only, rows, slot, tables, unlogged};
+use super::{fallback, large_objects, mismatch, read_only, rows, slot, unlogged};
 
 /// Restores the source, and empties the target.
 pub(super) async fn abandon(migration: &mut Migration<'_>) -> anyhow::Result<()> {
@@ -84,10 +85,13 @@ pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
     if migration.state.phase == Phase::Done {
         // An earlier attempt may have been killed halfway through stopping the writes.
         read_only::lift(&mut migration.target, &migration.state.name()).await?;
-        ensure_same_columns(&mut migration.source, &mut migration.target).await?;
+        ensure_same_columns(migration).await?;
+        // A stuck subscription shows only after a while, for which applications need not wait.
+        let Migration { source, target, state, .. } = migration;
+        let follows = state.has_fallback && fallback::drain(source, target, &state.name()).await?;
         eprintln!("Stopping Meridian's writes.");
         job.pause.replace(Some(migration.state.attempt()));
-        Box::pin(copy_back(migration)).await?;
+        Box::pin(copy_back(migration, follows)).await?;
         job.pause.replace(None);
         migration.state.enter(&mut migration.target, Phase::Reopen).await?;
     }
@@ -107,39 +111,76 @@ pub(super) async fn switch_back(migration: &mut Migration<'_>) -> anyhow::Result
     Ok(())
 }
 
-async fn copy_back(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+async fn copy_back(migration: &mut Migration<'_>, follows: bool) -> anyhow::Result<()> {
+    let (attempt, nothing) = (migration.state.attempt(), Excluded::default());
+    read_only::impose(&mut migration.target, &attempt, false, &nothing).await?;
+    ensure_same_columns(migration).await?;
     let Migration { source, target, state, .. } = migration;
-    read_only::impose(target, &state.attempt(), false).await?;
-    ensure_same_columns(source, target).await?;
-    if state.has_fallback {
-        fallback::drain(target, &state.name()).await?;
+    let tables = tables::read(source, &state.scope).await?;
+    if state.has_fallback && !(follows && fallback::drain(source, target, &state.name()).await?) {
+        Box::pin(replace_subscription(migration, &tables)).await?;
     }
-    let tables = tables::read(source).await?;
+    let Migration { source, target, state, .. } = migration;
     for table in tables.iter().filter(|table| table.is_logged) {
-        let outcome = rows::verify(source, target, table, None).await;
+        let outcome = mismatch::verify(source, target, table, None, "").await;
         let checksum = outcome.context("switching back would lose writes")?;
         eprintln!("Verified {}: {checksum}", table.shown());
     }
     unlogged::copy_tables(target, source, &tables, None).await?;
     large_objects::copy(target, source, None).await?;
-    unlogged::copy_sequences(target, source).await?;
-    let views = unlogged::materialized_views(source).await?;
+    unlogged::copy_sequences(target, source, &nothing).await?;
+    let excluded = state.scope.resolve(source).await?;
+    let views = unlogged::materialized_views(source, &excluded).await?;
     unlogged::refresh(source, &views).await
 }
 
-/// Fails if a table or a column exists on one side only, since its values could not go back.
-async fn ensure_same_columns(
-    source: &mut Connection,
-    target: &mut Connection,
+/// Copies back the tables that a stuck subscription has left behind. The same transaction ends the
+/// subscription, which would otherwise apply its backlog to the newer rows.
+async fn replace_subscription(
+    migration: &mut Migration<'_>,
+    tables: &[Table],
 ) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
+    let name = state.name();
+    ensure!(
+        read_only::marker(source).await?.is_some_and(|marker| marker.starts_with(&name)),
+        "the source's subscription {name} is not applying changes, and the source has been reopened. \
+         Copying Meridian's tables back could overwrite its own writes"
+    );
+    eprintln!("The source does not follow Meridian. Copying back the tables that differ.");
+    fallback::disable(source, &name).await?;
+    let work = async {
+        source.run("BEGIN; SET LOCAL session_replication_role = replica").await?;
+        for table in tables.iter().filter(|table| table.is_logged) {
+            let (expected, found) = rows::checksums(target, source, table, None).await?;
+            if expected != found {
+                rows::copy_back(target, source, table).await?;
+                eprintln!("Copied back {}: {expected}", table.shown());
+            }
+        }
+        source.run(&format!("{}; COMMIT", fallback::detachment(&name))).await
+    };
+    let outcome = Box::pin(work).await;
+    if outcome.is_err() && source.undo("ROLLBACK").await.is_ok() {
+        // PostgreSQL refuses this if a copy has ever committed.
+        let _ = fallback::enable(source, &name).await;
+    }
+    outcome.context("cannot switch back until the source accepts Meridian's rows")
+}
+
+/// Fails if a table or a column exists on one side only, since its values could not go back.
+async fn ensure_same_columns(migration: &mut Migration<'_>) -> anyhow::Result<()> {
+    let Migration { source, target, state, .. } = migration;
     let sql = format!(
         "SELECT nspname, relname, attname FROM pg_attribute \
          JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace \
          WHERE relkind = 'r' AND relpersistence <> 't' AND attnum > 0 AND NOT attisdropped \
+         AND c.oid <> ALL ($RELATIONS) \
          AND nspname NOT IN ('pg_catalog', 'information_schema', '{SCHEMA}')"
     );
-    let old = BTreeSet::from_iter(source.rows::<3>(&sql).await?);
-    let new = BTreeSet::from_iter(target.rows::<3>(&sql).await?);
+    let excluded = state.scope.resolve(source).await?;
+    let old = BTreeSet::from_iter(source.rows::<3>(&excluded.fill(&sql)).await?);
+    let new = BTreeSet::from_iter(target.rows::<3>(&Excluded::default().fill(&sql)).await?);
     if let Some(column) = old.symmetric_difference(&new).next() {
         let server = if old.contains(column) { source.name } else { target.name };
         let column = shown(&column.join("."));

@@ -6,12 +6,13 @@ use anyhow::{Context, anyhow, ensure};
 
 use super::connection::{Connection, sqlstate};
 use super::findings::Findings;
+use super::scope::{self, Scope};
 use super::tables::{self, Table, names};
 use super::text::{literal, quote};
-use super::{read_only, slot};
+use super::{bodies, read_only, slot};
 use crate::client::Config;
 
-/// How long the subscription may stand still before switching back fails.
+/// How long the subscription may stand still before it counts as stuck.
 const STALL: Duration = Duration::from_secs(30);
 
 /// Ends each remedy.
@@ -22,6 +23,7 @@ pub(super) async fn check(
     source: &mut Connection,
     target: &mut Connection,
     tables: &[Table],
+    scope: &Scope,
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
     target.run("BEGIN").await?;
@@ -33,7 +35,42 @@ pub(super) async fn check(
             format!("Upgrade Meridian and finalize the upgrade, {WITHOUT}."),
         );
     }
+    // A subscriber asks for its own encoding.
+    let encoding = source.value("SHOW server_encoding").await?;
+    if target
+        .attempt(&format!("SET LOCAL client_encoding = {}", literal(&encoding)))
+        .await?
+        .is_some()
+    {
+        findings.refuse(
+            format!("Meridian cannot send its changes in the source's encoding, {encoding}."),
+            "Migrate without --fallback.",
+        );
+    }
     target.run("ROLLBACK").await?;
+    let lacking = match encoding.as_str() {
+        "UTF8" | "SQL_ASCII" => String::new(),
+        _ => format!(", or a character outside {encoding}"),
+    };
+    findings.differ(
+        format!(
+            "The source stops following Meridian at a row that it rejects, such as one with a \
+             B-tree entry above 2.7 kB{lacking}."
+        ),
+        "Watch --status. Once such rows are corrected, --switch-back copies their tables back.",
+    );
+    let excluded = scope.resolve(source).await?;
+    for (function, name) in Box::pin(bodies::needing_a_path(source, tables, &excluded)).await? {
+        findings.refuse(
+            format!(
+                "The source could not apply Meridian's changes: a subscription has no search path, \
+                 and {function} uses {name} without its schema."
+            ),
+            format!(
+                "Qualify its names or run ALTER FUNCTION {function} SET search_path, {WITHOUT}."
+            ),
+        );
+    }
     let is_able = "current_setting('is_superuser') = 'on' \
         AND current_setting('max_logical_replication_workers') <> '0'";
     if !source.holds(is_able).await? {
@@ -77,8 +114,12 @@ async fn check_code(
     as_superuser: bool,
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
-    let sql = "SELECT quote_ident(tgname), tgrelid::regclass FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
-    for [trigger, table] in source.rows(sql).await? {
+    let sql = format!(
+        "SELECT quote_ident(tgname), tgrelid::regclass FROM pg_trigger \
+         WHERE tgenabled IN ('A', 'R') AND tgrelid = ANY ({})",
+        scope::oids(tables.iter().map(|table| &table.oid))
+    );
+    for [trigger, table] in source.rows(&sql).await? {
         findings.refuse(
             format!("Trigger {trigger} on {table} would fire again for changes from Meridian."),
             format!("Run ALTER TABLE {table} ENABLE TRIGGER {trigger}, {WITHOUT}."),
@@ -107,7 +148,7 @@ pub(super) async fn writes_as_superuser(
 }
 
 /// Repeats the check for code once the schema is frozen, so that it holds until the fallback ends.
-pub(super) async fn check_frozen(source: &mut Connection) -> anyhow::Result<()> {
+pub(super) async fn check_frozen(source: &mut Connection, scope: &Scope) -> anyhow::Result<()> {
     let mut findings = Findings::default();
     let sql =
         "SELECT quote_literal(gid) FROM pg_prepared_xacts WHERE database = current_database()";
@@ -117,7 +158,7 @@ pub(super) async fn check_frozen(source: &mut Connection) -> anyhow::Result<()> 
             "Run COMMIT PREPARED or ROLLBACK PREPARED, and repeat the command.",
         );
     }
-    let tables = tables::read(source).await?;
+    let tables = tables::read(source, scope).await?;
     check_code(source, &tables, true, &mut findings).await?;
     ensure!(!findings.has_refusals(), "--fallback is not possible:\n{}", findings.report());
     Ok(())
@@ -152,9 +193,40 @@ fn parameter(name: &str, value: &str) -> String {
     format!("{name}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"))
 }
 
-/// Creates the publication and a disabled subscription, which proves that the source can connect.
-/// The source has to store a password, so the subscription gets a role that can do nothing else.
+/// Proves that the source can follow Meridian, and leaves a disabled subscription without a slot.
 pub(super) async fn prepare(
+    source: &mut Connection,
+    target: &mut Connection,
+    name: &str,
+    tables: &[Table],
+    address: &str,
+) -> anyhow::Result<()> {
+    eprintln!("Trying the stream from Meridian to the source.");
+    // Without tables, a subscription that a kill leaves running cannot echo the source's own changes.
+    subscribe(source, target, name, &[], address).await?;
+    create_slot(target, name).await?;
+    enable(source, name).await?;
+    let is_following = drain(source, target, name).await?;
+    if !is_following {
+        remove(source, target, name).await?;
+    }
+    ensure!(
+        is_following,
+        "the source's subscription cannot follow Meridian: the source's log says why"
+    );
+    subscribe(source, target, name, tables, address).await?;
+    // Before version 16, the source starts no other worker for this long after the trial's.
+    if slot::version(source).await? < 160_000 {
+        let sql = "SELECT setting FROM pg_settings WHERE name = 'wal_retrieve_retry_interval'";
+        let interval = Duration::from_millis(source.value(sql).await?.parse()?);
+        tokio::time::sleep(interval.min(STALL)).await;
+    }
+    Ok(())
+}
+
+/// Creates the publication and a disabled subscription, in place of any earlier ones. The source has
+/// to store a password, so the subscription gets a role that can do nothing else.
+async fn subscribe(
     source: &mut Connection,
     target: &mut Connection,
     name: &str,
@@ -203,26 +275,58 @@ pub(super) async fn enable(source: &mut Connection, name: &str) -> anyhow::Resul
     source.run(&format!("ALTER SUBSCRIPTION {name} ENABLE")).await
 }
 
-/// Waits until the source has stored all that Meridian has committed.
-pub(super) async fn drain(target: &mut Connection, name: &str) -> anyhow::Result<()> {
+/// Stops the subscription, and waits until its worker can commit nothing more.
+pub(super) async fn disable(source: &mut Connection, name: &str) -> anyhow::Result<()> {
+    source.run(&format!("ALTER SUBSCRIPTION {name} DISABLE")).await?;
+    let sql = format!(
+        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_subscription \
+         WHERE subname = '{name}' AND pid IS NOT NULL"
+    );
+    source.run(&sql).await?;
+    ensure!(source.count(&sql).await? == 0, "the worker of the subscription {name} does not end");
+    Ok(())
+}
+
+/// Returns a statement after which the disabled subscription can never run again.
+pub(super) fn detachment(name: &str) -> String {
+    format!("ALTER SUBSCRIPTION {name} SET (slot_name = NONE)")
+}
+
+/// Waits until the source has stored all that Meridian has committed. Returns false if the
+/// subscription is disabled, fails or stands still.
+pub(super) async fn drain(
+    source: &mut Connection,
+    target: &mut Connection,
+    name: &str,
+) -> anyhow::Result<bool> {
+    let is_enabled = format!("subenabled FROM pg_subscription WHERE subname = '{name}'");
+    if source.column(&format!("SELECT {is_enabled}")).await? != ["t"] {
+        return Ok(false);
+    }
+    let errors = match slot::version(source).await? >= 150_000 {
+        true => format!(
+            "SELECT apply_error_count FROM pg_stat_subscription_stats WHERE subname = '{name}'"
+        ),
+        false => "SELECT 0".to_owned(),
+    };
     let end = literal(&target.value("SELECT pg_current_wal_lsn()").await?);
     let sql = format!(
-        "SELECT confirmed_flush_lsn >= {end}, confirmed_flush_lsn FROM pg_replication_slots \
+        "SELECT confirmed_flush_lsn >= {end} AND active, confirmed_flush_lsn FROM pg_replication_slots \
          WHERE slot_name = '{name}'"
     );
-    let (mut last, mut moved) = (String::new(), Instant::now());
+    let (mut last, mut moved, mut earlier) = (String::new(), Instant::now(), 0);
     loop {
-        let row = target.rows(&sql).await?.pop();
-        let [is_done, position] = row.with_context(|| format!("Meridian has no slot {name}"))?;
+        let Some([is_done, position]) = target.rows(&sql).await?.pop() else { return Ok(false) };
+        let count: u64 = source.value(&errors).await?.parse()?;
         if is_done == "t" {
-            return Ok(());
+            return Ok(true);
         } else if position != last {
-            (last, moved) = (position, Instant::now());
+            (last, moved, earlier) = (position, Instant::now(), count);
         }
-        ensure!(
-            moved.elapsed() < STALL,
-            "the source's subscription {name} is not applying changes: the source's log says why"
-        );
+        // One error may be a lost connection.
+        if moved.elapsed() >= STALL || count >= earlier + 2 {
+            return Ok(false);
+        }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -238,7 +342,7 @@ pub(super) async fn remove(
         .await?
     {
         source.run(&format!("ALTER SUBSCRIPTION {name} DISABLE")).await?;
-        source.run(&format!("ALTER SUBSCRIPTION {name} SET (slot_name = NONE)")).await?;
+        source.run(&detachment(name)).await?;
         source.run(&format!("DROP SUBSCRIPTION {name}")).await?;
     }
     if read_only::marker(source).await?.is_some_and(|marker| marker.starts_with(name)) {

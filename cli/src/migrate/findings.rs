@@ -8,6 +8,8 @@ pub(super) struct Findings {
     refusals: Vec<[String; 2]>,
     /// What raises no error, but may surprise.
     differences: Vec<[String; 2]>,
+    /// What fails only if certain code runs. These are the last differences, unless the check is strict.
+    risks: Vec<[String; 2]>,
 }
 
 impl Findings {
@@ -17,6 +19,15 @@ impl Findings {
 
     pub(super) fn differ(&mut self, what: impl Into<String>, remedy: impl Into<String>) {
         self.differences.push([what.into(), remedy.into()]);
+    }
+
+    pub(super) fn risk(&mut self, what: impl Into<String>, remedy: impl Into<String>) {
+        self.risks.push([what.into(), remedy.into()]);
+    }
+
+    /// Makes the risks refusals or differences.
+    pub(super) fn rank_risks(&mut self, is_strict: bool) {
+        if is_strict { &mut self.refusals } else { &mut self.differences }.append(&mut self.risks);
     }
 
     pub(super) fn has_refusals(&self) -> bool {

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 
-use super::batch::Batch;
+use super::batch::{BATCH_BYTES, Batch};
 use super::connection::{Connection, Interruption};
 use super::definitions::SchemaChange;
 use super::migration::Migration;
+use super::refused::Refused;
 use super::slot;
 use super::state::COPIES;
 use super::tables::{Key, Table};
@@ -22,8 +23,6 @@ use crate::client::pgoutput::{self, Cell, Change, Lsn, Message, Relation, Tuple}
 /// otherwise spend all its time on the fixed cost of each.
 const MIN_BATCH_TIME: Duration = Duration::from_millis(250);
 const MAX_BATCH_TIME: Duration = Duration::from_secs(5);
-/// How many bytes of changes are held before they are written.
-const BATCH_BYTES: usize = 4 << 20;
 /// What an unchanged value counts, since it has to be fetched.
 const UNCHANGED_BYTES: usize = 64 << 10;
 /// After this much silence, a follower with a goal asks the source for its position.
@@ -82,6 +81,9 @@ impl Follower {
         slot::release(&mut migration.source, &name).await?;
         slot::ensure_intact(&mut migration.source, &name, position).await?;
         let copies = copies(&mut migration.target).await?;
+        // Skipping what all copies have also gets past a change that the source cannot send.
+        let oldest = copies.values().map(|(position, _)| *position).min();
+        let position = position.max(oldest.unwrap_or_default());
         let mut stream = migration.job.source.connect_for_replication().await?;
         let options = format!("proto_version '1', publication_names '{name}'");
         let sql = format!("START_REPLICATION SLOT {name} LOGICAL {position} ({options})");
@@ -220,10 +222,10 @@ impl Follower {
         Ok(())
     }
 
-    /// Returns the table's layout, or `None` if its copy already has the arriving transaction.
+    /// Returns the table's layout, or `None` if its copy has the arriving transaction, or will have it.
     fn layout_if_new(&self, oid: u32) -> anyhow::Result<Option<&Layout>> {
         let commit = self.transaction.context("the source sent a change outside a transaction")?;
-        if self.copied_at.get(&oid).is_some_and(|copied_at| commit < *copied_at) {
+        if self.copied_at.get(&oid).is_none_or(|copied_at| commit < *copied_at) {
             return Ok(None);
         }
         match self.layouts.get(&oid).context("the source sent a change of an unknown table")? {
@@ -243,7 +245,7 @@ impl Follower {
             let table = &migration.tables[at];
             self.touched.iter_mut().for_each(|touched| touch(touched, at, table, &batch));
             let outcome = batch.apply(table, &mut migration.target).await;
-            outcome.with_context(|| format!("cannot apply changes to {}", table.shown()))?;
+            outcome.with_context(|| Refused::in_stream(table))?;
         }
         Ok(())
     }

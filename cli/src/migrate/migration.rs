@@ -1,6 +1,7 @@
 //! One attempt at a migration: its connections, its lock and its state.
 
 use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -32,6 +33,12 @@ pub(super) struct Job<'a> {
     pub failures: Cell<u32>,
     pub cutovers: Cell<u32>,
     pub is_verified: Cell<bool>,
+    /// `--recopy` has yet to be recorded.
+    pub is_recopy_due: Cell<bool>,
+    /// The error of the last attempt, if the target has rejected rows.
+    pub refusal: RefCell<Option<anyhow::Error>>,
+    /// How often that has happened to each table, by its OID.
+    pub recopies: RefCell<BTreeMap<u32, u32>>,
     /// The attempt that has stopped the source's writes, while it is certain that Meridian has not
     /// taken over.
     pub pause: RefCell<Option<String>>,
@@ -107,18 +114,28 @@ pub(super) struct Migration<'a> {
     pub tables: Vec<Table>,
     /// The source's definitions when its schema was dumped.
     pub definitions: Definitions,
+    /// The OIDs of the partitions that those definitions and `tables` lack.
+    pub new_partitions: BTreeSet<u32>,
 }
 
 impl Migration<'_> {
     /// Reads the source's tables, unless its schema has changed.
     pub(super) async fn read_tables(&mut self) -> anyhow::Result<()> {
         self.definitions = DEFINITIONS.read(&mut self.target).await?;
-        self.tables = tables::read(&mut self.source).await?;
-        self.ensure_same_schema().await
+        self.tables = tables::read(&mut self.source, &self.state.scope).await?;
+        self.tables.retain(|table| definitions::has_relation(&self.definitions, table.oid));
+        self.new_partitions =
+            definitions::compare(&mut self.source, &self.state, &self.definitions).await?;
+        Ok(())
     }
 
+    /// Ends the attempt if the source has gained partitions, which the next one adds.
     pub(super) async fn ensure_same_schema(&mut self) -> anyhow::Result<()> {
-        definitions::compare(&mut self.source, &self.state.name(), &self.definitions).await
+        let new = definitions::compare(&mut self.source, &self.state, &self.definitions).await?;
+        if !new.is_subset(&self.new_partitions) {
+            bail!(Interruption("the source has a new partition".to_owned()));
+        }
+        Ok(())
     }
 
     pub(super) fn note_progress(&self) {

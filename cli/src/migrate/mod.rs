@@ -6,6 +6,7 @@
 
 mod as_owner;
 mod batch;
+mod bodies;
 mod check;
 mod connection;
 mod copy;
@@ -17,20 +18,30 @@ mod fallback;
 mod findings;
 mod follow;
 mod large_objects;
+mod load;
 mod migration;
+mod mismatch;
+mod partitions;
 mod progress;
 mod read_only;
 mod ready;
+mod reconcile;
+mod recovery;
+mod refused;
 mod roles;
 mod rows;
+mod scope;
+mod search_path;
 mod slot;
 mod state;
 mod status;
 mod tables;
 mod text;
+mod trial;
 mod unlogged;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -42,6 +53,7 @@ use self::definitions::{Definitions, SchemaChange};
 use self::findings::Findings;
 use self::migration::{Job, Migration};
 use self::ready::Request;
+use self::scope::Scope;
 use self::state::{Phase, State};
 use self::text::print;
 use crate::args::Migrate;
@@ -77,6 +89,9 @@ pub(crate) fn run(runtime: &Runtime, options: &Migrate) -> anyhow::Result<ExitCo
             failures: Cell::new(0),
             cutovers: Cell::new(0),
             is_verified: Cell::new(false),
+            is_recopy_due: Cell::new(!options.recopy.is_empty()),
+            refusal: RefCell::new(None),
+            recopies: RefCell::default(),
             pause: RefCell::new(None),
         };
         fallback::address(&job.target.config, options.fallback_connection.as_deref())?;
@@ -109,6 +124,10 @@ async fn repeat_attempts(job: &Job<'_>) -> anyhow::Result<ExitCode> {
                 let failures = job.failures.replace(job.failures.get() + 1);
                 tokio::time::sleep(MAX_DELAY.min(FIRST_DELAY * (1 << failures))).await;
             }
+            Err(error) if recovery::may_overcome(&error) && !job.options.switch_back => {
+                end_pause(job).await;
+                job.refusal.replace(Some(error));
+            }
             Err(error) => return Err(error),
         }
     }
@@ -138,10 +157,17 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
     if !only_reads {
         job.lock(&mut target).await?;
     }
+    let scope = Scope::of(options);
     match State::read(&mut target).await? {
         Some(state) => {
             ensure!(state.source == identity, "the target holds a migration from another database");
             ensure!(!options.check, "the target already holds a migration. See --status");
+            ensure!(
+                scope == state.scope || scope == Scope::default(),
+                "the migration excludes {}. To change that, run the command with --abandon, and \
+                 start again",
+                state.scope.shown()
+            );
             if options.status {
                 return status::show(&mut source, &mut target, &state).await.map(|()| SUCCESS);
             }
@@ -163,13 +189,14 @@ async fn attempt(job: &Job<'_>) -> anyhow::Result<Outcome> {
             } else if options.check {
                 return Ok(SUCCESS);
             }
-            State::create(&mut target, &identity).await?;
+            State::create(&mut target, &identity, scope).await?;
         }
     }
     let state = State::claim(&mut target).await?.context("the migration's state is gone")?;
     job.name.replace(Some(state.name()));
-    let (tables, definitions) = (Vec::new(), Definitions::new());
-    let mut migration = Migration { job, source, target, state, tables, definitions };
+    let (tables, definitions, new_partitions) = (Vec::new(), Definitions::new(), BTreeSet::new());
+    let mut migration =
+        Migration { job, source, target, state, tables, definitions, new_partitions };
     if migration.state.phase == Phase::Cleanup && (options.switch_back || options.finish) {
         cutover::clean_up(&mut migration, None).await?;
     }
@@ -194,14 +221,28 @@ async fn resume(mut migration: Migration<'_>) -> anyhow::Result<Outcome> {
     if job.options.fallback && !migration.state.has_fallback {
         add_fallback(&mut migration).await?;
     }
+    if job.is_recopy_due.get() {
+        recovery::recopy(&mut migration).await?;
+        job.is_recopy_due.set(false);
+    }
+    // Another command may have cut over meanwhile.
+    if let Some(error) = job.refusal.take().filter(|_| migration.state.phase <= Phase::Follow) {
+        recovery::overcome(&mut migration, error).await?;
+    }
     loop {
         if (Phase::Schema..=Phase::Follow).contains(&migration.state.phase) {
             migration.read_tables().await?;
         }
+        if (Phase::Copy..=Phase::Follow).contains(&migration.state.phase) {
+            Box::pin(load::copy_missing(&mut migration)).await?;
+        }
         match migration.state.phase {
             Phase::Prepare => copy::prepare(&mut migration).await?,
             Phase::Schema => copy::create_schema(&mut migration).await?,
-            Phase::Copy => copy::copy_tables(&mut migration).await?,
+            Phase::Copy => migration.state.enter(&mut migration.target, Phase::Constraints).await?,
+            Phase::Constraints | Phase::Follow if !migration.new_partitions.is_empty() => {
+                Box::pin(partitions::adopt(&mut migration)).await?;
+            }
             Phase::Constraints => copy::add_constraints(&mut migration).await?,
             Phase::Follow if job.options.cutover || ready::is_confirmed() => {
                 paused = Some(Box::pin(cutover::run(&mut migration)).await?);
@@ -243,8 +284,8 @@ async fn resume(mut migration: Migration<'_>) -> anyhow::Result<Outcome> {
 async fn add_fallback(migration: &mut Migration<'_>) -> anyhow::Result<()> {
     let Migration { source, target, state, .. } = migration;
     ensure!(state.phase <= Phase::Follow, "it is too late for --fallback");
-    let (mut findings, tables) = (Findings::default(), tables::read(source).await?);
-    fallback::check(source, target, &tables, &mut findings).await?;
+    let (mut findings, tables) = (Findings::default(), tables::read(source, &state.scope).await?);
+    fallback::check(source, target, &tables, &state.scope, &mut findings).await?;
     ensure!(!findings.has_refusals(), "--fallback is not possible:\n{}", findings.report());
     state.begin(target).await?;
     state.has_fallback = true;
@@ -275,10 +316,12 @@ async fn explain(job: &Job<'_>, error: anyhow::Error) -> anyhow::Error {
         let mut source = job.source.connect().await?;
         slot::unpublish_unidentified(&mut source, &name).await?;
         let mut target = job.target.connect().await?;
-        let phase = State::read(&mut target).await?.map(|state| state.phase);
-        if error.is::<Rejection>() && (Some(Phase::Schema)..=Some(Phase::Pause)).contains(&phase) {
+        if let Some(state) = State::read(&mut target).await?
+            && error.is::<Rejection>()
+            && (Phase::Schema..=Phase::Pause).contains(&state.phase)
+        {
             let expected = state::DEFINITIONS.read(&mut target).await?;
-            definitions::compare(&mut source, &name, &expected).await?;
+            definitions::compare(&mut source, &state, &expected).await?;
         }
         anyhow::Ok(())
     };

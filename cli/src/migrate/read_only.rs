@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 
 use super::connection::{APPLICATION, Connection, sqlstate};
+use super::scope::Excluded;
 use super::state;
 use super::text::{list, literal, quote};
 
@@ -55,6 +56,7 @@ pub(super) async fn impose(
     server: &mut Connection,
     attempt: &str,
     freezes: bool,
+    excluded: &Excluded,
 ) -> anyhow::Result<()> {
     let sql = format!(
         "SELECT split_part(assignment, '=', 2) \
@@ -75,7 +77,7 @@ pub(super) async fn impose(
     server.run(&sql).await?;
     let sql = format!(
         "SELECT c.oid::regclass FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
-         WHERE relkind IN ('r', 'p') AND relpersistence <> 't' \
+         WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND c.oid <> ALL ($RELATIONS) \
          AND nspname NOT IN ('pg_catalog', 'information_schema', '{}')",
         state::SCHEMA
     );
@@ -85,7 +87,7 @@ pub(super) async fn impose(
              FOR EACH STATEMENT EXECUTE FUNCTION {SCHEMA}.reject();"
         )
     };
-    let triggers: String = server.column(&sql).await?.iter().map(trigger).collect();
+    let triggers: String = server.column(&excluded.fill(&sql)).await?.iter().map(trigger).collect();
     run_alone(server, &triggers).await
 }
 

@@ -4,6 +4,7 @@ WITH me AS (
 ), relations AS (
     SELECT c.*, c.oid::regclass::text AS name FROM pg_class c
     WHERE oid >= 16384 AND relpersistence <> 't' AND relnamespace <> 'information_schema'::regnamespace
+        AND oid <> ALL ($RELATIONS)
 )
 SELECT 'The source has wal_level = ' || current_setting('wal_level') || '.',
     'Run ALTER SYSTEM SET wal_level = logical, and restart it.'

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::connection::Connection;
 use super::findings::Findings;
-use super::text::{list, literal, quote};
+use super::text::{list, literal, quote, schema_names};
 
 /// Server-wide settings that change what applications see. They become settings of the database.
 const SERVER_SETTINGS: &str = "'default_transaction_isolation', 'TimeZone', 'DateStyle', \
@@ -322,19 +322,7 @@ impl Work<'_> {
 
 /// Turns a stored `search_path` into the list of constants that sets it.
 fn schema_list(value: &str) -> String {
-    let (mut names, mut name, mut in_quotes) = (Vec::new(), String::new(), false);
-    let mut characters = value.chars().peekable();
-    while let Some(character) = characters.next() {
-        match character {
-            '"' if in_quotes && characters.next_if_eq(&'"').is_some() => name.push('"'),
-            '"' => in_quotes = !in_quotes,
-            _ if in_quotes => name.push(character),
-            ',' => names.push(std::mem::take(&mut name)),
-            ' ' | '\t' => {}
-            _ => name.push(character.to_ascii_lowercase()),
-        }
-    }
-    list(names.iter().chain([&name]).map(|name| literal(name)))
+    list(schema_names(value).iter().map(|name| literal(name)))
 }
 
 #[cfg(test)]

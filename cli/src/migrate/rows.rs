@@ -13,6 +13,8 @@ use super::as_owner::{self, STAGE, VIEW};
 use super::batch::{CHUNK_BYTES, KEYS_AT_ONCE};
 use super::connection::Connection;
 use super::progress::Progress;
+use super::refused::Refused;
+use super::search_path;
 use super::tables::{Column, Key, Numbers, Table, names};
 use super::text::{list, quote};
 
@@ -22,7 +24,9 @@ pub(super) async fn copy(
     to: &mut Connection,
     table: &Table,
 ) -> anyhow::Result<u64> {
-    copy_into(from, to, table, &table.copy_from_client()).await
+    search_path::enter(to, table.path.as_deref()).await?;
+    let rows = copy_into(from, to, table, &table.copy_from_client()).await?;
+    search_path::leave(to, table.path.as_deref()).await.map(|()| rows)
 }
 
 /// Replaces the rows of the source's table, as its owner, within the open transactions.
@@ -75,7 +79,7 @@ async fn copy_into(
         ensure!(stored == rows, "the {} stored {stored} of {rows} rows", to.name);
         Ok(rows)
     };
-    work.await.with_context(|| format!("cannot copy {}", table.shown()))
+    work.await.with_context(|| Refused::in_copy(table))
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -105,7 +109,7 @@ impl Checksum {
     }
 }
 
-fn hash_field(field: &[u8], numbers: Numbers, hasher: &mut DefaultHasher) {
+pub(super) fn hash_field(field: &[u8], numbers: Numbers, hasher: &mut DefaultHasher) {
     if numbers == Numbers::AsText {
         return field.hash(hasher);
     }
@@ -122,32 +126,48 @@ fn hash_field(field: &[u8], numbers: Numbers, hasher: &mut DefaultHasher) {
     }
 }
 
-async fn checksum(
+/// Returns the columns that [`scan`] reads.
+pub(super) fn compared_columns(table: &Table, is_by_key: bool) -> Vec<&Column> {
+    // Only a query can read generated columns. Planning it must not lend an owner's rights to another
+    // role's function if that owner has all of the migration's.
+    match !is_by_key && table.has_planned_code && !table.has_plain_owner {
+        true => table.columns.iter().collect(),
+        false => table.all_columns().collect(),
+    }
+}
+
+/// Passes all rows, or those with the given keys, to `each` as lines of COPY data. With keys, the
+/// source must have no open transaction.
+pub(super) async fn scan(
+    server: &mut Connection,
+    table: &Table,
+    keys: Option<&BTreeSet<Key>>,
+    each: impl FnMut(&[u8]) + Send,
+) -> anyhow::Result<()> {
+    let conditions: Option<Vec<_>> = keys.map(Vec::from_iter).map(|keys| {
+        keys.chunks(KEYS_AT_ONCE).map(|it| table.has_key(it.iter().copied())).collect()
+    });
+    Box::pin(scan_where(server, table, conditions.as_deref(), each)).await
+}
+
+/// Like [`scan`], with a query for each condition.
+pub(super) async fn scan_where(
     server: &mut Connection,
     table: &Table,
     conditions: Option<&[String]>,
-    mut progress: Option<Progress>,
-) -> anyhow::Result<Checksum> {
-    // Only a query can read generated columns. Planning it must not lend an owner's rights to another
-    // role's function if that owner has all of the migration's.
-    let cannot_scan = table.has_planned_code && !table.has_plain_owner;
-    let is_plain = conditions.is_none() && (cannot_scan || table.generated.is_empty());
-    let columns: Vec<&Column> =
-        if is_plain { table.columns.iter().collect() } else { table.all_columns().collect() };
-    let mut numbers: Vec<_> = columns.iter().map(|column| column.numbers).collect();
-    if numbers.iter().all(|it| *it == Numbers::AsText) {
-        numbers.clear();
-    }
+    mut each: impl FnMut(&[u8]) + Send,
+) -> anyhow::Result<()> {
+    let columns = compared_columns(table, conditions.is_some());
+    let is_plain = conditions.is_none() && columns.len() == table.columns.len();
     let all = format!("SELECT {} FROM ONLY {}", names(columns.iter().copied()), table.name);
     let queries = |all: &str| match conditions {
         Some(conditions) => conditions.iter().map(|it| format!("{all} WHERE {it}")).collect(),
         None => vec![all.to_owned()],
     };
-    let is_staged = server.is_source() && !is_plain && table.may_plan_code();
-    let mut checksum = Checksum::default();
+    let is_planned = server.is_source() && !is_plain;
+    let is_staged = is_planned && table.may_plan_code();
     if is_staged && conditions.is_none() {
-        as_owner::scan(server, table, &all, |line| checksum.add(line, &numbers)).await?;
-        return Ok(checksum);
+        return as_owner::scan(server, table, &all, each).await;
     }
     let statements = if is_staged {
         server.run("BEGIN").await?;
@@ -162,55 +182,54 @@ async fn checksum(
     } else {
         queries(&all).iter().map(|query| format!("COPY ({query}) TO STDOUT")).collect()
     };
+    // PostgreSQL's planner expands the SQL functions of the table's indexes.
+    let path = table.source_path.as_deref().filter(|_| is_planned && !is_staged);
+    search_path::enter(server, path).await?;
     for statement in &statements {
         server.open_stream(statement).await?;
         while let Some(line) = server.read_stream().await? {
-            checksum.add(&line, &numbers);
-            progress.iter_mut().for_each(|progress| progress.update(checksum.rows));
+            each(&line);
         }
     }
     if is_staged {
         server.run("ROLLBACK").await?;
     }
+    search_path::leave(server, path).await
+}
+
+async fn checksum(
+    server: &mut Connection,
+    table: &Table,
+    keys: Option<&BTreeSet<Key>>,
+    mut progress: Option<Progress>,
+) -> anyhow::Result<Checksum> {
+    let columns = compared_columns(table, keys.is_some());
+    let mut numbers: Vec<_> = columns.iter().map(|column| column.numbers).collect();
+    if numbers.iter().all(|it| *it == Numbers::AsText) {
+        numbers.clear();
+    }
+    let mut checksum = Checksum::default();
+    let add = |line: &[u8]| {
+        checksum.add(line, &numbers);
+        progress.iter_mut().for_each(|progress| progress.update(checksum.rows));
+    };
+    scan(server, table, keys, add).await?;
     Ok(checksum)
 }
 
-/// Returns both servers' checksums of all rows, or of those with the given keys. With keys, the
-/// source must have no open transaction.
+/// Returns both servers' checksums of the rows that [`scan`] reads.
 pub(super) async fn checksums(
     source: &mut Connection,
     target: &mut Connection,
     table: &Table,
     keys: Option<&BTreeSet<Key>>,
 ) -> anyhow::Result<(Checksum, Checksum)> {
-    let conditions: Option<Vec<_>> = keys.map(Vec::from_iter).map(|keys| {
-        keys.chunks(KEYS_AT_ONCE).map(|it| table.has_key(it.iter().copied())).collect()
-    });
     let progress = keys.is_none().then(|| Progress::new("Verifying", table));
-    let both = tokio::try_join!(
-        checksum(source, table, conditions.as_deref(), None),
-        checksum(target, table, conditions.as_deref(), progress)
-    );
+    // Neither is cancelled within a statement, so both sessions stay usable after an error.
+    let (expected, found) =
+        tokio::join!(checksum(source, table, keys, None), checksum(target, table, keys, progress));
+    let both = expected.and_then(|expected| Ok((expected, found?)));
     both.with_context(|| format!("cannot verify {}", table.shown()))
-}
-
-/// Like [`checksums`], but fails unless they are equal.
-pub(super) async fn verify(
-    source: &mut Connection,
-    target: &mut Connection,
-    table: &Table,
-    keys: Option<&BTreeSet<Key>>,
-) -> anyhow::Result<Checksum> {
-    let (expected, found) = checksums(source, target, table, keys).await?;
-    ensure!(
-        expected == found,
-        "{} differs{}: the {} has {expected}, and the {} has {found}",
-        table.shown(),
-        if keys.is_some() { " in recently changed rows" } else { "" },
-        source.name,
-        target.name
-    );
-    Ok(found)
 }
 
 #[cfg(test)]

@@ -25,6 +25,28 @@ pub(super) fn publication(name: &str, tables: &[Table]) -> String {
     }
 }
 
+/// Adds a table to the publication, unless that has it.
+pub(super) async fn publish(
+    source: &mut Connection,
+    name: &str,
+    table: &Table,
+) -> anyhow::Result<()> {
+    let is_published = format!(
+        "EXISTS (SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid \
+         WHERE pubname = '{name}' AND prrelid = {})",
+        table.oid
+    );
+    if source.holds(&is_published).await? {
+        return Ok(());
+    }
+    // If a writer of the table were open, PostgreSQL could go on decoding it as unpublished.
+    let sql = format!(
+        "LOCK TABLE ONLY {0} IN SHARE ROW EXCLUSIVE MODE; ALTER PUBLICATION {name} ADD TABLE ONLY {0}",
+        table.name
+    );
+    source.run_politely(&sql).await.with_context(|| format!("cannot publish {}", table.shown()))
+}
+
 /// Removes the tables that have lost their replica identity from the publication.
 pub(super) async fn unpublish_unidentified(
     source: &mut Connection,
@@ -165,27 +187,31 @@ impl Snapshot {
     }
 
     /// Starts a transaction that reads `table` in this snapshot. Returns false, without a
-    /// transaction, if TRUNCATE or a rewrite has since replaced the table's file, because
-    /// PostgreSQL could then show an empty table.
+    /// transaction, if [`lock`] does.
     pub(super) async fn open(
         &self,
         reader: &mut Connection,
         table: &Table,
     ) -> anyhow::Result<bool> {
-        let sql = format!(
-            "{}; LOCK TABLE ONLY {} IN ACCESS SHARE MODE; \
-             SELECT relfilenode = pg_relation_filenode(oid) FROM pg_class WHERE oid = {}",
-            import(&self.name),
-            table.name,
-            table.oid
-        );
-        let outcome = reader.value(&sql).await;
-        let is_intact = outcome.with_context(|| format!("cannot read {}", table.shown()))? == "t";
+        reader.run(&import(&self.name)).await?;
+        let is_intact = lock(reader, table).await?;
         if !is_intact {
             reader.run("ROLLBACK").await?;
         }
         Ok(is_intact)
     }
+}
+
+/// Locks a table for reading. Returns false if TRUNCATE or a rewrite has replaced its file since the
+/// open transaction's snapshot, because PostgreSQL could then show an empty table.
+pub(super) async fn lock(reader: &mut Connection, table: &Table) -> anyhow::Result<bool> {
+    let sql = format!(
+        "LOCK TABLE ONLY {} IN ACCESS SHARE MODE; \
+         SELECT relfilenode = pg_relation_filenode(oid) FROM pg_class WHERE oid = {}",
+        table.name, table.oid
+    );
+    let outcome = reader.value(&sql).await;
+    Ok(outcome.with_context(|| format!("cannot read {}", table.shown()))? == "t")
 }
 
 fn import(snapshot: &str) -> String {

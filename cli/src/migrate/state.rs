@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, ensure};
 
 use super::connection::Connection;
+use super::scope::Scope;
 use super::text::{list, literal};
 use crate::client::pgoutput::Lsn;
 
@@ -81,6 +82,12 @@ pub(super) const DEFINITIONS: Items = Items("definition");
 pub(super) const EARLY: Items = Items("early");
 pub(super) const LATE: Items = Items("late");
 pub(super) const FINAL: Items = Items("final");
+/// The statements that restore each check that is set aside, by its name.
+pub(super) const SET_ASIDE: Items = Items("set aside");
+/// The statements that validate those checks.
+pub(super) const VALIDATIONS: Items = Items("validation");
+/// The entries of the [`Scope`].
+const EXCLUSIONS: Items = Items("exclusion");
 /// The roles that the migration has created.
 pub(super) const ROLES: Items = Items("role");
 /// The statements that revert the memberships, settings and privileges that it has made.
@@ -117,6 +124,12 @@ impl Items {
         Ok(())
     }
 
+    pub(super) async fn remove(self, target: &mut Connection, name: &str) -> anyhow::Result<()> {
+        let (kind, name) = (self.0, literal(name));
+        let sql = format!("DELETE FROM {SCHEMA}.item WHERE kind = '{kind}' AND name = {name}");
+        target.run(&sql).await
+    }
+
     pub(super) async fn read_list(self, target: &mut Connection) -> anyhow::Result<Vec<String>> {
         Ok(self.read(target).await?.into_values().collect())
     }
@@ -132,6 +145,7 @@ impl Items {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct State {
     id: String,
     /// The source's system identifier and the OID of its database.
@@ -145,6 +159,7 @@ pub(super) struct State {
     /// except in tables whose copy is newer.
     pub position: Lsn,
     pub has_fallback: bool,
+    pub scope: Scope,
 }
 
 fn token() -> String {
@@ -163,12 +178,19 @@ impl State {
     }
 
     async fn exists(target: &mut Connection) -> anyhow::Result<bool> {
-        target.holds(&format!("to_regclass('{SCHEMA}.state') IS NOT NULL")).await
+        target.has_relation(&format!("{SCHEMA}.state")).await
     }
 
-    pub(super) async fn create(target: &mut Connection, source: &str) -> anyhow::Result<()> {
+    pub(super) async fn create(
+        target: &mut Connection,
+        source: &str,
+        scope: Scope,
+    ) -> anyhow::Result<()> {
         let row = format!("{FORMAT}, '{}', {}, '', 'prepare', 0, '0/0'", token(), literal(source));
-        target.run(&format!("{TABLES}; INSERT INTO {SCHEMA}.state VALUES ({row}, false)")).await
+        let sql = format!("BEGIN; {TABLES}; INSERT INTO {SCHEMA}.state VALUES ({row}, false)");
+        target.run(&sql).await?;
+        EXCLUSIONS.write_list(target, scope.0.into_iter().collect()).await?;
+        target.run("COMMIT").await
     }
 
     pub(super) async fn read(target: &mut Connection) -> anyhow::Result<Option<State>> {
@@ -184,7 +206,8 @@ impl State {
         ensure!(id.bytes().all(|byte| byte.is_ascii_hexdigit()), "invalid migration ID");
         let (step, position, has_fallback) =
             (step.parse()?, position.parse()?, has_fallback == "t");
-        Ok(Some(State { id, source, owner, phase, step, position, has_fallback }))
+        let scope = Scope(EXCLUSIONS.read_list(target).await?.into_iter().collect());
+        Ok(Some(State { id, source, owner, phase, step, position, has_fallback, scope }))
     }
 
     /// Becomes the owner, and returns the state that all earlier attempts have left.
@@ -199,9 +222,23 @@ impl State {
 
     /// Starts a transaction, unless another attempt has taken over.
     pub(super) async fn begin(&self, target: &mut Connection) -> anyhow::Result<()> {
+        self.begin_with(target, &format!("UPDATE {SCHEMA}.state SET owner = owner"), "").await
+    }
+
+    /// Like [`State::begin`], for a transaction that does not store the state. Several can be open.
+    pub(super) async fn begin_beside_others(&self, target: &mut Connection) -> anyhow::Result<()> {
+        self.begin_with(target, &format!("SELECT 1 FROM {SCHEMA}.state"), " FOR SHARE").await
+    }
+
+    async fn begin_with(
+        &self,
+        target: &mut Connection,
+        head: &str,
+        tail: &str,
+    ) -> anyhow::Result<()> {
         let sql = format!(
             "BEGIN ISOLATION LEVEL SERIALIZABLE; SET CONSTRAINTS ALL DEFERRED; \
-             UPDATE {SCHEMA}.state SET owner = owner WHERE format = {FORMAT} AND owner = '{}'",
+             {head} WHERE format = {FORMAT} AND owner = '{}'{tail}",
             self.owner
         );
         ensure!(target.count(&sql).await? == 1, "another command has taken over the migration");

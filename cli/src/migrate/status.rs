@@ -12,6 +12,9 @@ pub(super) async fn show(
 ) -> anyhow::Result<()> {
     let name = state.name();
     print(&format!("Phase: {}", state.phase.name()));
+    if !state.scope.0.is_empty() {
+        print(&format!("Excluded: {}", state.scope.shown()));
+    }
     for server in [&mut *source, &mut *target] {
         if read_only::marker(server).await?.is_some() {
             print(&format!("The {} is read-only.", server.name));
@@ -23,7 +26,7 @@ pub(super) async fn show(
     if (Phase::Schema..=Phase::Pause).contains(&state.phase) {
         print(&format!("Behind by {} of WAL.", slot::lag(source, state.position).await?));
         let copies = follow::copies(target).await?;
-        for table in tables::read(source).await? {
+        for table in tables::read(source, &state.scope).await? {
             let progress = match copies.get(&table.oid) {
                 Some((_, rows)) => format!("copied with {rows} rows"),
                 None if table.is_logged => {

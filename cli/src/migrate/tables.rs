@@ -1,6 +1,8 @@
 //! The source's tables, and the parts of statements about them.
 
 use super::connection::Connection;
+use super::scope::Scope;
+use super::search_path::Paths;
 use super::text::{list, literal, quote, shown};
 
 /// OIDs below this belong to built-in objects.
@@ -61,6 +63,10 @@ pub(super) struct Table {
     pub has_plain_owner: bool,
     /// So does the owner of its schema, which can give its name to another table.
     pub is_replaceable: bool,
+    /// The search path of its code, if any function needs one.
+    pub path: Option<String>,
+    /// The part of that path which is safe in the source.
+    pub source_path: Option<String>,
     /// Its replica identity, if that does not identify rows.
     pub weak_identity: Option<String>,
     /// The columns that can be written.
@@ -113,7 +119,8 @@ pub(super) fn names<'a>(columns: impl IntoIterator<Item = &'a Column>) -> String
     list(columns.into_iter().map(|column| quote(&column.name)))
 }
 
-pub(super) async fn read(source: &mut Connection) -> anyhow::Result<Vec<Table>> {
+/// Returns the tables that are not excluded.
+pub(super) async fn read(source: &mut Connection, scope: &Scope) -> anyhow::Result<Vec<Table>> {
     let mut tables: Vec<Table> = Vec::new();
     for row in source.rows::<15>(include_str!("tables.sql")).await? {
         let [oid, schema, relation, name, is_logged, rows, is_referenced, identity, column @ ..] =
@@ -158,15 +165,23 @@ pub(super) async fn read(source: &mut Connection) -> anyhow::Result<Vec<Table>> 
     }
     // The database's owner can set `role` for all its sessions, so `current_user` proves nothing.
     let sql = "SELECT c.oid, NOT pg_has_role(relowner, session_user, 'MEMBER'), NOT pg_has_role( \
-        CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END, session_user, 'MEMBER') \
-        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, pg_database \
+        CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END, session_user, 'MEMBER'), \
+        pg_get_userbyid(relowner) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, pg_database \
         WHERE relkind = 'r' AND datname = current_database()";
-    for [oid, has_plain_owner, is_replaceable] in source.rows(sql).await? {
+    let paths = Paths::read(source).await?;
+    for [oid, has_plain_owner, is_replaceable, owner] in source.rows(sql).await? {
         let oid: u32 = oid.parse()?;
         if let Some(table) = tables.iter_mut().find(|table| table.oid == oid) {
             table.has_plain_owner = has_plain_owner == "t";
             table.is_replaceable = is_replaceable == "t";
+            table.path = paths.as_ref().map(|it| it.whole(&owner, &table.schema));
+            table.source_path = match table.has_plain_owner {
+                true => table.path.clone(),
+                false => paths.as_ref().map(|it| it.trusted(&owner, &table.schema)),
+            };
         }
     }
+    let excluded = scope.resolve(source).await?;
+    tables.retain(|table| !excluded.relations.contains(&table.oid));
     Ok(tables)
 }

@@ -44,6 +44,43 @@ pub(super) fn write_field(value: &str, out: &mut Vec<u8>) {
     }
 }
 
+/// Returns the value of a field that COPY has written, or `None` for NULL.
+pub(super) fn read_field(field: &str) -> Option<String> {
+    let (mut value, mut characters) = (String::new(), field.chars());
+    while let Some(character) = characters.next() {
+        value.push(match if character == '\\' { characters.next() } else { None } {
+            None => character,
+            Some('N') => return None,
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('t') => '\t',
+            Some('b') => '\x08',
+            Some('v') => '\x0b',
+            Some('f') => '\x0c',
+            Some(other) => other,
+        });
+    }
+    Some(value)
+}
+
+/// Returns the names in a stored `search_path`.
+pub(super) fn schema_names(value: &str) -> Vec<String> {
+    let (mut names, mut name, mut in_quotes) = (Vec::new(), String::new(), false);
+    let mut characters = value.chars().peekable();
+    while let Some(character) = characters.next() {
+        match character {
+            '"' if in_quotes && characters.next_if_eq(&'"').is_some() => name.push('"'),
+            '"' => in_quotes = !in_quotes,
+            _ if in_quotes => name.push(character),
+            ',' => names.push(std::mem::take(&mut name)),
+            ' ' | '\t' => {}
+            _ => name.push(character.to_ascii_lowercase()),
+        }
+    }
+    names.push(name);
+    names
+}
+
 /// Writes a line of results. A closed pipe must not stop a cutover halfway.
 pub(super) fn print(line: &str) {
     let _ = writeln!(crate::terminal::stdout(), "{line}");
@@ -61,5 +98,7 @@ mod tests {
         let mut out = Vec::new();
         write_field("\\.\n\t\r\\N", &mut out);
         assert_eq!(out, br"\\.\n\t\r\\N");
+        assert_eq!(read_field(str::from_utf8(&out).unwrap()).unwrap(), "\\.\n\t\r\\N");
+        assert_eq!(read_field(r"\N"), None);
     }
 }

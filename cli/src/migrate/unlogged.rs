@@ -6,18 +6,21 @@ use anyhow::{Context, ensure};
 use super::as_owner::{self, VIEW};
 use super::batch::clear;
 use super::connection::Connection;
-use super::rows;
+use super::scope::Excluded;
 use super::state::State;
 use super::tables::Table;
 use super::text::{list, literal, shown};
+use super::{mismatch, rows};
 
 /// Gives each sequence of `to` the value that it has in `from`.
 pub(super) async fn copy_sequences(
     from: &mut Connection,
     to: &mut Connection,
+    excluded: &Excluded,
 ) -> anyhow::Result<()> {
-    let sql = "SELECT oid::regclass FROM pg_class WHERE relkind = 'S' AND relpersistence <> 't'";
-    for names in from.column(sql).await?.chunks(200) {
+    let sql = "SELECT oid::regclass FROM pg_class \
+        WHERE relkind = 'S' AND relpersistence <> 't' AND oid <> ALL ($RELATIONS)";
+    for names in from.column(&excluded.fill(sql)).await?.chunks(200) {
         let (wanted, found) = tokio::try_join!(positions(from, names), positions(to, names))?;
         let mut statements = String::new();
         for ((name, wanted), found) in names.iter().zip(&wanted).zip(&found) {
@@ -81,7 +84,8 @@ pub(super) async fn copy_tables(
                 rows::copy_back(from, to, table).await?;
             }
             to.run("COMMIT").await?;
-            eprintln!("Copied {}: {}", table.shown(), rows::verify(from, to, table, None).await?);
+            let checksum = mismatch::verify(from, to, table, None, "").await?;
+            eprintln!("Copied {}: {checksum}", table.shown());
         }
         from.run("COMMIT").await?;
     }
@@ -89,7 +93,10 @@ pub(super) async fn copy_tables(
 }
 
 /// Returns the source's populated materialized views, each after those that it reads.
-pub(super) async fn materialized_views(source: &mut Connection) -> anyhow::Result<Vec<String>> {
+pub(super) async fn materialized_views(
+    source: &mut Connection,
+    excluded: &Excluded,
+) -> anyhow::Result<Vec<String>> {
     let sql = "WITH RECURSIVE reader (oid, depth) AS ( \
         SELECT oid, 0 FROM pg_class WHERE relkind = 'm' \
         UNION SELECT ev_class, depth + 1 FROM reader \
@@ -97,8 +104,9 @@ pub(super) async fn materialized_views(source: &mut Connection) -> anyhow::Resul
         JOIN pg_rewrite r ON classid = 'pg_rewrite'::regclass AND objid = r.oid \
         WHERE ev_class <> reader.oid AND depth < 100) \
         SELECT oid::regclass FROM reader JOIN pg_class USING (oid) \
-        WHERE relkind = 'm' AND relispopulated GROUP BY oid ORDER BY max(depth), oid";
-    source.column(sql).await
+        WHERE relkind = 'm' AND relispopulated AND oid <> ALL ($RELATIONS) \
+        GROUP BY oid ORDER BY max(depth), oid";
+    source.column(&excluded.fill(sql)).await
 }
 
 /// No statement can write rows into a materialized view, so the server computes them.

@@ -1,8 +1,11 @@
 //! `meridian migrate` from a real PostgreSQL.
 
+mod checking;
 mod late_code;
 pub(crate) mod postgres;
 mod proxy;
+mod resuming;
+mod way_back;
 
 use std::fs::File;
 use std::process::{Command, Stdio};
@@ -17,6 +20,13 @@ const WRITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/migra
 /// What a migration leaves in the source while it runs.
 const LEFTOVERS: &str = "SELECT (SELECT count(*) FROM pg_replication_slots), \
     (SELECT count(*) FROM pg_publication), (SELECT count(*) FROM pg_class WHERE relreplident = 'f')";
+
+#[track_caller]
+fn assert_has(output: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(output.contains(part), "no {part:?} in:\n{output}");
+    }
+}
 
 struct Servers {
     source: Postgres,
@@ -64,6 +74,15 @@ impl Servers {
         let (target, proxy) =
             (format!("postgresql://root@{}/copy", node.sql), Proxy::start(&node.sql));
         Servers { source, target, proxy, node }
+    }
+
+    /// Gives the source database these options of CREATE DATABASE.
+    fn with_database(options: &str) -> Servers {
+        let servers = Servers::start();
+        let other = servers.source.url.replace("/shop", "/postgres");
+        psql(&other, "DROP DATABASE shop");
+        psql(&other, &format!("CREATE DATABASE shop TEMPLATE template0 {options}"));
+        servers
     }
 
     fn migrate(&self, flags: &[&str]) -> Run {
@@ -117,7 +136,7 @@ impl Servers {
     fn kill_while_building(&self, table: &'static str) {
         self.kill(&[], &["phase = 'schema'"], Fault::HangBefore, "prepare");
         self.kill(&[], &["phase = 'schema'", "; COMMIT"], Fault::HangAfter, "schema");
-        self.kill(&[], &[table, "; COMMIT"], Fault::HangBefore, "copy");
+        self.kill(&[], &[table, "COMMIT"], Fault::HangBefore, "copy");
         let constraint = ["phase = 'constraints'", "FOREIGN KEY", "; COMMIT"];
         self.kill(&[], &constraint, Fault::HangAfter, "constraints");
         self.kill(&[], &["COPY (SELECT"], Fault::HangBefore, "follow");
@@ -140,6 +159,7 @@ fn the_code_of_a_plain_role_gains_no_rights_in_either_server() {
         assert!(output.contains(expected), "{output}");
     }
     psql(&servers.target, "DROP ROLE staff, bob");
+    servers.migrate(&["--check", "--strict"]).exits_with(0);
 
     // The pause queries the table before it notices the new index.
     let late = "UPDATE derived SET a = a; CREATE INDEX late ON derived (a) WHERE probe()";
@@ -279,7 +299,7 @@ fn refusals_schema_changes_and_differences_stop_a_migration_that_can_then_be_aba
     servers.in_source("INSERT INTO scratch VALUES (1)");
     let truncate = (servers.source.url.clone(), "UPDATE scratch SET n = 2; TRUNCATE scratch");
     servers.proxy.plan(&["COPY public.account"], Fault::Interfere(vec![truncate]));
-    let mut first = servers.migrate(&[]);
+    let mut first = servers.migrate(&["--jobs=1"]);
     first.wait_until_ready();
     assert!(servers.migrate(&[]).exits_with(1).contains("another command is working"));
     // This is what a command does that gets the lock after the first has lost it unawares.

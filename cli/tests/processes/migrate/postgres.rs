@@ -23,7 +23,7 @@ pub(crate) fn program(name: &str) -> PathBuf {
 pub(super) fn try_psql(url: &str, sql: &str) -> Output {
     let mut command = Command::new(program("psql"));
     command.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-d", url, "-c", sql]);
-    command.stdin(Stdio::null()).output().unwrap()
+    command.env("PGCLIENTENCODING", "UTF8").stdin(Stdio::null()).output().unwrap()
 }
 
 pub(crate) fn psql(url: &str, sql: &str) -> String {
@@ -81,6 +81,7 @@ impl Postgres {
         let (host, port) = address.split_once(':').unwrap();
         let mut server = command("postgres");
         server.args(["-h", host, "-p", port, "-k", "", "-F", "--wal_level=logical"]);
+        server.arg("--wal_retrieve_retry_interval=200ms");
         let server = server.stderr(File::create(path.join("log")).unwrap()).spawn().unwrap();
         let url = format!("postgresql://postgres:{PASSWORD}@{address}");
         let postgres = Postgres { server, url: format!("{url}/shop"), directory };

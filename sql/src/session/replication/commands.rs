@@ -250,7 +250,8 @@ impl Session {
         let timeout = present.wal_sender_timeout;
         let position = adopt_publications(&self.engine, &held, &mut request).await?;
         let role = self.client.login.role();
-        let sender = Sender::start(&self.engine, (held, position), request, role, timeout, encoding);
+        let sender =
+            Sender::start(&self.engine, (held, position), request, role, timeout, encoding);
         self.replication.get_or_insert_default().sender = Some(sender);
         self.show_sender();
         Ok(())
