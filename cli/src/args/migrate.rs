@@ -44,8 +44,8 @@ pub(crate) struct Migrate {
     /// How many sessions of the target write chunks of the copy at once.
     #[arg(long, value_name = "NUMBER", default_value = "4", value_parser = value_parser!(u8).range(1..=64))]
     pub jobs: u8,
-    /// The most rows that the copy commits at once.
-    #[arg(long, value_name = "NUMBER", default_value = "500000", value_parser = value_parser!(u64).range(1..))]
+    /// The most rows that the copy commits at once. A table that fits in one chunk loads fastest.
+    #[arg(long, value_name = "NUMBER", default_value = "2000000", value_parser = value_parser!(u64).range(1..))]
     pub chunk_rows: u64,
     /// Exit once the copy is verified, instead of following changes until the cutover.
     #[arg(long, group = "action")]

@@ -10,6 +10,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
 
+use super::batch::CHUNK_BYTES;
 use super::connection::{Connection, sqlstate};
 use super::migration::{Job, Migration};
 use super::progress::Progress;
@@ -21,7 +22,7 @@ use super::tables::Table;
 use super::{definitions, follow, mismatch, search_path};
 use crate::client::pgoutput::Lsn;
 
-/// A chunk ends with the row that takes it beyond this size.
+/// A chunk ends with the row that takes it beyond this size, unless it is the first of an empty table.
 const MAX_CHUNK_BYTES: usize = 64 << 20;
 
 /// How often a table's copy starts again because the table was truncated.
@@ -121,6 +122,15 @@ impl<'a> Load<'a> {
                 }
                 chunk.data.extend_from_slice(&line);
                 chunk.rows += 1;
+                if present.is_empty() && chunk.rows == rows && chunk.data.len() >= MAX_CHUNK_BYTES {
+                    let (first, progress) = (std::mem::take(&mut chunk), &mut progress);
+                    let outcome = Box::pin(self.stream_first(source, table, first, progress)).await;
+                    let (sent, has_ended) = outcome.with_context(|| Refused::in_copy(table))?;
+                    rows = sent;
+                    if has_ended {
+                        break;
+                    }
+                }
             }
         }
         if chunk.rows > 0 {
@@ -130,12 +140,43 @@ impl<'a> Load<'a> {
         self.finish_one(table.oid).await
     }
 
+    /// Writes the first chunk of an empty table while it reads the rest of that chunk. Only this one is
+    /// ingested, which costs much less. Returns its rows, and whether they were all.
+    async fn stream_first(
+        &mut self,
+        source: &mut Connection,
+        table: &Table,
+        mut chunk: Chunk,
+        progress: &mut Progress,
+    ) -> anyhow::Result<(u64, bool)> {
+        let (path, mut has_ended) = (table.path.as_deref(), false);
+        open(self.target, self.state, &table.copy_from_client(), path).await?;
+        while chunk.rows < self.job.options.chunk_rows {
+            if chunk.data.len() >= CHUNK_BYTES {
+                write(self.target, &chunk).await?;
+                chunk.data.clear();
+            }
+            let Some(line) = source.read_stream().await? else {
+                has_ended = true;
+                break;
+            };
+            chunk.data.extend_from_slice(&line);
+            chunk.rows += 1;
+            progress.update(chunk.rows);
+        }
+        commit(self.target, path, &chunk).await?;
+        self.job.failures.set(0);
+        let copy = self.copy_of(table.oid);
+        (copy.sent, copy.chunks) = (chunk.rows, 1);
+        Ok((chunk.rows, has_ended))
+    }
+
     fn copy_of(&mut self, oid: u32) -> &mut TableCopy<'a> {
         self.copies.get_mut(&oid).expect("a copy stays until its work has finished")
     }
 
     async fn send(&mut self, table: &Table, chunk: Chunk) -> anyhow::Result<()> {
-        // The first chunk is ingested only if no other transaction uses the table.
+        // Loads that all find the table empty would each ingest, and then wait for one another.
         while self.running.len() >= usize::from(self.job.options.jobs)
             || matches!(self.copy_of(table.oid), TableCopy { chunks: 1, unfinished: 2, .. })
         {
@@ -153,7 +194,11 @@ impl<'a> Load<'a> {
         self.running.spawn(Box::pin(async move {
             let mut tries = 1;
             loop {
-                let error = match write(&mut target, &state, &sql, path.as_deref(), &chunk).await {
+                let outcome = match open(&mut target, &state, &sql, path.as_deref()).await {
+                    Ok(()) => commit(&mut target, path.as_deref(), &chunk).await,
+                    error => error,
+                };
+                let error = match outcome {
                     Ok(()) => return (oid, chunk, Ok(target)),
                     Err(error) => error,
                 };
@@ -213,19 +258,27 @@ impl<'a> Load<'a> {
     }
 }
 
-async fn write(
+async fn open(
     target: &mut Connection,
     state: &State,
     sql: &str,
     path: Option<&str>,
-    chunk: &Chunk,
 ) -> anyhow::Result<()> {
     state.begin_beside_others(target).await?;
     search_path::enter(target, path).await?;
-    target.open_stream(sql).await?;
-    for piece in chunk.data.chunks(super::batch::CHUNK_BYTES) {
+    target.open_stream(sql).await
+}
+
+async fn write(target: &mut Connection, chunk: &Chunk) -> anyhow::Result<()> {
+    for piece in chunk.data.chunks(CHUNK_BYTES) {
         target.write_rows(piece).await?;
     }
+    Ok(())
+}
+
+/// Sends the chunk's remaining data, and ends what [`open`] has begun.
+async fn commit(target: &mut Connection, path: Option<&str>, chunk: &Chunk) -> anyhow::Result<()> {
+    write(target, chunk).await?;
     let stored = target.close_stream().await?;
     ensure!(stored == chunk.rows, "the target stored {stored} of {} rows", chunk.rows);
     search_path::leave(target, path).await?;

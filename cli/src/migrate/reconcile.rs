@@ -61,6 +61,10 @@ impl<'a> Present<'a> {
         Ok(Present { table, rows: rows.parse()?, hasher: RandomState::new() })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows == 0
+    }
+
     pub(super) fn parts(&self) -> u64 {
         self.rows / PART_ROWS + 1
     }
