@@ -51,7 +51,13 @@ pub(super) async fn follow(migration: &mut Migration<'_>) -> anyhow::Result<Requ
 /// Returns whether a person can answer. Reading would suspend a background job, and its slot would
 /// then retain more and more WAL.
 fn has_terminal() -> bool {
-    let status = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let Ok(status) = std::fs::read_to_string("/proc/self/stat") else {
+        // On macOS, `ps` marks the processes of the terminal's foreground group with a plus.
+        let mut ps = std::process::Command::new("ps");
+        let state = ps.args(["-o", "stat=", "-p", &std::process::id().to_string()]).output();
+        let is_background = state.is_ok_and(|state| !state.stdout.contains(&b'+'));
+        return std::io::stdin().is_terminal() && !is_background;
+    };
     let fields: Vec<_> = status.rsplit(')').take(1).flat_map(str::split_whitespace).collect();
     let (own_group, foreground_group) = (fields.get(2), fields.get(5));
     std::io::stdin().is_terminal() && own_group == foreground_group
