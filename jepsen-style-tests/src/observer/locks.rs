@@ -6,7 +6,7 @@ use txn::api::{LockStrength, TxnMeta};
 use txn::observer::Evaluated;
 
 use super::Check;
-use super::model::{Lock, Model, TxnId, time};
+use super::model::{Lock, Model, TxnId, time, txn_id};
 use super::paths::Path;
 use super::span_map::bounds;
 
@@ -99,9 +99,13 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
         paths.push(Path::ReadsCarriedOver);
     }
     for (key, locks) in model.locks.range::<[u8], _>(bounds(span)) {
+        // The model ignores a write that is evaluated during a change of replicas, although it can
+        // apply. Its intent has then replaced the lock.
+        let intent = model.keys.get(key).and_then(|state| state.intent.as_ref());
+        let writer = intent.map(|intent| txn_id(&intent.txn.id));
         for lock in locks.iter().filter(|lock| is_held(model, key, lock)) {
             require!(
-                is_locked(key, lock.owner),
+                is_locked(key, lock.owner) || writer == Some(lock.owner),
                 "SUMMARY-4",
                 "the holder of {id} does not know the lock on {}",
                 key.escape_ascii()
