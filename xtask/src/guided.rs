@@ -29,6 +29,12 @@ const TRAINING: &[(&str, &str, &str)] = &[
     ("catalog", "0.01", ""),
 ];
 
+/// Adds the flag to the compiler's arguments. Zig cannot link an instrumented binary, which runs only here.
+const WRAPPER: &str = r#"#!/bin/sh
+case $GUIDANCE in -Cprofile-generate=*) set -- "$@" -Clinker=cc ;; esac
+exec "$@" "$GUIDANCE"
+"#;
+
 /// Builds an instrumented binary, trains it, and builds again. Returns the second binary.
 pub(crate) fn build(root: &Path, merger: &Path) -> Result<PathBuf> {
     let build = Build::new(root, "guided")?;
@@ -67,7 +73,7 @@ fn compile(build: &Build<'_>, flag: &str) -> Result<PathBuf> {
     }
     fs::create_dir_all(directory)?;
     fs::write(last_flag, flag)?;
-    fs::write(&wrapper, "#!/bin/sh\nexec \"$@\" \"$GUIDANCE\"\n")?;
+    fs::write(&wrapper, WRAPPER)?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
     build.run(&[("RUSTC_WORKSPACE_WRAPPER", &wrapper.to_string_lossy()), ("GUIDANCE", flag)])
 }

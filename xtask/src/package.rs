@@ -85,7 +85,7 @@ pub(crate) fn build(root: &Path, options: &Options) -> process::Result<()> {
         files.push(tarball);
     }
     if wants("deb") {
-        files.push(build_deb(root, &work, &prefix)?);
+        files.push(build_deb(root, &work, &prefix, glibc)?);
     }
     if wants("wheel") {
         files.push(languages::build_wheel(root, &work, &options.binary)?);
@@ -122,7 +122,7 @@ fn stage_prefix(root: &Path, binary: &Path, prefix: &Path) -> io::Result<()> {
 }
 
 /// Moves `prefix` into a Debian package beside `work`, and returns the package's file name.
-fn build_deb(root: &Path, work: &Path, prefix: &Path) -> io::Result<String> {
+fn build_deb(root: &Path, work: &Path, prefix: &Path, glibc: Option<u32>) -> io::Result<String> {
     let (sources, tree) = (root.join("cli/packaging"), work.join("debian/meridian"));
     fs::rename(prefix, with_parent(&tree.join("usr"))?)?;
     copy(&root.join("LICENSE"), &tree.join("usr/share/doc/meridian/copyright"))?;
@@ -133,6 +133,12 @@ fn build_deb(root: &Path, work: &Path, prefix: &Path) -> io::Result<String> {
     // dpkg-shlibdeps runs only in a source package.
     fs::write(work.join("debian/control"), "Source: meridian\n")?;
     let libraries = run(work, "dpkg-shlibdeps", &["-O", "debian/meridian/usr/bin/meridian"])?;
+    let libraries = libraries.trim_start_matches("shlibs:Depends=").split(", ");
+    // It asks for the glibc that moved the threads' functions into libc, even for their older versions.
+    let own = glibc.map(|minor| format!("libc6 (>= 2.{minor})"));
+    let needed =
+        |library| own.as_deref().filter(|_| str::starts_with(library, "libc6 ")).unwrap_or(library);
+    let libraries: Vec<&str> = libraries.map(needed).collect();
     let architecture = run(work, "dpkg", &["--print-architecture"])?;
     let maintainer = match (std::env::var("DEBFULLNAME"), std::env::var("DEBEMAIL")) {
         (Ok(name), Ok(email)) => format!("{name} <{email}>"),
@@ -143,7 +149,7 @@ fn build_deb(root: &Path, work: &Path, prefix: &Path) -> io::Result<String> {
         .replace("@ARCHITECTURE@", &architecture)
         .replace("@MAINTAINER@", &maintainer)
         .replace("@SIZE@", run(&tree, "du", &["-sk", "."])?.trim_end_matches(['\t', '.']))
-        .replace("@LIBRARIES@", libraries.trim_start_matches("shlibs:Depends="));
+        .replace("@LIBRARIES@", &libraries.join(", "));
     fs::write(tree.join("DEBIAN/control"), control)?;
 
     let name = format!("meridian_{VERSION}_{architecture}.deb");
