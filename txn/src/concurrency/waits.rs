@@ -9,7 +9,7 @@
 //! - WAITS-1. Every new edge is checked immediately, so the edge that closes a cycle detects it.
 //! - WAITS-2. A victim leaves the graph, so a cycle has only one victim.
 //! - WAITS-3. Reports may be stale. The victim's wait is verified on its own node. The other waits
-//!   may have ended, which costs only an unnecessary restart.
+//!   may have ended, so the victim can fail without a real deadlock.
 //! - WAITS-4. A session holds locks separately from its transaction. A dependency between the two
 //!   is reported as an edge without a key, which can close a cycle but is never the one broken.
 //! - WAITS-5. Waiters that stay queued are not woken when a lock changes hands, to avoid a
