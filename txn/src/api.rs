@@ -577,7 +577,7 @@ pub struct Wait {
     pub key: Bytes,
 }
 
-/// Ends a wait that is part of a deadlock.
+/// Confirms or ends a wait that is part of a deadlock.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct BreakWait {
     /// The deadlock victim.
@@ -592,6 +592,9 @@ pub struct BreakWait {
     /// A human-readable description of the cycle.
     #[prost(string, tag = "4")]
     pub detail: String,
+    /// Leaves the wait alone, and only answers whether it exists. Needs `Gate::StoredLocks`.
+    #[prost(bool, tag = "5")]
+    pub only_checks: bool,
 }
 
 /// Reads a key.

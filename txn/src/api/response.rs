@@ -80,7 +80,7 @@ pub struct Response {
     /// For `Changes`: the changes, ordered by key and then timestamp.
     #[prost(message, repeated, tag = "12")]
     pub changes: Vec<Change>,
-    /// For `QueryWrites`: a write is missing.
+    /// For `QueryWrites`: a write is missing. For `BreakWait`: the wait does not exist.
     #[prost(bool, tag = "13")]
     pub is_missing: bool,
     /// For `PushTxn`: the pushee is staged and has expired. `record` lists its in-flight writes.

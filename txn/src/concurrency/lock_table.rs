@@ -361,13 +361,17 @@ impl LockTable {
         })
     }
 
-    /// Returns the holders that a transaction waits for in a key's queue.
-    pub fn awaited(&self, txn_id: &[u8], key: &[u8]) -> Vec<TxnMeta> {
+    /// Returns the holders and earlier waiters that a transaction waits for, if it is in the key's queue.
+    pub fn awaited(&self, txn_id: &[u8], key: &[u8]) -> Option<Vec<TxnMeta>> {
         self.with(key, |state| {
-            let Some(key) = state.keys.get(key) else { return Vec::new() };
-            let own = key.queue.values().filter(|waiter| waiter.txn.id == txn_id);
-            let holders = own.flat_map(|waiter| key.conflicting_holders(txn_id, waiter.strength));
-            holders.map(|holder| holder.txn).collect()
+            let key = state.keys.get(key)?;
+            let mut all = None;
+            for (number, own) in key.queue.iter().filter(|(_, waiter)| waiter.txn.id == txn_id) {
+                let holders = key.conflicting_holders(txn_id, own.strength).into_iter();
+                let before = key.before(txn_id, own.strength, *number);
+                all.get_or_insert_with(Vec::new).extend(holders.map(|it| it.txn).chain(before));
+            }
+            all
         })
     }
 

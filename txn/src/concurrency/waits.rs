@@ -7,13 +7,14 @@
 //! and expire ([`Waits::report`]).
 //!
 //! - WAITS-1. Every new edge is checked immediately, so the edge that closes a cycle detects it.
-//! - WAITS-2. A victim leaves the graph, so a cycle has only one victim.
-//! - WAITS-3. Reports may be stale. The victim's wait is verified on its own node. The other waits
-//!   may have ended, so the victim can fail without a real deadlock.
+//! - WAITS-2. All nodes choose the same victim, and it leaves the graph, so a cycle has only one.
+//! - WAITS-3. A wait can end while both transactions go on, as after `ROLLBACK TO` or a lock
+//!   timeout. A cycle therefore fails its victim only after the node of each reported wait has
+//!   confirmed that wait ([`Waits::is_waiting`]).
 //! - WAITS-4. A session holds locks separately from its transaction. A dependency between the two
 //!   is reported as an edge without a key, which can close a cycle but is never the one broken.
 //! - WAITS-5. Waiters that stay queued are not woken when a lock changes hands, to avoid a
-//!   thundering herd. Their edges to the new holder are added when a cycle could pass through them
+//!   thundering herd. Their edges move to the new holder when a cycle could pass through them
 //!   ([`Waits::update`]).
 //!
 //! Local waits are bounded by the number of requests, and reports by `MAX_REPORTS`.
@@ -90,8 +91,13 @@ pub enum Search {
     NoCycle,
     /// A local waiter was chosen as the victim and notified.
     Broken,
-    /// The victim waits on another node. Send this request to its key's leaseholder.
-    Elsewhere(BreakWait),
+    /// The cycle has reported edges, which have left the graph. Real waits report theirs again.
+    Suspected {
+        /// The reported waits other than the victim's, to be confirmed first (WAITS-3).
+        others: Vec<BreakWait>,
+        /// The request for the leaseholder of the victim's key.
+        victim: BreakWait,
+    },
 }
 
 impl Waits {
@@ -161,21 +167,22 @@ impl Waits {
         current.flat_map(each).collect()
     }
 
-    /// Transitively adds edges from these local waiters to the current holders (WAITS-5). `holders`
-    /// returns a transaction's blockers at a key, and runs under the graph's lock.
-    pub fn update(&self, ids: &[Bytes], holders: impl Fn(&[u8], &[u8]) -> Vec<TxnMeta>) {
+    /// Points the edges of a local waiter, and of those that it waits for, at their current blockers
+    /// (WAITS-5). `blockers` returns those of a transaction that is queued at a key, and runs under
+    /// the graph's lock.
+    pub fn update(&self, txn_id: &[u8], blockers: impl Fn(&[u8], &[u8]) -> Option<Vec<TxnMeta>>) {
         let mut state = self.state();
-        let (mut next, mut seen) = (ids.to_vec(), BTreeSet::new());
+        let (mut next, mut seen) = (vec![Bytes::copy_from_slice(txn_id)], BTreeSet::new());
         while let Some(id) = next.pop().filter(|_| seen.len() < MAX_STEPS) {
             let Some(waiter) = state.waiters.get_mut(&id).filter(|_| seen.insert(id)) else {
                 continue;
             };
-            // This node's lock table knows the holders only for local waits.
-            for entry in waiter.waits.iter_mut().filter(|e| matches!(e.source, Source::Here(_))) {
-                for holder in holders(&waiter.txn.id, &entry.key) {
-                    if entry.holders.iter().all(|known| known.id != holder.id) {
-                        entry.holders.push(holder);
-                    }
+            for entry in &mut waiter.waits {
+                // This node's lock table knows the blockers only for local waits.
+                if matches!(entry.source, Source::Here(_))
+                    && let Some(current) = blockers(&waiter.txn.id, &entry.key)
+                {
+                    entry.holders = current;
                 }
                 next.extend(entry.holders.iter().map(|holder| holder.id.clone()));
             }
@@ -185,50 +192,41 @@ impl Waits {
     /// Searches for a cycle through a transaction and picks a victim.
     pub fn search(&self, txn_id: &[u8], now: Duration) -> Search {
         let mut state = self.state();
-        let Some(cycle) = state.cycle(txn_id, now) else { return Search::NoCycle };
-        // A cycle of only intra-session edges is stale.
-        let waits = cycle.iter().filter(|link| !link.within_session);
+        let Some(mut cycle) = state.cycle(txn_id, now) else { return Search::NoCycle };
+        // An edge within a session holds for as long as the wait that follows it (WAITS-4).
+        cycle.retain(|link| !link.key.is_empty());
         // Every node that finds this cycle chooses the same victim, so only one transaction
-        // restarts.
-        let Some(last) = waits.max_by_key(|link| order(&link.waiter)) else {
+        // restarts. A cycle of only intra-session edges has none, and is stale.
+        let Some(last) = cycle.iter().max_by_key(|link| order(&link.waiter)) else {
             return Search::NoCycle;
         };
-        let detail = describe(&cycle);
-        // Remove the victim's edge now, so that a second search finds no cycle (WAITS-2).
-        let Some(entry) = state.take(&last.waiter.id, last.number) else {
-            return Search::NoCycle;
-        };
-        match entry.source {
-            Source::Here(sender) => {
-                // The request may have gone away, and so has its wait.
-                let _ = sender.send(detail);
-                Search::Broken
-            }
-            // The report may be stale. Only the node where the victim waits can confirm it
-            // (WAITS-3).
-            Source::Reported(_) => Search::Elsewhere(BreakWait {
-                waiter: last.waiter.id.clone(),
-                holder: last.holder.clone(),
-                key: entry.key,
-                detail,
-            }),
+        let victim = BreakWait { detail: describe(&cycle), ..last.request() };
+        if cycle.iter().all(|link| !link.is_reported) {
+            state.fail(&victim, last.number);
+            return Search::Broken;
         }
+        let mut others = Vec::new();
+        for link in cycle.iter().filter(|link| link.is_reported) {
+            // A stale edge must not hide another cycle from the next search.
+            state.take(&link.waiter.id, link.number);
+            if link.number != last.number {
+                others.push(BreakWait { only_checks: true, ..link.request() });
+            }
+        }
+        Search::Suspected { others, victim }
+    }
+
+    /// Returns whether a request still waits here for that holder and key.
+    pub fn is_waiting(&self, wait: &BreakWait) -> bool {
+        self.state().local(wait).is_some()
     }
 
     /// Fails a victim's wait, if it still waits here for that holder.
     pub fn break_wait(&self, wait: &BreakWait) {
         let mut state = self.state();
-        let Some(waiter) = state.waiters.get(&wait.waiter) else { return };
         // If the victim now waits for another key or holder, the cycle is already gone (WAITS-3).
-        let found = waiter.waits.iter().find(|entry| {
-            matches!(entry.source, Source::Here(_))
-                && entry.key == wait.key
-                && entry.holders.iter().any(|holder| holder.id == wait.holder)
-        });
-        let Some(number) = found.map(|entry| entry.number) else { return };
-        if let Some(Entry { source: Source::Here(sender), .. }) = state.take(&wait.waiter, number) {
-            // The request may have gone away, and so has its wait.
-            let _ = sender.send(wait.detail.clone());
+        if let Some(number) = state.local(wait) {
+            state.fail(wait, number);
         }
     }
 
@@ -258,8 +256,16 @@ struct Link {
     waiter: TxnMeta,
     number: u64,
     holder: Bytes,
-    /// Both are of one session (WAITS-4).
-    within_session: bool,
+    /// Empty if both are of one session (WAITS-4).
+    key: Bytes,
+    is_reported: bool,
+}
+
+impl Link {
+    fn request(&self) -> BreakWait {
+        let (waiter, holder) = (self.waiter.id.clone(), self.holder.clone());
+        BreakWait { waiter, holder, key: self.key.clone(), ..BreakWait::default() }
+    }
 }
 
 impl State {
@@ -280,6 +286,24 @@ impl State {
         }
         self.reports -= usize::from(matches!(entry.source, Source::Reported(_)));
         Some(entry)
+    }
+
+    /// Returns the number of the local edge that a request names.
+    fn local(&self, wait: &BreakWait) -> Option<u64> {
+        let found = self.waiters.get(&wait.waiter)?.waits.iter().find(|entry| {
+            matches!(entry.source, Source::Here(_))
+                && entry.key == wait.key
+                && entry.holders.iter().any(|holder| holder.id == wait.holder)
+        });
+        found.map(|entry| entry.number)
+    }
+
+    /// Removes a victim's local edge, so that a second search finds no cycle (WAITS-2).
+    fn fail(&mut self, wait: &BreakWait, number: u64) {
+        if let Some(Entry { source: Source::Here(sender), .. }) = self.take(&wait.waiter, number) {
+            // The request may have gone away, and so has its wait.
+            let _ = sender.send(wait.detail.clone());
+        }
     }
 
     fn forget_old_reports(&mut self, now: Duration) {
@@ -333,7 +357,8 @@ fn links(start: &Bytes, reached: &BTreeMap<&Bytes, (&Waiter, &Entry)>) -> Vec<Li
             waiter: waiter.txn.clone(),
             number: entry.number,
             holder: holder.clone(),
-            within_session: entry.key.is_empty(),
+            key: entry.key.clone(),
+            is_reported: matches!(entry.source, Source::Reported(_)),
         });
         holder = &waiter.txn.id;
         if holder == start {
@@ -356,8 +381,7 @@ fn describe(cycle: &[Link]) -> String {
         let (waiter, holder) = (name(&link.waiter.id), name(&link.holder));
         format!("Transaction {waiter} waits for a lock of transaction {holder}.")
     };
-    let waits = cycle.iter().filter(|link| !link.within_session);
-    waits.map(line).collect::<Vec<_>>().join("\n")
+    cycle.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// Copies `txn` so that it does not keep the request's buffer alive.
@@ -432,7 +456,10 @@ mod tests {
         here.report(&txn(2, 0), &there.of(&[2], NOW)[0], NOW, LATER);
         let (_other, _verdict) = here.enter(&txn(1, 0), vec![txn(2, 0)], &key());
         assert_eq!(here.search(&[1], LATER), Search::NoCycle, "too old");
-        let Search::Elsewhere(wait) = here.search(&[1], NOW) else { panic!("a circle") };
+        let Search::Suspected { others, victim: wait } = here.search(&[1], NOW) else {
+            panic!("a cycle")
+        };
+        assert_eq!(others, []);
         assert_eq!(here.search(&[1], NOW), Search::NoCycle, "already reported");
         let gone = BreakWait { holder: vec![9].into(), ..wait.clone() };
         there.break_wait(&gone);

@@ -46,6 +46,7 @@ mod checked_commit;
 mod chunk_reader;
 mod column_cache;
 mod command;
+mod deadlock;
 mod deferred;
 mod dependency;
 mod drain;

@@ -1,4 +1,4 @@
-//! Waits for locks and intents, pushes their holders and detects deadlocks.
+//! Waits for locks and intents, and pushes their holders.
 //!
 //! A blocked request queues without latches, joins the wait-for graph and is woken when the key is
 //! free. During a longer wait, it reports its edges to its own anchor. A holder's first waiter also
@@ -39,23 +39,21 @@ use super::evaluation::{Conflict, Mode, Stop, error, refresh_failed};
 use super::pass::{self, Passage};
 use super::{Attempt, ServerState};
 use crate::api::{
-    BatchError, BatchRequest, BreakWait, ErrorKind, PushTxn, Request, RequestKind, Response, Span,
-    Ticket, TxnMeta, TxnRecord, TxnStatus, Wait, WaitPolicy,
+    BatchError, BatchRequest, ErrorKind, PushTxn, Request, RequestKind, Response, Span, Ticket,
+    TxnMeta, TxnRecord, TxnStatus, Wait, WaitPolicy,
 };
-use crate::concurrency::{Blocked, Holder, LatchSpan, QueueGuard, Search, Waiting};
+use crate::concurrency::{Blocked, Holder, LatchSpan, QueueGuard, Waiting};
 use crate::mvcc::{Finished, Intent};
 
 /// Maximum total lock wait for one delivery of a batch.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
 /// Delay before a waiter's first round of reports and pushes. Most locks are released sooner.
-const FIRST_ROUND: Duration = Duration::from_millis(20);
+pub(super) const FIRST_ROUND: Duration = Duration::from_millis(20);
 /// Maximum interval between rounds.
 const LAST_ROUND: Duration = Duration::from_millis(160);
-/// Lifetime of a reported edge. Longer than two rounds, or a request and its resend.
-const REPORT: Duration = Duration::from_secs(1);
 /// Maximum transactions pushed per round.
 const PUSHES_MAX: usize = 32;
-const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a push follows a split or a merge.
 const MOVED_PAUSE: Duration = Duration::from_millis(5);
 
@@ -329,37 +327,8 @@ impl ServerState {
             return None;
         }
         let (waiting, verdict) = self.waits.enter(txn, others.to_vec(), key);
-        self.waits.update(&ids, |waiter, key| self.locks.awaited(waiter, key));
         self.break_cycle(&txn.id);
         Some(RegisteredWait { holders: ids, _waiting: waiting, verdict: Some(verdict) })
-    }
-
-    /// Breaks a deadlock through this transaction, if the whole cycle is known here.
-    pub(super) fn break_cycle(&self, txn_id: &[u8]) {
-        let Search::Elsewhere(wait) = self.waits.search(txn_id, self.env.clock.monotonic()) else {
-            return;
-        };
-        let (routing, clock) = (self.routing.clone(), self.env.clock.clone());
-        let send_break = async move {
-            let deadline = clock.monotonic() + PUSH_TIMEOUT;
-            let Ok(range) = routing.lookup(wait.key.clone(), deadline).await else { return };
-            let request = alone(None, RequestKind::BreakWait(wait));
-            // If this is lost, the next round finds the cycle again.
-            let _ = routing.send(range, Arc::new(request), true, deadline).await;
-        };
-        self.env.tasks.spawn("break-deadlock", send_break.boxed());
-    }
-
-    /// Records an edge reported to the waiter's anchor, and checks for a cycle.
-    pub(super) fn note_report(&self, txn: &TxnMeta, wait: &Wait) {
-        let now = self.env.clock.monotonic();
-        self.waits.report(txn, wait, now, now + REPORT);
-        self.break_cycle(&txn.id);
-    }
-
-    /// Ends the wait of a deadlock's victim.
-    pub(super) fn note_break(&self, wait: &BreakWait) {
-        self.waits.break_wait(wait);
     }
 
     /// Reports a long wait and pushes the holders. Returns the finished transactions.

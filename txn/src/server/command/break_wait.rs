@@ -1,4 +1,4 @@
-//! Ends a wait that is part of a deadlock. Changes memory only.
+//! Confirms or ends a wait that is part of a deadlock. Changes memory only.
 
 use super::{BatchContext, Command};
 use crate::api::{BreakWait, Response};
@@ -12,7 +12,7 @@ impl Command for BreakWait {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        evaluation.server.note_break(self);
-        Ok(Response::default())
+        let is_missing = !evaluation.server.note_break(self);
+        Ok(Response { is_missing, ..Response::default() })
     }
 }

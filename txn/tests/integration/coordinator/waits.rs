@@ -161,3 +161,46 @@ async fn a_lock_is_exclusive_until_it_is_given_back() {
         }
     }
 }
+
+/// The first transaction gives up a lock, and then waits for one that had waited for that lock.
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_has_ended_closes_no_cycle() {
+    for (own, contended, is_queued) in
+        [("b", "z", false), ("y", "c", false), ("b", "c", true), ("b", "z", true)]
+    {
+        for is_older in [false, true] {
+            let cluster = LocalCluster::pair("m");
+            let db = db(&cluster);
+            let mut pair = [begin(&db), begin(&db)];
+            pair.rotate_left(usize::from(is_older));
+            let [mut first, mut second] = pair;
+            first.get_for_update(b("a")).await.expect("free");
+            second.get_for_update(b(own)).await.expect("free");
+            let savepoint = first.savepoint().expect("few");
+            first.get_for_update(b(contended)).await.expect("free");
+            // This one gets the lock next, so the second stays in the queue.
+            let ahead = is_queued.then(|| {
+                let db = db.clone();
+                tokio::spawn(async move {
+                    let _txn = holding(&db, &[contended]).await;
+                    pause(500).await;
+                })
+            });
+            pause(1).await;
+            let second = tokio::spawn(async move {
+                second.get_for_update(b(contended)).await?;
+                pause(500).await;
+                second.commit().await
+            });
+            pause(200).await;
+            first.rollback_to(savepoint).expect("live");
+            pause(1).await;
+            let case = format!("{own} {contended} {is_queued} {is_older}");
+            first.get_for_update(b(own)).await.expect(&case);
+            second.await.expect("no panic").expect(&case);
+            if let Some(ahead) = ahead {
+                ahead.await.expect("no panic");
+            }
+        }
+    }
+}
